@@ -656,11 +656,11 @@ impl<W: World> Handler for Node<W> {
     fn handle(
         &self,
         from: HostId,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = PeerReply> + Send {
-        self.0.peer_handler.handle(from, standing, timeout, request)
+        self.0.peer_handler.handle(from, header, timeout, request)
     }
 
     fn address(&self) -> Option<&Endpoint> {
@@ -672,7 +672,7 @@ impl<W: World> Handler for Node<W> {
     }
 
     fn standing(&self) -> MessageHeader {
-        self.0.context.standing()
+        self.0.context.message_header()
     }
 }
 

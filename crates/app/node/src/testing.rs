@@ -302,15 +302,18 @@ impl TestCluster {
     fn ask(
         &self,
         called: Node<TestWorld>,
-        (from, standing, timeout, request): (HostId, MessageHeader, Duration, PeerRequest),
+        (from, header, timeout, request): (HostId, MessageHeader, Duration, PeerRequest),
         tell: oneshot::Sender<Answered>,
     ) {
         let delay = self.sleep(*lock(&self.0.latency));
         let answer = Box::pin(async move {
-            let reply = called.handle(from, standing, timeout, request).await;
+            let reply = called.handle(from, header, timeout, request).await;
             delay.await;
-            let standing = called.context().standing();
-            drop(tell.send(Answered { standing, reply }));
+            let header = called.context().message_header();
+            drop(tell.send(Answered {
+                standing: header,
+                reply,
+            }));
         });
         lock(&self.0.time).spawned.push(answer);
     }
@@ -417,7 +420,7 @@ impl World for TestWorld {
     fn call(
         &self,
         to: Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
@@ -431,7 +434,7 @@ impl World for TestWorld {
             .is_some_and(|node| lock(&cluster.0.silent).contains(&node.me()));
         let (reply_tx, reply_rx) = oneshot::channel();
         if let Some(called) = called.filter(|_| !is_silent) {
-            cluster.ask(called, (self.me, standing, timeout, request), reply_tx);
+            cluster.ask(called, (self.me, header, timeout, request), reply_tx);
         }
         async move {
             if is_silent {

@@ -91,10 +91,10 @@ async fn ask(
         host,
         cluster: ClusterId::NONE,
     };
-    let standing = MessageHeader {
+    let header = MessageHeader {
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };
-    let asked = peers.call(&to, standing, ANSWER_TIMEOUT, request);
+    let asked = peers.call(&to, header, ANSWER_TIMEOUT, request);
     Some(asked.await.ok()?.reply)
 }

@@ -90,24 +90,24 @@ impl World for RealWorld {
     fn call(
         &self,
         to: Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
-        self.peers.call(&to, standing, timeout, request)
+        self.peers.call(&to, header, timeout, request)
     }
 
     fn call_then(
         &self,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         self.peers
-            .call_then(to, standing, timeout, request, wanted, on_complete);
+            .call_then(to, header, timeout, request, wanted, on_complete);
     }
 
     fn apply_with_callback(
@@ -118,8 +118,8 @@ impl World for RealWorld {
         self.engine.apply_with_callback(mutation, on_complete);
     }
 
-    fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest) {
-        self.peers.send(to, standing, request);
+    fn send(&self, to: &Destination, header: MessageHeader, request: PeerRequest) {
+        self.peers.send(to, header, request);
     }
 
     fn engine(&self) -> &DiskEngine {

@@ -49,7 +49,7 @@ pub(crate) fn wall_time_of<W: World>(world: &W, at: Monotonic) -> i64 {
 
 impl<W: World> NodeContext<W> {
     /// Returns the header, with epoch and clock, that is sent with every message.
-    pub(crate) fn standing(&self) -> MessageHeader {
+    pub(crate) fn message_header(&self) -> MessageHeader {
         MessageHeader {
             epoch: self.epoch(),
             clock: self.inner().clock.latest(),
@@ -68,11 +68,11 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Processes the header of a peer's message: fetches missing metadata and advances the clock.
-    pub(crate) fn observe_header(&self, from: HostId, standing: MessageHeader) {
-        if standing.epoch > self.epoch() {
-            self.report_newer_epoch(from, standing.epoch);
+    pub(crate) fn observe_header(&self, from: HostId, header: MessageHeader) {
+        if header.epoch > self.epoch() {
+            self.report_newer_epoch(from, header.epoch);
         }
-        self.observe_timestamp(standing.clock);
+        self.observe_timestamp(header.clock);
     }
 
     /// Advances the clock past `timestamp`, unless that is too far in the future.

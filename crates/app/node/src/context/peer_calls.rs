@@ -37,7 +37,8 @@ impl<W: World> NodeContext<W> {
         let call = self.route_to(host).map(|to| {
             let remaining = deadline.remaining(self.now());
             let to = Destination::clone(&to);
-            self.world().call(to, self.standing(), remaining, request)
+            self.world()
+                .call(to, self.message_header(), remaining, request)
         });
         async move {
             let Some(call) = call else {
@@ -65,7 +66,7 @@ impl<W: World> NodeContext<W> {
             move |answered| on_complete(context.check_reply(host, is_answer, answered));
         self.world().call_then(
             &to,
-            self.standing(),
+            self.message_header(),
             remaining,
             request,
             wanted,
@@ -80,9 +81,11 @@ impl<W: World> NodeContext<W> {
         is_answer: fn(&PeerReply) -> bool,
         answered: Result<Answered, CallError>,
     ) -> Result<PeerReply, PeerFailure> {
-        let Answered { standing, reply } =
-            answered.map_err(|error| self.call_failed(host, error))?;
-        self.observe_header(host, standing);
+        let Answered {
+            standing: header,
+            reply,
+        } = answered.map_err(|error| self.call_failed(host, error))?;
+        self.observe_header(host, header);
         match reply {
             PeerReply::Stale => Err(PeerFailure::stale()),
             PeerReply::Failed { reason, message } => Err(PeerFailure::new(reason, &message)),

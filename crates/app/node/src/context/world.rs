@@ -37,7 +37,7 @@ pub trait World: Clone + Send + Sync + 'static {
     fn call(
         &self,
         to: Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static;
@@ -46,7 +46,7 @@ pub trait World: Clone + Send + Sync + 'static {
     fn call_then(
         &self,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
@@ -54,7 +54,7 @@ pub trait World: Clone + Send + Sync + 'static {
     ) {
         // `wanted` is only an optimization.
         drop(wanted);
-        let call = self.call(to.clone(), standing, timeout, request);
+        let call = self.call(to.clone(), header, timeout, request);
         self.spawn(async move { on_complete(call.await) });
     }
 
@@ -69,7 +69,7 @@ pub trait World: Clone + Send + Sync + 'static {
     }
 
     /// Sends a one-way message to a peer.
-    fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest);
+    fn send(&self, to: &Destination, header: MessageHeader, request: PeerRequest);
 
     /// Returns the storage engine.
     fn engine(&self) -> &Self::Engine;

@@ -29,9 +29,9 @@ impl<W: World> Writer<W> {
         if !metadata.has_views() {
             return Ok(false);
         }
-        let pointers = self.view_entries_of(metadata, mutations)?;
-        let has_some = !pointers.is_empty();
-        mutations.extend(view::mutations(metadata, pointers));
+        let view_entries = self.view_entries_of(metadata, mutations)?;
+        let has_some = !view_entries.is_empty();
+        mutations.extend(view::mutations(metadata, view_entries));
         Ok(has_some)
     }
 
@@ -41,22 +41,22 @@ impl<W: World> Writer<W> {
         metadata: &Metadata,
         mutations: &[Mutation],
     ) -> Result<Vec<ViewEntry>, RequestError> {
-        let (mut pointers, mut bytes) = (Vec::new(), 0);
+        let (mut view_entries, mut bytes) = (Vec::new(), 0);
         let bytes_max = self.config().mutation_bytes_max;
         for mutation in mutations {
-            for pointer in self.view_entries_since(metadata, mutation, Epoch::NONE) {
-                let pointer = pointer?;
+            for view_entry in self.view_entries_since(metadata, mutation, Epoch::NONE) {
+                let view_entry = view_entry?;
                 // Each entry repeats keys that occur only once in the mutation.
-                bytes += pointer.bytes();
+                bytes += view_entry.bytes();
                 if bytes > bytes_max {
                     return Err(RequestError::Invalid(format!(
                         "Rejected an oversized mutation: its materialized view updates exceed {bytes_max} bytes"
                     )));
                 }
-                pointers.push(pointer);
+                view_entries.push(view_entry);
             }
         }
-        Ok(pointers)
+        Ok(view_entries)
     }
 
     /// Returns the entries of a mutation in the views that were created after `epoch`.
@@ -129,9 +129,9 @@ impl<W: World> Writer<W> {
         epoch: Epoch,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
-        let mut pointers = self.view_entries_since(metadata, rows, epoch).flatten();
+        let mut view_entries = self.view_entries_since(metadata, rows, epoch).flatten();
         loop {
-            let some: Vec<ViewEntry> = pointers.by_ref().take(ENTRIES_AT_ONCE).collect();
+            let some: Vec<ViewEntry> = view_entries.by_ref().take(ENTRIES_AT_ONCE).collect();
             if some.is_empty() {
                 return Ok(());
             }
@@ -142,10 +142,10 @@ impl<W: World> Writer<W> {
     pub(crate) async fn write_view_entries(
         &self,
         metadata: &Arc<Metadata>,
-        pointers: Vec<ViewEntry>,
+        view_entries: Vec<ViewEntry>,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
-        let mutations = view::mutations(metadata, pointers).into_iter();
+        let mutations = view::mutations(metadata, view_entries).into_iter();
         let pieces = mutations.flat_map(|one| self.split_mutation(one)).collect();
         let request = self.internal_write_request(metadata, level);
         self.write(&request, pieces).await.map(drop)

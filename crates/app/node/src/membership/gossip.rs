@@ -230,7 +230,7 @@ impl<W: World> Gossiper<W> {
                     };
                     // The host id is left open, because gossip discovers which node is at an address.
                     self.world()
-                        .send(&self.destination_at(to), self.standing(), request);
+                        .send(&self.destination_at(to), self.message_header(), request);
                 }
                 Effect::Up(host) => self.update_peer_liveness(host),
                 Effect::Down(host) => {

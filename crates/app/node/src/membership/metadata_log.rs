@@ -126,7 +126,7 @@ impl From<CommitError> for RequestError {
 pub(crate) struct MetadataLog {
     state: Mutex<LogState>,
     /// Held while this node proposes a change. Two local proposals would only preempt each other.
-    turn: Mutex<()>,
+    proposer_lock: Mutex<()>,
     /// The largest epoch observed. `fetching` is set while a task catches up with it.
     heard: AtomicU64,
     fetching: AtomicBool,
@@ -238,7 +238,7 @@ fn read_files(
     };
     let log = MetadataLog {
         state: Mutex::new(state),
-        turn: Mutex::new(()),
+        proposer_lock: Mutex::new(()),
         heard,
         fetching: AtomicBool::new(false),
         moved: Notify::new(),

@@ -390,7 +390,7 @@ impl<W: World> Handler for PeerHandler<W> {
     async fn handle(
         &self,
         from: HostId,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> PeerReply {
@@ -402,7 +402,7 @@ impl<W: World> Handler for PeerHandler<W> {
                 message: "the request timed out before the replica could start it".to_owned(),
             };
         }
-        self.observe_header(from, standing);
+        self.observe_header(from, header);
         if let Err(refusal) = self.check_fence(from, &request) {
             return match request {
                 // The coordinator then tries the next leader.
@@ -437,7 +437,7 @@ impl<W: World> Handler for PeerHandler<W> {
     }
 
     fn standing(&self) -> MessageHeader {
-        NodeContext::standing(self)
+        NodeContext::message_header(self)
     }
 }
 
@@ -490,9 +490,9 @@ mod tests {
     fn the_future_of_a_peer_request_stays_small() {
         with_nodes(1, async |cluster| {
             let node = cluster.node(1);
-            let standing = Handler::standing(&node);
+            let header = Handler::standing(&node);
             let request = PeerRequest::MetadataSnapshot;
-            let answer = node.handle(node.me(), standing, Duration::ZERO, request);
+            let answer = node.handle(node.me(), header, Duration::ZERO, request);
             assert!(size_of_val(&answer) < 1_500, "{}", size_of_val(&answer));
         });
     }

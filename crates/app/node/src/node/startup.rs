@@ -357,7 +357,7 @@ impl<W: World> Startup<W> {
         let probe = PeerRequest::MetadataSnapshot;
         match self
             .world()
-            .call(original, self.standing(), SEED_TIMEOUT, probe)
+            .call(original, self.message_header(), SEED_TIMEOUT, probe)
             .await
         {
             Ok(_) => Err(StartError::Cloned(recorded)),
@@ -511,7 +511,7 @@ impl<W: World> Startup<W> {
     async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
         let call = self.world().call(
             self.destination_at(seed.clone()),
-            self.standing(),
+            self.message_header(),
             SEED_TIMEOUT,
             PeerRequest::MetadataSnapshot,
         );

@@ -37,7 +37,7 @@ use crate::replica::{CounterListener, LocalReplica};
 use arc_swap::ArcSwap;
 use batches::{BatchQueues, IncrementRequest, IncrementResult};
 use bytes::Bytes;
-use cache::KnownShards;
+use cache::ShardCache;
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -71,7 +71,7 @@ pub(crate) struct Counters {
     lost_writes_at: AtomicI64,
     /// Shards that were last updated before this timestamp may have been deleted elsewhere (**CO4**).
     suspect_before: AtomicI64,
-    known: KnownShards,
+    known: ShardCache,
     queues: BatchQueues,
 }
 
@@ -174,7 +174,7 @@ impl Counters {
             records,
             lost_writes_at: AtomicI64::new(i64::MIN),
             suspect_before: AtomicI64::new(world.unix_micros()),
-            known: KnownShards::default(),
+            known: ShardCache::default(),
             queues: BatchQueues::default(),
         })
     }
@@ -470,12 +470,12 @@ impl Counters {
     ) -> Result<bool, PeerFailure> {
         let increment = Mutation::decode(increment)?;
         let increments = Increments::of(&increment).map_err(PeerFailure::damaged)?;
-        let wish = IncrementRequest::Promise(increments, attempt);
-        let place = (increment.table, increment.key);
+        let queued = IncrementRequest::Promise(increments, attempt);
+        let partition = (increment.table, increment.key);
         let refused = match within(
             service,
             deadline,
-            self.queues.wait(service, place, wish, deadline),
+            self.queues.wait(service, partition, queued, deadline),
         )
         .await
         {
@@ -631,12 +631,15 @@ async fn count<W: World>(
         return Ok(None);
     }
     let increment = &planned.mutation;
-    let place = (increment.table, increment.key.clone());
+    let partition = (increment.table, increment.key.clone());
     let increments = Increments::of(increment)
         .map_err(|damage| RequestError::Server(format!("a counter update is corrupt: {damage}")))?;
-    let wish = IncrementRequest::Count(increments, attempt);
+    let queued = IncrementRequest::Count(increments, attempt);
     let queues = &service.inner().counters.queues;
-    match queues.wait(service, place, wish, request.deadline).await {
+    match queues
+        .wait(service, partition, queued, request.deadline)
+        .await
+    {
         IncrementResult::Counted(counted) => Ok(Some(counted)),
         IncrementResult::Refused(why) => {
             tracing::debug!(why, "this node declined to lead a counter update");

@@ -1,4 +1,4 @@
-//! Materialized views. A view stores entries (*pointers*) that hold only the keys of base rows; see
+//! Materialized views. A view stores entries that hold only the keys of base rows; see
 //! [`quorate_query::view`].
 //!
 //! `coordinator/view_entries.rs` writes the entries, `views/read.rs` looks up their rows, `views/build.rs` creates them

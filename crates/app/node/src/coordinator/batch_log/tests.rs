@@ -115,20 +115,24 @@ fn batch_is_kept_until_each_replica_has_the_write_or_a_hint() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, WEEK);
         cluster.set_up(3, false);
-        let (coordinator, keeper) = (cluster.node(1), cluster.node(2));
+        let (coordinator, log_replica) = (cluster.node(1), cluster.node(2));
         coordinator.engine().set_faults(no_hints());
         cluster
             .execute(1, &twenty_rows(""), ConsistencyLevel::Quorum)
             .await
             .unwrap();
         cluster.sleep(MINUTE).await;
-        assert_eq!(kept_by(&keeper).await, 1, "node 3 has neither row nor hint");
-        keeper.engine().set_faults(no_hints());
-        keeper.batch_replayer().replay_once().await.unwrap();
-        assert_eq!(kept_by(&keeper).await, 1, "still");
+        assert_eq!(
+            kept_by(&log_replica).await,
+            1,
+            "node 3 has neither row nor hint"
+        );
+        log_replica.engine().set_faults(no_hints());
+        log_replica.batch_replayer().replay_once().await.unwrap();
+        assert_eq!(kept_by(&log_replica).await, 1, "still");
         cluster.set_up(3, true);
-        keeper.batch_replayer().replay_once().await.unwrap();
-        assert_eq!(kept_by(&keeper).await, 0);
+        log_replica.batch_replayer().replay_once().await.unwrap();
+        assert_eq!(kept_by(&log_replica).await, 0);
         assert_eq!(cluster.node(3).engine().count(table.id), 20);
 
         // Once the replica that is down has a hint, nothing is left to replay.
@@ -139,7 +143,7 @@ fn batch_is_kept_until_each_replica_has_the_write_or_a_hint() {
             .await
             .unwrap();
         cluster.sleep(Duration::from_millis(1)).await;
-        assert_eq!(kept_by(&keeper).await, 0);
+        assert_eq!(kept_by(&log_replica).await, 0);
     });
 }
 

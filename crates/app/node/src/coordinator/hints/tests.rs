@@ -35,19 +35,19 @@ async fn keep_damaged(node: &Node<TestWorld>) {
 fn rejected_hint_is_kept_and_does_not_block_other_hints() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, WEEK);
-        let keeper = cluster.node(1);
-        keep_damaged(&keeper).await;
+        let holder = cluster.node(1);
+        keep_damaged(&holder).await;
         for key in 0..100 {
             miss(cluster, key).await;
         }
-        assert_eq!(keeper.engine().hints_for(host(3)), 101);
+        assert_eq!(holder.engine().hints_for(host(3)), 101);
         cluster.set_up(3, true);
-        keeper
+        holder
             .world()
-            .spawn(keeper.hint_dispatcher().clone().dispatch_hints());
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
         cluster.sleep(MINUTE).await;
         assert_eq!(cluster.node(3).engine().count(table.id), 100);
-        assert_eq!(keeper.engine().hints_for(host(3)), 1, "it may be taken yet");
+        assert_eq!(holder.engine().hints_for(host(3)), 1, "it may be taken yet");
     });
 }
 
@@ -55,18 +55,18 @@ fn rejected_hint_is_kept_and_does_not_block_other_hints() {
 fn rejected_hint_expires_after_gc_grace() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, WEEK);
-        let keeper = cluster.node(1);
-        keep_damaged(&keeper).await;
+        let holder = cluster.node(1);
+        keep_damaged(&holder).await;
         cluster
             .sleep(Duration::from_secs(u64::from(WEEK - 60)))
             .await;
-        keeper
+        holder
             .world()
-            .spawn(keeper.hint_dispatcher().clone().dispatch_hints());
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
         cluster.sleep(MINUTE / 2).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 1);
+        assert_eq!(holder.engine().hints_for(host(3)), 1);
         cluster.sleep(MINUTE).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 0);
+        assert_eq!(holder.engine().hints_for(host(3)), 0);
     });
 }
 
@@ -74,28 +74,28 @@ fn rejected_hint_expires_after_gc_grace() {
 fn undeliverable_old_hint_does_not_close_the_hint_window() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, WEEK);
-        let keeper = cluster.node(1);
-        keep_damaged(&keeper).await;
-        keeper
+        let holder = cluster.node(1);
+        keep_damaged(&holder).await;
+        holder
             .world()
-            .spawn(keeper.hint_dispatcher().clone().dispatch_hints());
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
         cluster.sleep(4 * HOUR).await;
         miss(cluster, 1).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 2);
+        assert_eq!(holder.engine().hints_for(host(3)), 2);
         cluster.sleep(4 * HOUR).await;
         miss(cluster, 2).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 2, "down for too long");
+        assert_eq!(holder.engine().hints_for(host(3)), 2, "down for too long");
     });
 }
 
 #[test]
 fn peer_that_was_never_up_gets_hints_for_one_window() {
     with_nodes(1, async |cluster| {
-        let keeper = cluster.node(1);
-        assert_eq!(keeper.hint_store().may_hint(host(2)), Ok(()));
+        let holder = cluster.node(1);
+        assert_eq!(holder.hint_store().may_hint(host(2)), Ok(()));
         cluster.sleep(4 * HOUR).await;
         assert_eq!(
-            keeper.hint_store().may_hint(host(2)),
+            holder.hint_store().may_hint(host(2)),
             Err(HintRefusal::WindowOver)
         );
     });
@@ -105,10 +105,10 @@ fn peer_that_was_never_up_gets_hints_for_one_window() {
 fn hint_is_kept_until_its_target_knows_the_table() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, WEEK);
-        let (keeper, target) = (cluster.node(1), cluster.node(3));
+        let (holder, target) = (cluster.node(1), cluster.node(3));
         let later = cluster.changed("CREATE TABLE ks.later (k int PRIMARY KEY)");
         let table = later.table("ks", "later").unwrap().id;
-        keeper.metadata_service().publish(later.clone()).await;
+        holder.metadata_service().publish(later.clone()).await;
         cluster
             .node(2)
             .metadata_service()
@@ -122,14 +122,14 @@ fn hint_is_kept_until_its_target_knows_the_table() {
             .unwrap();
         cluster.sleep(Duration::from_millis(1)).await;
         cluster.set_up(3, true);
-        keeper
+        holder
             .world()
-            .spawn(keeper.hint_dispatcher().clone().dispatch_hints());
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
         cluster.sleep(MINUTE).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 1);
+        assert_eq!(holder.engine().hints_for(host(3)), 1);
         target.metadata_service().publish(later).await;
         cluster.sleep(MINUTE).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 0);
+        assert_eq!(holder.engine().hints_for(host(3)), 0);
         assert_eq!(target.engine().count(table), 1);
     });
 }
@@ -138,15 +138,15 @@ fn hint_is_kept_until_its_target_knows_the_table() {
 fn hints_for_a_dropped_table_are_discarded() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, WEEK);
-        let keeper = cluster.node(1);
+        let holder = cluster.node(1);
         miss(cluster, 1).await;
         cluster.tell(&cluster.changed("DROP TABLE ks.t"));
         cluster.set_up(3, true);
-        keeper
+        holder
             .world()
-            .spawn(keeper.hint_dispatcher().clone().dispatch_hints());
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
         cluster.sleep(MINUTE).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 0);
+        assert_eq!(holder.engine().hints_for(host(3)), 0);
     });
 }
 
@@ -154,9 +154,9 @@ fn hints_for_a_dropped_table_are_discarded() {
 fn hint_target_checks_the_age_of_the_hint() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, 2 * WEEK);
-        let (keeper, target) = (cluster.node(1), cluster.node(3));
+        let (holder, target) = (cluster.node(1), cluster.node(3));
         miss(cluster, 1).await;
-        let page = keeper.engine().hints(host(3), 1).await.unwrap();
+        let page = holder.engine().hints(host(3), 1).await.unwrap();
         let Hint {
             mutation,
             created_millis,
@@ -165,19 +165,19 @@ fn hint_target_checks_the_age_of_the_hint() {
         cluster
             .sleep(Duration::from_secs(u64::from(2 * WEEK)))
             .await;
-        let deadline = Deadline(keeper.now().after(HOUR));
-        let sent = keeper.writer().send_late(
+        let deadline = Deadline(holder.now().after(HOUR));
+        let sent = holder.writer().send_late(
             host(3),
             mutation.clone(),
-            (created_millis, keeper.context().epoch()),
+            (created_millis, holder.context().epoch()),
             deadline,
         );
         assert!(sent.await.is_err());
         assert_eq!(target.engine().count(table.id), 0);
-        let sent = keeper.writer().send_late(
+        let sent = holder.writer().send_late(
             host(3),
             mutation,
-            (created_millis + 1_000, keeper.context().epoch()),
+            (created_millis + 1_000, holder.context().epoch()),
             deadline,
         );
         assert_eq!(sent.await, Ok(()));
@@ -211,8 +211,8 @@ fn node_stores_hints_for_itself() {
 #[test]
 fn abandoned_hint_write_is_removed_from_the_in_flight_count() {
     with_nodes(1, async |cluster| {
-        let keeper = cluster.node(1);
-        keeper.engine().set_faults(Faults {
+        let holder = cluster.node(1);
+        holder.engine().set_faults(Faults {
             hints_stall: true,
             ..Faults::default()
         });
@@ -223,11 +223,11 @@ fn abandoned_hint_write_is_removed_from_the_in_flight_count() {
             created_millis: 1,
             gc_grace_secs: WEEK,
         };
-        let kept = Box::pin(keeper.hint_store().write_hint(host(2), work));
+        let kept = Box::pin(holder.hint_store().write_hint(host(2), work));
         let timeout = cluster.sleep(MINUTE);
         drop(futures_util::future::select(kept, timeout).await);
         assert_eq!(
-            keeper
+            holder
                 .hint_store()
                 .inner()
                 .hints
@@ -242,7 +242,7 @@ fn abandoned_hint_write_is_removed_from_the_in_flight_count() {
 fn hint_is_held_during_a_range_movement_and_then_sent_to_the_new_replicas() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, WEEK);
-        let keeper = cluster.node(1);
+        let holder = cluster.node(1);
         for key in 0..20 {
             miss(cluster, key).await;
         }
@@ -250,16 +250,16 @@ fn hint_is_held_during_a_range_movement_and_then_sent_to_the_new_replicas() {
         let alter = "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
         let moving = cluster.changed(alter);
         cluster.tell(&moving);
-        keeper
+        holder
             .world()
-            .spawn(keeper.hint_dispatcher().clone().dispatch_hints());
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
         cluster.sleep(MINUTE).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 20, "they wait");
+        assert_eq!(holder.engine().hints_for(host(3)), 20, "they wait");
         assert_eq!(cluster.node(3).engine().count(table.id), 0);
         let moved = TestCluster::moved(moving);
         cluster.tell(&moved);
         cluster.sleep(MINUTE).await;
-        assert_eq!(keeper.engine().hints_for(host(3)), 0);
+        assert_eq!(holder.engine().hints_for(host(3)), 0);
         let keyspace = moved.keyspace("ks").unwrap();
         let is_of_third = |key: &i32| {
             let token = Token::of_key(&key.to_be_bytes());

@@ -47,12 +47,12 @@ impl<W: World> MetadataService<W> {
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
         let service = self.clone();
         let outcome = self
-            .on_own_task(async move { service.settle(transformation).await })
+            .on_own_task(async move { service.propose_until_decided(transformation).await })
             .await;
         outcome.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
     }
 
-    async fn settle(
+    async fn propose_until_decided(
         &self,
         transformation: Transformation,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
@@ -71,7 +71,7 @@ impl<W: World> MetadataService<W> {
         let mut seen = Ballot::NONE;
         let mut pause_max = PAUSE_MIN;
         let mut round_timeout = ROUND_TIMEOUT;
-        let turn = self.try_commit_inline(deadline).await?;
+        let guard = self.lock_proposer(deadline).await?;
         // Writes are paused between these two entries, so a node that hangs must not delay the way from one to the other.
         let pauses_writes = matches!(
             transformation,
@@ -85,7 +85,7 @@ impl<W: World> MetadataService<W> {
         }
         loop {
             if let Some((epoch, change)) = self.applied_entry(id).await {
-                drop(turn);
+                drop(guard);
                 if !pauses_writes {
                     self.wait_until_known(epoch, deadline).await;
                 }
@@ -135,14 +135,11 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Waits until no other change of this node is being proposed.
-    async fn try_commit_inline(
-        &self,
-        deadline: Deadline,
-    ) -> Result<MutexGuard<'_, ()>, CommitError> {
-        let turn = Box::pin(self.inner().log.turn.lock());
+    async fn lock_proposer(&self, deadline: Deadline) -> Result<MutexGuard<'_, ()>, CommitError> {
+        let guard = Box::pin(self.inner().log.proposer_lock.lock());
         let timer = Box::pin(self.world().sleep(deadline.remaining(self.now())));
-        match select(turn, timer).await {
-            Either::Left((turn, _)) => Ok(turn),
+        match select(guard, timer).await {
+            Either::Left((guard, _)) => Ok(guard),
             Either::Right(_) => Err(CommitError::Overtaken),
         }
     }
@@ -182,7 +179,7 @@ impl<W: World> MetadataService<W> {
             slot,
             sender,
             replies,
-            owing: 0,
+            outstanding: 0,
             deadline,
         };
         let mut answered = BTreeSet::new();
@@ -248,7 +245,7 @@ impl<W: World> MetadataService<W> {
                     value: value.clone(),
                 };
                 self.world()
-                    .send(&to, self.standing(), PeerRequest::Metadata(request));
+                    .send(&to, self.message_header(), PeerRequest::Metadata(request));
             }
         }
     }
@@ -343,7 +340,7 @@ struct Round<W: World> {
     sender: mpsc::UnboundedSender<(HostId, Option<Reply>)>,
     replies: mpsc::UnboundedReceiver<(HostId, Option<Reply>)>,
     /// The number of acceptors that have not replied yet.
-    owing: usize,
+    outstanding: usize,
     deadline: Deadline,
 }
 
@@ -354,7 +351,7 @@ impl<W: World> Round<W> {
                 (self.service.clone(), request.clone(), self.deadline);
             let slot = self.slot;
             let sender = self.sender.clone();
-            self.owing += 1;
+            self.outstanding += 1;
             self.service.world().spawn(async move {
                 let reply = service.ask_acceptor(host, slot, request, deadline).await;
                 // The round may be over.
@@ -365,7 +362,7 @@ impl<W: World> Round<W> {
 
     /// Returns the next reply, or `None` if the round has timed out or no reply is outstanding.
     async fn next_reply(&mut self) -> Option<(HostId, Option<Reply>)> {
-        if self.owing == 0 {
+        if self.outstanding == 0 {
             return None;
         }
         let remaining = self.deadline.remaining(self.service.now());
@@ -373,7 +370,7 @@ impl<W: World> Round<W> {
         let next = Box::pin(self.replies.recv());
         match select(next, timer).await {
             Either::Left((reply, _)) => {
-                self.owing -= 1;
+                self.outstanding -= 1;
                 reply
             }
             Either::Right(_) => None,

@@ -3,7 +3,7 @@
 use super::CounterService;
 use crate::World;
 use crate::context::detach_on_drop::{Detach, DetachOnDrop};
-use crate::services::counters::cache::{Era, Place};
+use crate::services::counters::cache::{Era, PartitionId};
 use crate::services::counters::catch_up;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -33,20 +33,20 @@ const WAITING_MAX: usize = 10_000;
 
 /// The partitions with a batch in progress, each with the requests queued for the next batch.
 #[derive(Debug, Default)]
-pub(super) struct BatchQueues(Mutex<BTreeMap<Place, Queue>>);
+pub(super) struct BatchQueues(Mutex<BTreeMap<PartitionId, Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Vec<Waiting>,
+    waiting: Vec<QueuedRequest>,
     /// The first batch, while it still runs in its caller's task.
     first: Option<Arc<dyn Detach>>,
 }
 
 #[derive(Debug)]
-struct Waiting {
-    wish: IncrementRequest,
+struct QueuedRequest {
+    request: IncrementRequest,
     deadline: Deadline,
-    tell: oneshot::Sender<IncrementResult>,
+    reply_tx: oneshot::Sender<IncrementResult>,
 }
 
 /// A request to the leader of a partition.
@@ -78,8 +78,8 @@ impl BatchQueues {
     pub(super) fn wait<W: World>(
         &self,
         service: &CounterService<W>,
-        place: Place,
-        wish: IncrementRequest,
+        partition: PartitionId,
+        request: IncrementRequest,
         deadline: Deadline,
     ) -> impl Future<Output = IncrementResult> + use<W> {
         let given_up = || {
@@ -88,68 +88,69 @@ impl BatchQueues {
                     .to_owned(),
             )
         };
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         let first = {
             let mut queues = lock(&self.0);
-            let mut line = match queues.entry(place) {
-                btree_map::Entry::Occupied(line) => line,
-                btree_map::Entry::Vacant(line) => {
-                    let turn = run_first_batch(service.clone(), line.key().clone(), wish);
-                    let turn = DetachOnDrop::new(service.world().clone(), turn);
-                    line.insert(Queue {
-                        first: Some(turn.handle()),
+            let mut queue = match queues.entry(partition) {
+                btree_map::Entry::Occupied(queue) => queue,
+                btree_map::Entry::Vacant(queue) => {
+                    let batch = run_first_batch(service.clone(), queue.key().clone(), request);
+                    let batch = DetachOnDrop::new(service.world().clone(), batch);
+                    queue.insert(Queue {
+                        first: Some(batch.handle()),
                         ..Queue::default()
                     });
-                    return Either::Left(turn.map(move |told| told.unwrap_or_else(given_up)));
+                    return Either::Left(batch.map(move |result| result.unwrap_or_else(given_up)));
                 }
             };
-            let line = line.get_mut();
-            if line.waiting.len() < WAITING_MAX {
-                line.waiting.push(Waiting {
-                    wish,
+            let queue = queue.get_mut();
+            if queue.waiting.len() < WAITING_MAX {
+                queue.waiting.push(QueuedRequest {
+                    request,
                     deadline,
-                    tell,
+                    reply_tx,
                 });
             } else {
                 let why = "too many counter updates are queued for this partition".to_owned();
                 // The receiver is still in scope.
-                let _ = tell.send(IncrementResult::Refused(why));
+                let _ = reply_tx.send(IncrementResult::Refused(why));
             }
-            line.first.take()
+            queue.first.take()
         };
         if let Some(first) = first {
             // Other requests now depend on the first batch.
             first.detach();
         }
-        Either::Right(told.map(move |told| told.unwrap_or_else(|_| given_up())))
+        Either::Right(reply_rx.map(move |result| result.unwrap_or_else(|_| given_up())))
     }
 
     /// Takes the next batch of a partition, up to [`BATCH_ROWS_MAX`] rows. If it is empty, removes the queue.
-    fn next(&self, place: &Place, now: Monotonic) -> Vec<Waiting> {
+    fn next(&self, partition: &PartitionId, now: Monotonic) -> Vec<QueuedRequest> {
         let mut queues = lock(&self.0);
-        let Some(line) = queues.get_mut(place) else {
+        let Some(queue) = queues.get_mut(partition) else {
             return Vec::new();
         };
         // Drop requests that have timed out or been abandoned, without applying them.
-        let is_late = |one: &Waiting| one.deadline.remaining(now).is_zero();
-        line.waiting
-            .retain(|one| !is_late(one) && !one.tell.is_closed());
+        let is_late = |one: &QueuedRequest| one.deadline.remaining(now).is_zero();
+        queue
+            .waiting
+            .retain(|one| !is_late(one) && !one.reply_tx.is_closed());
         let (mut rows, mut names) = (0, BTreeSet::new());
-        let fits = |one: &&Waiting| {
+        let fits = |one: &&QueuedRequest| {
             // The second attempt of an operation must see the record of the first.
-            let name = one.wish.attempt().map(|attempt| attempt.operation);
+            let name = one.request.attempt().map(|attempt| attempt.operation);
             let is_first = name.is_none_or(|name| names.insert(name));
             let has_room = rows < BATCH_ROWS_MAX && is_first;
-            rows += match &one.wish {
+            rows += match &one.request {
                 IncrementRequest::Count(increments, _) => increments.suffixes().count(),
                 IncrementRequest::Promise(..) => 1,
             };
             has_room
         };
-        let count = line.waiting.iter().take_while(fits).count();
-        let waiting: Vec<Waiting> = line.waiting.drain(..count).collect();
+        let count = queue.waiting.iter().take_while(fits).count();
+        let waiting: Vec<QueuedRequest> = queue.waiting.drain(..count).collect();
         if waiting.is_empty() {
-            queues.remove(place);
+            queues.remove(partition);
         }
         waiting
     }
@@ -158,16 +159,20 @@ impl BatchQueues {
 /// Executes the first request, and spawns a task for the requests that were queued meanwhile.
 async fn run_first_batch<W: World>(
     service: CounterService<W>,
-    place: Place,
-    wish: IncrementRequest,
+    partition: PartitionId,
+    request: IncrementRequest,
 ) -> IncrementResult {
-    let told = run_batch(&service, &place, &[wish]).await.pop();
-    let waiting = service.inner().counters.queues.next(&place, service.now());
+    let result = run_batch(&service, &partition, &[request]).await.pop();
+    let waiting = service
+        .inner()
+        .counters
+        .queues
+        .next(&partition, service.now());
     if !waiting.is_empty() {
         let world = service.world().clone();
-        world.spawn(run_batches(service, place, waiting));
+        world.spawn(run_batches(service, partition, waiting));
     }
-    told.unwrap_or_else(|| {
+    result.unwrap_or_else(|| {
         IncrementResult::Failed(
             "internal error: the counter update ended without a result".to_owned(),
         )
@@ -175,31 +180,41 @@ async fn run_first_batch<W: World>(
 }
 
 /// Executes batches until the partition's queue is empty.
-async fn run_batches<W: World>(service: CounterService<W>, place: Place, first: Vec<Waiting>) {
+async fn run_batches<W: World>(
+    service: CounterService<W>,
+    partition: PartitionId,
+    first: Vec<QueuedRequest>,
+) {
     let mut waiting = first;
     while !waiting.is_empty() {
-        let (wishes, tells): (Vec<IncrementRequest>, Vec<_>) =
-            waiting.into_iter().map(|one| (one.wish, one.tell)).unzip();
-        let told = run_batch(&service, &place, &wishes).await;
-        for (tell, told) in tells.into_iter().zip(told) {
+        let (requests, senders): (Vec<IncrementRequest>, Vec<_>) = waiting
+            .into_iter()
+            .map(|one| (one.request, one.reply_tx))
+            .unzip();
+        let results = run_batch(&service, &partition, &requests).await;
+        for (reply_tx, result) in senders.into_iter().zip(results) {
             // The caller may have been dropped.
-            let _ = tell.send(told);
+            let _ = reply_tx.send(result);
         }
-        waiting = service.inner().counters.queues.next(&place, service.now());
+        waiting = service
+            .inner()
+            .counters
+            .queues
+            .next(&partition, service.now());
     }
 }
 
 /// Executes one batch, and returns the result of each request.
 async fn run_batch<W: World>(
     service: &CounterService<W>,
-    place: &Place,
-    wishes: &[IncrementRequest],
+    partition: &PartitionId,
+    requests: &[IncrementRequest],
 ) -> Vec<IncrementResult> {
     let counted = async {
         loop {
             let epoch = service.epoch();
-            match count(service, place, wishes).await {
-                Ok(told) => return Ok(told),
+            match count(service, partition, requests).await {
+                Ok(results) => return Ok(results),
                 Err(BatchError::Failed(why)) => return Err(why),
                 Err(BatchError::Truncated) => {
                     service
@@ -218,7 +233,9 @@ async fn run_batch<W: World>(
     outcome.unwrap_or_else(|why| {
         // The write may or may not have been applied, so the cache is invalid.
         service.inner().counters.known.forget();
-        let failed = wishes.iter().map(|_| IncrementResult::Failed(why.clone()));
+        let failed = requests
+            .iter()
+            .map(|_| IncrementResult::Failed(why.clone()));
         failed.collect()
     })
 }
@@ -247,15 +264,15 @@ enum Decision {
     /// None: the operation was applied before.
     WasCounted,
     /// None: the idempotency key was used for a different update.
-    Misnamed,
+    KeyReused,
     /// None: the request is too late, or cannot be checked.
     Refuse(&'static str),
 }
 
 /// This node's own shards before a batch.
-enum Before {
+enum PreviousShards {
     /// From the cache, in the order of the increments.
-    Known(Vec<Shard>),
+    Cached(Vec<Shard>),
     /// From a read: the live rows that contain the shards.
     Read(BTreeMap<Bytes, Row>),
 }
@@ -263,10 +280,10 @@ enum Before {
 /// Applies the increments and promises of a batch, and makes them durable locally (**CO2**).
 async fn count<W: World>(
     service: &CounterService<W>,
-    place: &Place,
-    wishes: &[IncrementRequest],
+    partition: &PartitionId,
+    requests: &[IncrementRequest],
 ) -> Result<Vec<IncrementResult>, BatchError> {
-    let (table, key) = place;
+    let (table, key) = partition;
     let metadata = service.current_metadata();
     let schema = metadata.table_by_id(*table);
     let dropped = || BatchError::Failed("the table has been dropped".to_owned());
@@ -277,22 +294,22 @@ async fn count<W: World>(
     let mut era = current_era();
     let sum;
     // Avoid copying in the common case of a single request.
-    let mut increments = if let [IncrementRequest::Count(one, _)] = wishes {
+    let mut increments = if let [IncrementRequest::Count(one, _)] = requests {
         one
     } else {
-        sum = Increments::sum(wishes.iter().filter_map(IncrementRequest::increments));
+        sum = Increments::sum(requests.iter().filter_map(IncrementRequest::increments));
         &sum
     };
-    let has_names = wishes.iter().any(|wish| wish.attempt().is_some());
-    let known_shards = if has_names {
+    let has_idempotency_keys = requests.iter().any(|request| request.attempt().is_some());
+    let known_shards = if has_idempotency_keys {
         None
     } else {
-        known.of(era, place, increments)
+        known.of(era, partition, increments)
     };
     let before = if let Some(known) = known_shards {
-        Before::Known(known)
+        PreviousShards::Cached(known)
     } else {
-        let command = || read_command(service, schema, key, increments, wishes);
+        let command = || read_command(service, schema, key, increments, requests);
         let mut rows = read(service, command()).await.map_err(BatchError::Failed)?;
         if may_be_deleted(service, &rows, increments, era) {
             let counters_only = read_command(service, schema, key, increments, &[]);
@@ -306,7 +323,7 @@ async fn count<W: World>(
             era = current_era();
             rows = read(service, command()).await.map_err(BatchError::Failed)?;
         }
-        Before::Read(rows)
+        PreviousShards::Read(rows)
     };
     // If this node has lost the partition meanwhile, the rows may have been cleared before they were read.
     let replicas = service
@@ -315,42 +332,42 @@ async fn count<W: World>(
     if !replicas.is_some_and(|set| set.is_natural(service.me())) {
         let refused =
             || IncrementResult::Refused("this node is not a replica of the partition".to_owned());
-        return Ok(wishes.iter().map(|_| refused()).collect());
+        return Ok(requests.iter().map(|_| refused()).collect());
     }
-    let decisions = decide(service, wishes, &before);
+    let decisions = decide(service, requests, &before);
     let counted_alone;
     if decisions
         .iter()
         .any(|decision| *decision != Decision::Count)
     {
-        let both = wishes.iter().zip(&decisions);
+        let both = requests.iter().zip(&decisions);
         let chosen = both.filter(|(_, decision)| **decision == Decision::Count);
-        counted_alone = Increments::sum(chosen.filter_map(|(wish, _)| wish.increments()));
+        counted_alone = Increments::sum(chosen.filter_map(|(request, _)| request.increments()));
         increments = &counted_alone;
     }
-    let turn = Batch {
+    let batch = Batch {
         service,
         epoch: metadata.epoch,
-        place,
+        partition,
         era,
         increments,
-        records: records(service, wishes, &decisions),
+        records: records(service, requests, &decisions),
     };
-    let written = turn.write(&before).await?;
-    let told = wishes.iter().zip(decisions).map(|(wish, decision)| {
+    let written = batch.write(&before).await?;
+    let results = requests.iter().zip(decisions).map(|(request, decision)| {
         match decision {
             Decision::Promise => IncrementResult::Promised,
             Decision::Refuse(why) => IncrementResult::Refused(why.to_owned()),
-            Decision::Misnamed => IncrementResult::Failed(
+            Decision::KeyReused => IncrementResult::Failed(
                 "the idempotency key was already used for a different counter update".to_owned(),
             ),
-            Decision::Count if wishes.len() == 1 => IncrementResult::Counted(written.clone()),
+            Decision::Count if requests.len() == 1 => IncrementResult::Counted(written.clone()),
             // Each request replicates only its own rows.
-            Decision::Count => IncrementResult::Counted(wish.part_of(&written).into()),
-            Decision::WasCounted => match (wish, &before) {
-                (IncrementRequest::Count(..), Before::Read(rows)) => {
+            Decision::Count => IncrementResult::Counted(request.part_of(&written).into()),
+            Decision::WasCounted => match (request, &before) {
+                (IncrementRequest::Count(..), PreviousShards::Read(rows)) => {
                     let mut mutation = Mutation::new(*table, metadata.epoch, key.clone());
-                    for suffix in wish.suffixes() {
+                    for suffix in request.suffixes() {
                         if let Some(row) = rows.get(&suffix) {
                             mutation.insert(suffix, row);
                         }
@@ -361,17 +378,17 @@ async fn count<W: World>(
             },
         }
     });
-    Ok(told.collect())
+    Ok(results.collect())
 }
 
 /// Decides the action for each request. Requests without an idempotency key are always applied.
 fn decide<W: World>(
     service: &CounterService<W>,
-    wishes: &[IncrementRequest],
-    before: &Before,
+    requests: &[IncrementRequest],
+    before: &PreviousShards,
 ) -> Vec<Decision> {
-    let decide = |wish: &IncrementRequest| {
-        let Some(attempt) = wish.attempt() else {
+    let decide = |request: &IncrementRequest| {
+        let Some(attempt) = request.attempt() else {
             return Decision::Count;
         };
         let Ok(named_at) = operation::judge(attempt.operation, service.world().unix_micros())
@@ -380,12 +397,12 @@ fn decide<W: World>(
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
         let record = match before {
-            Before::Read(rows) => Record::of(rows.get(&suffix)),
-            Before::Known(_) => Record::default(),
+            PreviousShards::Read(rows) => Record::of(rows.get(&suffix)),
+            PreviousShards::Cached(_) => Record::default(),
         };
-        match wish {
-            _ if record.counted == Some(wish.digest()) => Decision::WasCounted,
-            _ if record.counted.is_some() => Decision::Misnamed,
+        match request {
+            _ if record.counted == Some(request.digest()) => Decision::WasCounted,
+            _ if record.counted.is_some() => Decision::KeyReused,
             _ if named_at < service.inner().counters.remembers_since(service.world()) => {
                 Decision::Refuse(
                     "this node may have lost its record of an earlier attempt with this idempotency key",
@@ -398,29 +415,29 @@ fn decide<W: World>(
             }
         }
     };
-    wishes.iter().map(decide).collect()
+    requests.iter().map(decide).collect()
 }
 
 /// Returns the records for the attempts that are applied or promised.
 fn records<W: World>(
     service: &CounterService<W>,
-    wishes: &[IncrementRequest],
+    requests: &[IncrementRequest],
     decisions: &[Decision],
 ) -> Vec<Entry> {
     let now = service.now_in_seconds();
-    let record = |(wish, decision): (&IncrementRequest, &Decision)| {
-        let attempt = wish.attempt()?;
+    let record = |(request, decision): (&IncrementRequest, &Decision)| {
+        let attempt = request.attempt()?;
         let counted = match decision {
-            Decision::Count => Some(wish.digest()),
+            Decision::Count => Some(request.digest()),
             Decision::Promise => None,
-            Decision::WasCounted | Decision::Misnamed | Decision::Refuse(_) => return None,
+            Decision::WasCounted | Decision::KeyReused | Decision::Refuse(_) => return None,
         };
         Some(Entry {
             suffix: row_suffix(&operation::clustering(attempt.operation)),
             fragment: attempt.record(counted, now).encode(),
         })
     };
-    let mut records: Vec<Entry> = wishes.iter().zip(decisions).filter_map(record).collect();
+    let mut records: Vec<Entry> = requests.iter().zip(decisions).filter_map(record).collect();
     records.sort_by(|a, b| a.suffix.cmp(&b.suffix));
     records
 }
@@ -430,7 +447,7 @@ struct Batch<'t, W: World> {
     service: &'t CounterService<W>,
     /// The epoch of the metadata under which the batch was evaluated.
     epoch: Epoch,
-    place: &'t Place,
+    partition: &'t PartitionId,
     era: Era,
     increments: &'t Increments,
     /// The records of operations, in order. They sort after all rows.
@@ -439,30 +456,30 @@ struct Batch<'t, W: World> {
 
 impl<W: World> Batch<'_, W> {
     /// Adds the increments to the previous shards, and makes the result durable locally.
-    async fn write(&self, before: &Before) -> Result<EncodedMutation, EngineError> {
+    async fn write(&self, before: &PreviousShards) -> Result<EncodedMutation, EngineError> {
         let counters = &self.service.inner().counters;
         let leader = &self.era.leader();
         // This is later than every timestamp that the node has observed, including those of deletions.
         let now = self.service.next_timestamp().micros();
         let shards = match before {
-            Before::Known(known) => {
+            PreviousShards::Cached(known) => {
                 let mut known = known.iter().copied();
                 self.increments.shards_after(|_, _| known.next(), now)
             }
-            Before::Read(rows) => {
+            PreviousShards::Read(rows) => {
                 let own =
                     |suffix: &Bytes, column| Shard::of_leader(rows.get(suffix)?, column, leader);
                 self.increments.shards_after(own, now)
             }
         };
-        let (table, key) = self.place;
+        let (table, key) = self.partition;
         let mut mutation = shards.to_mutation((*table, self.epoch, key.clone()), leader);
         mutation.entries.extend(self.records.iter().cloned());
         let mutation = EncodedMutation::from(mutation);
         if !mutation.entries.is_empty() {
             self.service.engine().apply(mutation.clone()).await?;
         }
-        counters.known.keep(self.era, self.place, &shards);
+        counters.known.keep(self.era, self.partition, &shards);
         Ok(mutation)
     }
 }
@@ -492,9 +509,9 @@ fn read_command<W: World>(
     schema: &TableSchema,
     key: &Bytes,
     increments: &Increments,
-    wishes: &[IncrementRequest],
+    requests: &[IncrementRequest],
 ) -> ReadCommand {
-    let attempts = wishes.iter().filter_map(IncrementRequest::attempt);
+    let attempts = requests.iter().filter_map(IncrementRequest::attempt);
     let records = attempts.map(|attempt| Slice::point(&operation::clustering(attempt.operation)));
     let mut slices: Vec<Slice> = increments
         .suffixes()
@@ -598,27 +615,27 @@ mod tests {
 
     #[test]
     fn expired_increments_leave_the_queue_and_attempts_run_one_at_a_time() {
-        let place = (TableId(Uuid::nil()), Bytes::from_static(b"k"));
+        let partition = (TableId(Uuid::nil()), Bytes::from_static(b"k"));
         let (mut waiting, mut receivers) = (Vec::new(), Vec::new());
         for (name, deadline) in [(1, 5), (2, 20), (2, 20), (3, 20)] {
             let attempt = Attempt {
                 operation: Uuid::from_u128(name),
                 ballot: None,
             };
-            let (tell, told) = oneshot::channel();
-            receivers.push(told);
-            waiting.push(Waiting {
-                wish: IncrementRequest::Promise(Increments::sum([].iter()), attempt),
+            let (reply_tx, reply_rx) = oneshot::channel();
+            receivers.push(reply_rx);
+            waiting.push(QueuedRequest {
+                request: IncrementRequest::Promise(Increments::sum([].iter()), attempt),
                 deadline: Deadline(Monotonic(deadline)),
-                tell,
+                reply_tx,
             });
         }
-        let line = Queue {
+        let queue = Queue {
             waiting,
             first: None,
         };
-        let queues = BatchQueues(Mutex::new(BTreeMap::from([(place.clone(), line)])));
-        let next = || queues.next(&place, Monotonic(10)).len();
+        let queues = BatchQueues(Mutex::new(BTreeMap::from([(partition.clone(), queue)])));
+        let next = || queues.next(&partition, Monotonic(10)).len();
         assert_eq!([next(), next(), next()], [1, 2, 0]);
         assert!(queues.0.lock().unwrap().is_empty());
     }

@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 
 /// The table and the key of a partition.
-pub(super) type Place = (TableId, Bytes);
+pub(super) type PartitionId = (TableId, Bytes);
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The capacity of each of the cache's two generations.
@@ -22,7 +22,7 @@ const HALF_MAX: usize = 32_768;
 const KEY_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub(super) struct KnownShards {
+pub(super) struct ShardCache {
     deletions: AtomicU64,
     halves: Mutex<Halves>,
 }
@@ -56,7 +56,7 @@ impl Era {
     }
 }
 
-impl KnownShards {
+impl ShardCache {
     /// Returns the current era for a shard id and a table that was last truncated at this epoch.
     pub(super) fn era(&self, leader: [u8; 16], truncated: Epoch) -> Era {
         Era {
@@ -72,10 +72,15 @@ impl KnownShards {
     }
 
     /// Returns the shards of these counters in order, if all are cached.
-    pub(super) fn of(&self, era: Era, place: &Place, of: &Increments) -> Option<Vec<Shard>> {
+    pub(super) fn of(
+        &self,
+        era: Era,
+        partition: &PartitionId,
+        of: &Increments,
+    ) -> Option<Vec<Shard>> {
         let halves = lock(&self.halves);
         let known = |(suffix, column, _)| {
-            let key = key_of(place, suffix, column)?;
+            let key = key_of(partition, suffix, column)?;
             let mut known = halves.younger.get(&key);
             known = known.or_else(|| halves.older.get(&key));
             known.filter(|known| known.era == era)
@@ -84,10 +89,10 @@ impl KnownShards {
     }
 
     /// Caches the shards that were written.
-    pub(super) fn keep(&self, era: Era, place: &Place, counted: &Shards) {
+    pub(super) fn keep(&self, era: Era, partition: &PartitionId, counted: &Shards) {
         let mut halves = lock(&self.halves);
         for (suffix, column, shard) in counted.iter() {
-            let Some(key) = key_of(place, suffix, column) else {
+            let Some(key) = key_of(partition, suffix, column) else {
                 continue;
             };
             if halves.younger.len() >= HALF_MAX {
@@ -100,7 +105,7 @@ impl KnownShards {
 }
 
 /// Returns the cache key of a shard. It is a copy, so that the request's buffer is not retained.
-fn key_of((table, key): &Place, suffix: &Bytes, column: ColumnId) -> Option<Box<[u8]>> {
+fn key_of((table, key): &PartitionId, suffix: &Bytes, column: ColumnId) -> Option<Box<[u8]>> {
     let length = key.len() + suffix.len();
     if length > KEY_BYTES_MAX {
         return None;

@@ -79,14 +79,14 @@ impl<W: World> ViewService<W> {
 
     async fn build(&self, view: TableId, progress: &mut Progress) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
-        let pointing = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
-        let Some(left) = pointing.view().unbuilt() else {
+        let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
+        let Some(left) = mapping.view().unbuilt() else {
             return Ok(());
         };
-        self.drain_replicas(&metadata, pointing.base()).await?;
-        self.build_from_pending_replicas(&metadata, pointing, left)
+        self.drain_replicas(&metadata, mapping.base()).await?;
+        self.build_from_pending_replicas(&metadata, mapping, left)
             .await?;
-        let created = pointing.view().created;
+        let created = mapping.view().created;
         let is_own = progress.created.replace(created) == Some(created);
         progress
             .after
@@ -148,17 +148,17 @@ impl<W: World> ViewService<W> {
     pub(super) async fn build_from_pending_replicas(
         &self,
         metadata: &Arc<Metadata>,
-        pointing: ViewMapping<'_>,
+        mapping: ViewMapping<'_>,
         unbuilt: TokenRange,
     ) -> Result<(), RequestError> {
-        for (range, set) in metadata.ranges_of(pointing.base()) {
+        for (range, set) in metadata.ranges_of(mapping.base()) {
             let Some(range) = range.intersection(unbuilt) else {
                 continue;
             };
             let hosts = set.all().map(|replica| replica.host_id);
             let pending: Vec<HostId> = hosts.filter(|host| !set.is_natural(*host)).collect();
             for host in pending {
-                let mut command = self.page_command(pointing.base(), range, None);
+                let mut command = self.page_command(mapping.base(), range, None);
                 command.epoch = metadata.epoch;
                 loop {
                     let deadline = Deadline(self.now().after(self.config().range_timeout));
@@ -166,7 +166,7 @@ impl<W: World> ViewService<W> {
                     let page = page.map_err(|failure| {
                         RequestError::Server(self.name_peer_in(host, failure).message)
                     })?;
-                    self.write_entries(metadata, pointing, &page, command.now)
+                    self.write_entries(metadata, mapping, &page, command.now)
                         .await?;
                     command.after = page.stopped_at;
                     if command.after.is_none() {
@@ -186,12 +186,12 @@ impl<W: World> ViewService<W> {
         after: Option<Position>,
     ) -> Result<Option<Position>, RequestError> {
         let metadata = self.current_metadata();
-        let pointing = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
+        let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
         let now = self.expiry_time();
         let page = self
-            .page_of(&metadata, pointing.base(), range, after)
+            .page_of(&metadata, mapping.base(), range, after)
             .await?;
-        self.write_entries(&metadata, pointing, &page, now).await?;
+        self.write_entries(&metadata, mapping, &page, now).await?;
         Ok(page.stopped_at)
     }
 
@@ -199,27 +199,27 @@ impl<W: World> ViewService<W> {
     async fn write_entries(
         &self,
         metadata: &Arc<Metadata>,
-        pointing: ViewMapping<'_>,
+        mapping: ViewMapping<'_>,
         page: &DataReply,
         now: NowInSeconds,
     ) -> Result<(), RequestError> {
-        let (clock, mut pointers) = (self.next_timestamp().micros(), Vec::new());
+        let (clock, mut view_entries) = (self.next_timestamp().micros(), Vec::new());
         for partition in &page.partitions {
             let live = live_rows(partition, now);
             let live = live.map_err(|damage| RequestError::Server(damage.to_string()))?;
             for (clustering, row) in live.rows {
                 let key = partition.key.clone();
-                match pointing.pointer(RowKey { key, clustering }, &row, clock) {
-                    Ok(pointer) => pointers.extend(pointer),
+                match mapping.pointer(RowKey { key, clustering }, &row, clock) {
+                    Ok(view_entry) => view_entries.extend(view_entry),
                     Err(why) => {
                         tracing::warn!(%why, "skipping a row that cannot be stored in the materialized view");
                     }
                 }
             }
         }
-        let level = every_replica(metadata, pointing.table());
+        let level = every_replica(metadata, mapping.table());
         self.writer()
-            .write_view_entries(metadata, pointers, level)
+            .write_view_entries(metadata, view_entries, level)
             .await
     }
 

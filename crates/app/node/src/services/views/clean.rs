@@ -34,11 +34,11 @@ impl<W: World> ViewService<W> {
     /// lose against its row.
     pub(super) fn deleted(
         &self,
-        pointing: ViewMapping<'_>,
-        pointer: &ViewEntry,
+        mapping: ViewMapping<'_>,
+        view_entry: &ViewEntry,
         closed: Option<i64>,
     ) -> Option<ViewEntry> {
-        let grace = Duration::from_secs(self.replica().grace_secs(pointing.base()).into());
+        let grace = Duration::from_secs(self.replica().grace_secs(mapping.base()).into());
         // While ranges move, the effective `gc_grace_seconds` is at least the hint window.
         let age = grace + self.config().hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
@@ -47,7 +47,7 @@ impl<W: World> ViewService<W> {
         // A tombstone in the future could outlive that of the row, and hide the entries of writes that win
         // afterwards.
         let until = closed.map_or(settled, |closed| closed.max(settled).min(now));
-        pointer.deleted(until, self.now_in_seconds())
+        view_entry.deleted(until, self.now_in_seconds())
     }
 
     /// Checks and deletes stale entries of one view in the background, while the read continues.
@@ -70,29 +70,29 @@ impl<W: World> ViewService<W> {
     async fn clean(
         &self,
         metadata: &Arc<Metadata>,
-        pointers: Vec<ViewEntry>,
+        view_entries: Vec<ViewEntry>,
     ) -> Result<(), RequestError> {
-        let view = pointers.first().map(|first| first.view);
-        let Some(pointing) = view.and_then(|view| ViewMapping::of(metadata, view)) else {
+        let view = view_entries.first().map(|first| first.view);
+        let Some(mapping) = view.and_then(|view| ViewMapping::of(metadata, view)) else {
             return Ok(());
         };
-        let of_base = &self.read_of_all(metadata, pointing.base());
+        let of_base = &self.read_of_all(metadata, mapping.base());
         let now = self.expiry_time();
-        let judge = |pointer: ViewEntry| async move {
+        let check = |view_entry: ViewEntry| async move {
             Ok::<_, RequestError>(
                 match self
-                    .look_up_base_row(pointing, of_base, &pointer, now)
+                    .look_up_base_row(mapping, of_base, &view_entry, now)
                     .await?
                     .0
                 {
                     ViewLookup::Row(_) => None,
-                    ViewLookup::Stale(closed) => self.deleted(pointing, &pointer, closed),
+                    ViewLookup::Stale(closed) => self.deleted(mapping, &view_entry, closed),
                 },
             )
         };
-        let judged = stream::iter(pointers).map(judge).buffered(ROWS_AT_ONCE);
-        let judged: Vec<Option<ViewEntry>> = judged.try_collect().await?;
-        let deletions = view::mutations(metadata, judged.into_iter().flatten().collect());
+        let checked = stream::iter(view_entries).map(check).buffered(ROWS_AT_ONCE);
+        let checked: Vec<Option<ViewEntry>> = checked.try_collect().await?;
+        let deletions = view::mutations(metadata, checked.into_iter().flatten().collect());
         let deletions = deletions
             .into_iter()
             .flat_map(|one| self.split_mutation(one));
@@ -121,12 +121,13 @@ impl<W: World> ViewService<W> {
             // A slow round does not cause later ones to be skipped.
             round = (round + 1).max(round_now().saturating_sub(ROUNDS));
             let metadata = self.current_metadata();
-            let turns = (round..).zip(metadata.ranges());
-            let turns = turns.filter_map(|(turn, range)| (turn % ROUNDS == 0).then_some(range));
-            let turns: Vec<TokenRange> = turns.collect();
+            let due_ranges = (round..).zip(metadata.ranges());
+            let due_ranges = due_ranges
+                .filter_map(|(position, range)| (position % ROUNDS == 0).then_some(range));
+            let due_ranges: Vec<TokenRange> = due_ranges.collect();
             let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
             for table in views {
-                for range in turns.iter().copied() {
+                for range in due_ranges.iter().copied() {
                     if self.is_first_live_replica(table, range)
                         && let Err(error) = self.clean_range(table.id, range).await
                     {
@@ -146,12 +147,12 @@ impl<W: World> ViewService<W> {
         let mut after = None;
         loop {
             let (begun, metadata) = (self.now(), self.current_metadata());
-            let pointing = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
+            let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
             let page = self
-                .page_of(&metadata, pointing.table(), range, after)
+                .page_of(&metadata, mapping.table(), range, after)
                 .await?;
-            let pointers = pointing.found(&page, self.now_in_seconds())?;
-            self.clean(&metadata, pointers).await?;
+            let view_entries = mapping.found(&page, self.now_in_seconds())?;
+            self.clean(&metadata, view_entries).await?;
             after = page.stopped_at;
             if after.is_none() {
                 return Ok(());

@@ -18,12 +18,12 @@ use std::sync::Arc;
 /// The number of base rows that are read concurrently.
 pub(super) const ROWS_AT_ONCE: usize = 32;
 /// The maximum number of entries per read. Looking up their rows takes a fraction of the time for a page.
-const POINTERS_MAX: u32 = 512;
+const ENTRIES_MAX: u32 = 512;
 /// The number of entries read when few rows per partition are wanted. Looking up more would be wasted.
 const ENTRIES_FEW: u32 = 32;
 
 /// Returns an empty memory reservation for the request.
-type Holding<'a> = &'a (dyn Fn() -> Held + Sync);
+type NewReservation<'a> = &'a (dyn Fn() -> Held + Sync);
 
 impl<W: World> ViewService<W> {
     /// Like `Reader::read`, for a view.
@@ -31,12 +31,12 @@ impl<W: World> ViewService<W> {
         &self,
         request: &ReadRequest,
         mut command: ReadCommand,
-        holding: Holding<'_>,
+        new_reservation: NewReservation<'_>,
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         let mut of_view = self.when_built(request).await?;
         let metadata = Arc::clone(&of_view.metadata);
-        let pointing = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
-        let base = metadata.table_by_id(pointing.base().id);
+        let mapping = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
+        let base = metadata.table_by_id(mapping.base().id);
         let of_base = ReadRequest {
             table: Arc::clone(base.ok_or_else(dropped)?),
             ..of_view.clone()
@@ -51,21 +51,22 @@ impl<W: World> ViewService<W> {
         // The view's replicas can neither filter nor count rows.
         command.choice = None;
         let limits = &mut command.limits;
-        let rows_max = limits.rows_per_partition.clamp(ENTRIES_FEW, POINTERS_MAX);
+        let rows_max = limits.rows_per_partition.clamp(ENTRIES_FEW, ENTRIES_MAX);
         (limits.rows, limits.rows_per_partition) = (limits.rows.clamp(1, rows_max), u32::MAX);
         let mut receipt = None;
         loop {
-            let (pointers, part) = self.reader().read(&of_view, command.clone()).await?;
-            let followed = self.follow_all(pointing, &of_base, &command, pointers, holding);
+            let (view_entries, part) = self.reader().read(&of_view, command.clone()).await?;
+            let followed =
+                self.follow_all(mapping, &of_base, &command, view_entries, new_reservation);
             let (reply, parts) = followed.await?;
             receipt = Receipt::sum(Receipt::sum(receipt, part), parts);
             // Grow the page, so that a read of one row does not step through many stale entries one by one.
-            let goes_on = reply.partitions.is_empty() && command.limits.rows < POINTERS_MAX;
+            let goes_on = reply.partitions.is_empty() && command.limits.rows < ENTRIES_MAX;
             let Some(stopped_at) = reply.stopped_at.clone().filter(|_| goes_on) else {
                 return Ok((reply, receipt));
             };
             command.after = Some(stopped_at);
-            command.limits.rows = (command.limits.rows * 4).min(POINTERS_MAX);
+            command.limits.rows = (command.limits.rows * 4).min(ENTRIES_MAX);
         }
     }
 
@@ -77,8 +78,8 @@ impl<W: World> ViewService<W> {
         loop {
             let seen = self.last_change();
             let metadata = self.current_metadata();
-            let pointing = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
-            let Some(left) = pointing.view().unbuilt() else {
+            let mapping = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
+            let Some(left) = mapping.view().unbuilt() else {
                 return Ok(ReadRequest {
                     metadata,
                     ..request.clone()
@@ -101,42 +102,42 @@ impl<W: World> ViewService<W> {
     /// Looks up the base rows of a reply's entries, up to the size limit of a reply.
     async fn follow_all(
         &self,
-        pointing: ViewMapping<'_>,
+        mapping: ViewMapping<'_>,
         of_base: &ReadRequest,
         command: &ReadCommand,
-        pointers: DataReply,
-        holding: Holding<'_>,
+        view_entries: DataReply,
+        new_reservation: NewReservation<'_>,
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
-        let follow = |pointer: ViewEntry| async move {
+        let follow = |view_entry: ViewEntry| async move {
             let (followed, part) = self
-                .look_up_base_row(pointing, of_base, &pointer, command.now)
+                .look_up_base_row(mapping, of_base, &view_entry, command.now)
                 .await?;
-            let mut held = holding();
+            let mut held = new_reservation();
             if let ViewLookup::Row(entry) = &followed {
                 held.resize(entry.fragment.len())?;
             }
-            Ok::<_, RequestError>((pointer, followed, part, held))
+            Ok::<_, RequestError>((view_entry, followed, part, held))
         };
-        let found = pointing.found(&pointers, command.now)?;
+        let found = mapping.found(&view_entries, command.now)?;
         let mut all = stream::iter(found).map(follow).buffered(ROWS_AT_ONCE);
         let mut reply = DataReply {
-            stopped_at: pointers.stopped_at,
+            stopped_at: view_entries.stopped_at,
             ..DataReply::default()
         };
         let (mut receipt, mut bytes, mut stale) = (None, 0, Vec::new());
         while let Some(next) = all.next().await {
-            let (pointer, followed, part, _held) = next?;
+            let (view_entry, followed, part, _held) = next?;
             receipt = Receipt::sum(receipt, part);
             match followed {
                 ViewLookup::Stale(closed) => {
-                    let deleted = self.deleted(pointing, &pointer, closed);
-                    stale.extend(deleted.map(|_| pointer));
+                    let deleted = self.deleted(mapping, &view_entry, closed);
+                    stale.extend(deleted.map(|_| view_entry));
                 }
                 ViewLookup::Row(entry) => {
                     bytes += entry.fragment.len();
-                    add_row(&mut reply, &pointer.place, entry);
+                    add_row(&mut reply, &view_entry.place, entry);
                     if bytes >= command.limits.reply_bytes as usize {
-                        reply.stopped_at = Some(after(pointer.place));
+                        reply.stopped_at = Some(after(view_entry.place));
                         break;
                     }
                 }
@@ -149,19 +150,19 @@ impl<W: World> ViewService<W> {
     /// Reads the base row of an entry.
     pub(super) async fn look_up_base_row(
         &self,
-        pointing: ViewMapping<'_>,
+        mapping: ViewMapping<'_>,
         of_base: &ReadRequest,
-        pointer: &ViewEntry,
+        view_entry: &ViewEntry,
         now: NowInSeconds,
     ) -> Result<(ViewLookup, Option<Receipt>), RequestError> {
-        let (base, RowKey { key, clustering }) = (pointing.base(), &pointer.target);
+        let (base, RowKey { key, clustering }) = (mapping.base(), &view_entry.target);
         let target = ReadTarget::Partition(key.clone());
         let command = ReadCommand {
             slices: vec![Slice::point(clustering)],
             ..ReadCommand::all_of((base.id, base.epoch), target, now, u32::MAX)
         };
         let (reply, receipt) = self.reader().read(of_base, command).await?;
-        Ok((pointing.follow(pointer, &reply, now)?, receipt))
+        Ok((mapping.follow(view_entry, &reply, now)?, receipt))
     }
 }
 

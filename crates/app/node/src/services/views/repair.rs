@@ -22,10 +22,10 @@ impl<W: World> ViewService<W> {
         let metadata = self.current_metadata();
         let mut ranges = Vec::new();
         for (view, _) in metadata.views() {
-            let Some(pointing) = ViewMapping::of(&metadata, view.id) else {
+            let Some(mapping) = ViewMapping::of(&metadata, view.id) else {
                 continue;
             };
-            let ids = [view.id, pointing.base().id];
+            let ids = [view.id, mapping.base().id];
             if tables.iter().any(|table| ids.contains(&table.id)) {
                 ranges.extend(metadata.ranges().into_iter().map(|range| (view.id, range)));
             }

@@ -96,7 +96,7 @@ async fn under(cluster: &TestCluster, value: i32) -> Vec<i32> {
 }
 
 /// Returns the number of entries of `ks.by_v` on the first node.
-async fn pointers(cluster: &TestCluster) -> usize {
+async fn entry_count(cluster: &TestCluster) -> usize {
     let node = cluster.node(1);
     let (metadata, now) = (node.current_metadata(), node.context().now_in_seconds());
     let view = metadata.table("ks", "by_v").unwrap().id;
@@ -229,12 +229,12 @@ fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
         run(cluster, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0").await;
         cluster.set_up(3, false);
         assert_eq!(
-            (under(cluster, 1).await, pointers(cluster).await),
+            (under(cluster, 1).await, entry_count(cluster).await),
             (vec![], 2)
         );
         cluster.set_up(3, true);
         assert_eq!(
-            (under(cluster, 1).await, pointers(cluster).await),
+            (under(cluster, 1).await, entry_count(cluster).await),
             (vec![], 1)
         );
         run(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
@@ -244,7 +244,7 @@ fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
             (under(cluster, 1).await, under(cluster, 2).await),
             (vec![], vec![])
         );
-        assert_eq!(pointers(cluster).await, 0);
+        assert_eq!(entry_count(cluster).await, 0);
     });
 }
 
@@ -262,7 +262,7 @@ fn view_entry_without_a_row_is_kept_while_the_row_can_still_arrive() {
             .unwrap();
         cluster.sleep(Duration::from_hours(24)).await;
         assert_eq!(
-            (under(cluster, 1).await, pointers(cluster).await),
+            (under(cluster, 1).await, entry_count(cluster).await),
             (vec![], 2)
         );
         let request = node.writer().internal_write_request(&metadata, Quorum);
@@ -279,7 +279,7 @@ fn view_entry_without_a_row_is_kept_while_the_row_can_still_arrive() {
         }
         cluster.sleep(Duration::from_hours(18 * 24)).await;
         assert_eq!(
-            (pointers(cluster).await, under(cluster, 1).await),
+            (entry_count(cluster).await, under(cluster, 1).await),
             (1, vec![7])
         );
     });
@@ -306,7 +306,7 @@ fn a_write_of_a_node_that_has_not_heard_of_the_view_is_planned_again() {
 }
 
 #[test]
-fn a_hint_from_before_the_view_gets_its_pointer_from_its_replica() {
+fn a_hint_from_before_the_view_gets_its_entry_from_its_replica() {
     with_base(async |cluster| {
         let hint = mutation_of(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0");
         cluster.tell(&with_view(cluster, BY_V));
@@ -341,7 +341,7 @@ fn lwts_write_view_entries_and_serial_reads_resolve_them() {
         .await;
         let select = "SELECT k FROM ks.by_v WHERE v = 2";
         let rows = pages(cluster, select, ConsistencyLevel::Serial, 9).await;
-        assert_eq!((rows, pointers(cluster).await), (vec![vec![Some(7)]], 2));
+        assert_eq!((rows, entry_count(cluster).await), (vec![vec![Some(7)]], 2));
     });
 }
 
@@ -388,12 +388,12 @@ fn view_entry_is_never_deleted_with_a_future_timestamp() {
         )
         .await;
         assert_eq!(
-            (under(cluster, 1).await, pointers(cluster).await),
+            (under(cluster, 1).await, entry_count(cluster).await),
             (vec![], 1)
         );
         cluster.sleep(Duration::from_hours(2)).await;
         assert_eq!(
-            (under(cluster, 1).await, pointers(cluster).await),
+            (under(cluster, 1).await, entry_count(cluster).await),
             (vec![], 0)
         );
     });

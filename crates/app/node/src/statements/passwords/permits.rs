@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn one_address_cannot_fill_the_queue_of_another_nor_one_name_that_of_another() {
         let permits = Permits::new(1);
-        let _turn = permits
+        let _permit = permits
             .take(address(1), 0, false)
             .now_or_never()
             .unwrap()

@@ -92,7 +92,7 @@ impl<W: World> Executor<W> {
         };
         let write = self.write_request(request, write_type);
         let write = self.heard_by_next_leaders(write, &mutations);
-        let has_pointers = self
+        let has_view_entries = self
             .writer()
             .add_view_entries(&request.metadata, &mut mutations)?;
         let receipt = if !increments.is_empty() {
@@ -106,7 +106,7 @@ impl<W: World> Executor<W> {
             } else {
                 Receipt::sum(counted, self.writer().write(&write, mutations).await?)
             }
-        } else if has_pointers || logged && !single {
+        } else if has_view_entries || logged && !single {
             Box::pin(self.writer().write_logged(&write, mutations)).await?
         } else {
             self.writer().write(&write, mutations).await?
