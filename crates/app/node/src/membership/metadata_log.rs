@@ -334,6 +334,13 @@ impl<W: World> MetadataService<W> {
         &self.0.log
     }
 
+    /// Returns the timeout for the round that follows one that timed out. A round syncs twice on each replica, so
+    /// with slow disks no round of a fixed length may ever finish.
+    fn longer_round_timeout(&self, timeout: Duration) -> Duration {
+        let longest = self.config().metadata_timeout.max(ROUND_TIMEOUT);
+        longest.min(timeout * 3)
+    }
+
     /// Answers a proposer or a follower (**ML1**).
     pub(crate) async fn answer_metadata(&self, request: Request) -> PeerReply {
         match self.answer_log(request).await {

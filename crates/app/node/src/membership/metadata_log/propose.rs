@@ -104,8 +104,7 @@ impl<W: World> MetadataService<W> {
                 .propose(&metadata, entry.clone(), &mut seen, round_ends)
                 .await?;
             if round_ends.has_passed(self.now()) {
-                // A round syncs twice on each replica. With slow disks, no round of this length may ever finish.
-                round_timeout *= 3;
+                round_timeout = self.longer_round_timeout(round_timeout);
             }
             if deadline.has_passed(self.now()) && self.applied_entry(id).await.is_none() {
                 return Err(outcome.into_error());

@@ -84,8 +84,7 @@ impl<W: World> MetadataService<W> {
             .filter(|(_, reply)| reply.is_none());
         if deadline.has_passed(self.now()) && unanswered.any(|(host, _)| self.gossip().is_up(*host))
         {
-            let longest = self.config().metadata_timeout.max(ROUND_TIMEOUT);
-            state.round_timeout = longest.min(state.round_timeout * 3);
+            state.round_timeout = self.longer_round_timeout(state.round_timeout);
         }
         let mut highest = None;
         for ((host, source), reply) in others.iter().zip(&mut sources).zip(replies) {
