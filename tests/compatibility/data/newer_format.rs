@@ -57,7 +57,10 @@ fn a_snapshot_of_a_newer_level_is_refused() -> anyhow::Result<()> {
 fn a_log_that_finalizes_a_newer_level_is_refused() -> anyhow::Result<()> {
     with_cluster(Fixture::setup(), async |cluster| {
         let (directory, level) = restore(cluster).await?;
-        let load = |name: &str| blobs::read(&directory, name).map_err(|error| error.to_string());
+        let load = |name: &str| {
+            blobs::read(&directory, name)
+                .map_err(|error| quorate_node::BlobError::read(name, error))
+        };
         let metadata = quorate_node::recorded_metadata(load).map_err(anyhow::Error::msg)?;
         let record: [&[u8]; 5] = [
             b"\x01E",

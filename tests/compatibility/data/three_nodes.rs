@@ -13,7 +13,9 @@ use uuid::Uuid;
 /// Returns the epoch and the encoding of the metadata that a node has stored.
 fn stored_metadata(cluster: &Cluster, number: u8) -> anyhow::Result<(u64, Bytes)> {
     let directory = cluster.data_directory(number)?;
-    let load = |name: &str| blobs::read(&directory, name).map_err(|error| error.to_string());
+    let load = |name: &str| {
+        blobs::read(&directory, name).map_err(|error| quorate_node::BlobError::read(name, error))
+    };
     let metadata = quorate_node::recorded_metadata(load).map_err(anyhow::Error::msg)?;
     Ok((metadata.epoch.0, metadata.encode()))
 }

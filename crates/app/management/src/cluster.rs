@@ -27,7 +27,12 @@ impl<W: World> AdminApi<W> {
                 .collect(),
             epoch: metadata.epoch.0,
             cluster_name: metadata.cluster_name.clone(),
-            not_ready: self.node.readiness().err().unwrap_or_default(),
+            not_ready: self
+                .node
+                .readiness()
+                .err()
+                .map(|reason| reason.to_string())
+                .unwrap_or_default(),
             level: metadata.level.0.into(),
             build_level: Level::NEWEST.0.into(),
         })

@@ -26,12 +26,13 @@ pub use context::Identity;
 pub use context::conditions::Condition;
 pub use context::config::{InitialSuperuser, NodeConfig};
 pub use context::liveness::Liveness;
-pub use context::world::World;
+pub use context::world::{BlobError, World};
 pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
-    CommitError, NewerFormat, Renewal, check_format, knows_cluster, recorded_metadata,
-    recorded_tables,
+    CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat,
+    Renewal, RenewalError, check_format, knows_cluster, recorded_metadata, recorded_tables,
 };
+pub use membership::readiness::NotReady;
 pub use node::Node;
 pub use node::startup::StartError;
 pub use services::movement::{LayoutChange, MovementPlan, NodePlan};

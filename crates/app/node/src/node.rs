@@ -3,6 +3,7 @@
 //! Logic belongs in a service. A service never holds a `Node`. Methods return the futures of the services
 //! unchanged, because an `async fn` around them would enlarge them.
 
+mod peer_admission;
 mod peer_handler;
 pub(crate) mod startup;
 
@@ -21,7 +22,7 @@ use crate::membership::departure::DepartureTracker;
 use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::gossip::{GossipListener, Gossiper};
 use crate::membership::metadata_log::{CommitError, MetadataLog, MetadataService};
-use crate::membership::readiness::ReadinessProbe;
+use crate::membership::readiness::{NotReady, ReadinessProbe};
 use crate::metrics::samples::Samples;
 use crate::replica::LocalReplica;
 use crate::replica::acceptor::Acceptor;
@@ -381,7 +382,7 @@ impl<W: World> Node<W> {
     ///
     /// # Errors
     /// The reason why it is not ready.
-    pub fn readiness(&self) -> Result<(), String> {
+    pub fn readiness(&self) -> Result<(), NotReady> {
         self.0.readiness_probe.readiness()
     }
 

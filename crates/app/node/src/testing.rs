@@ -3,6 +3,7 @@
 //!
 //! Nothing is random, and nothing fails unless the test injects it. Randomized faults belong in the simulator.
 
+use crate::context::world::BlobError;
 use crate::{Identity, Node, NodeConfig, World};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
@@ -451,11 +452,11 @@ impl World for TestWorld {
         &self.engine
     }
 
-    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String> {
+    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
         Ok(lock(&self.blobs).get(name).cloned())
     }
 
-    async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), String> {
+    async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
         lock(&self.blobs).insert(name.to_owned(), bytes);
         Ok(())
     }

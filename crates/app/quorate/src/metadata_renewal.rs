@@ -59,7 +59,6 @@ pub(crate) async fn renew_metadata(
             {
                 renewal
                     .heard(host, &state)
-                    .map_err(anyhow::Error::msg)
                     .with_context(|| format!("cannot use the metadata from {address}"))?;
             }
         }

@@ -298,7 +298,9 @@ impl Monitor {
     }
 
     fn is_ready(&self) -> Result<(), String> {
-        self.node()?.readiness()
+        self.node()?
+            .readiness()
+            .map_err(|reason| reason.to_string())
     }
 
     fn metrics_text(&self) -> String {

@@ -603,7 +603,6 @@ fn open_engine(
     host_id: HostId,
 ) -> anyhow::Result<DiskEngine> {
     let tables = quorate_node::recorded_tables(|name| load_blob(blobs, name))
-        .map_err(anyhow::Error::msg)
         .context("cannot read the cluster metadata")?;
     let mut config = settings.engine()?;
     config.table_files_max = i32::try_from(files.tables).unwrap_or(i32::MAX);

@@ -7,7 +7,7 @@ use quorate_engine::EngineError;
 use quorate_internode::{
     Answered, CallError, Destination, MessageHeader, PeerRequest, Peers, Wanted,
 };
-use quorate_node::World;
+use quorate_node::{BlobError, World};
 use quorate_query::Sandbox;
 use quorate_storage::{BlobStore, DiskEngine};
 use quorate_types::Monotonic;
@@ -48,12 +48,10 @@ impl RealWorld {
 }
 
 /// Reads a blob, with the result type that the node expects.
-pub(crate) fn load_blob(blobs: &BlobStore, name: &str) -> Result<Option<Bytes>, String> {
+pub(crate) fn load_blob(blobs: &BlobStore, name: &str) -> Result<Option<Bytes>, BlobError> {
     match blobs.load(name) {
         Ok(bytes) => Ok(bytes.map(Bytes::from)),
-        Err(error) => Err(format!(
-            "cannot read the file '{name}' in the data directory: {error}"
-        )),
+        Err(error) => Err(BlobError::read(name, error)),
     }
 }
 
@@ -134,14 +132,12 @@ impl World for RealWorld {
         self.sandbox.clone()
     }
 
-    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String> {
+    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
         load_blob(&self.blobs, name)
     }
 
-    async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), String> {
+    async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
         let written = self.blobs.persist(name, bytes.to_vec()).await;
-        written.map_err(|error| {
-            format!("cannot write the file '{name}' in the data directory: {error}")
-        })
+        written.map_err(|error| BlobError::write(name, error))
     }
 }

@@ -7,7 +7,7 @@ use crate::network::{Network, Sender};
 use crate::rng::Rng;
 use bytes::Bytes;
 use quorate_internode::{Answered, CallError, Destination, MessageHeader, PeerRequest};
-use quorate_node::World;
+use quorate_node::{BlobError, World};
 use quorate_types::Monotonic;
 use quorate_types::sync::lock;
 use std::future::Future;
@@ -127,12 +127,12 @@ impl World for SimWorld {
         &self.0.engine
     }
 
-    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String> {
+    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
         Ok(lock(&self.0.disk).blobs.get(name).cloned())
     }
 
-    async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), String> {
+    async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
         let written = self.0.engine.persist_blob(name, bytes).await;
-        written.map_err(|error| error.to_string())
+        written.map_err(|error| BlobError::Engine(Box::new(error)))
     }
 }

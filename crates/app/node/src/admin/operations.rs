@@ -197,7 +197,7 @@ impl<W: World> Admin<W> {
         if let Err(error) = self.counter_service().counters().close(self.world()).await {
             // The next start then uses a new shard id.
             tracing::warn!(
-                error,
+                error = error.to_string(),
                 "failed to store this node's counter shard ID; the next start will use a new one"
             );
         }

@@ -12,10 +12,11 @@
 use super::NodeContext;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::world::BlobError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use quorate_data::{ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::{Engine, EngineError};
 use quorate_gossip::{Generation, Lineage, Progress};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
@@ -64,6 +65,15 @@ pub(crate) enum Cause {
     Rebuild(String),
 }
 
+/// A failure to record that recovery is complete.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FenceError {
+    #[error(transparent)]
+    Blob(#[from] BlobError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
 impl Cause {
     pub(crate) fn description(&self) -> &str {
         let (Self::LostWrites(description) | Self::Rebuild(description)) = self;
@@ -78,7 +88,7 @@ impl Fence {
         generation: Generation,
         epoch: Epoch,
         is_restart: bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, BlobError> {
         // An unreadable lineage contradicts every report, so the peers will fence this node.
         let stored = world.load_blob(LINEAGE_BLOB).ok().flatten();
         let mut lineage = stored
@@ -96,7 +106,7 @@ impl Fence {
             .await?;
         let stored = world
             .load_blob(FENCE_BLOB)
-            .unwrap_or_else(|error| Some(error.into()))
+            .unwrap_or_else(|error| Some(error.to_string().into()))
             .filter(|reason| !reason.is_empty());
         let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
         // A node that belongs to no cluster has acknowledged nothing.
@@ -186,7 +196,7 @@ impl Fence {
     }
 
     /// Makes the fence survive a restart.
-    pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), String> {
+    pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
         let reason = self
             .cause()
             .map(|(cause, _)| cause.description().to_owned());
@@ -201,7 +211,7 @@ impl Fence {
         world: &W,
         generation: Generation,
         attempt: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), FenceError> {
         let lineage = {
             let mut state = lock(&self.state);
             if state.attempt != attempt {
@@ -215,9 +225,8 @@ impl Fence {
             state.lineage.encode()
         };
         world.persist_blob(LINEAGE_BLOB, lineage.into()).await?;
-        let cleared = world.engine().clear_lost_writes().await;
-        cleared.map_err(|error| error.to_string())?;
-        world.persist_blob(FENCE_BLOB, Bytes::new()).await
+        world.engine().clear_lost_writes().await?;
+        Ok(world.persist_blob(FENCE_BLOB, Bytes::new()).await?)
     }
 
     /// Lifts the fence, unless it was raised again since `attempt` began.

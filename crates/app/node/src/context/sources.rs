@@ -31,13 +31,24 @@ pub(crate) fn is_reachable<W: World>(context: &NodeContext<W>, host: HostId) -> 
     is_up && !context.has_condition(host, Condition::DiskStalled)
 }
 
+/// The nodes that recovery is waiting for.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "waiting for {}; if a node is lost for good, restart this one with --accept-data-loss HOST_ID",
+    .names.join(" and ")
+)]
+pub(crate) struct MissingSources {
+    names: Vec<String>,
+}
+
 impl<W: World> NodeContext<W> {
-    /// Returns the message that tells operators which nodes recovery is waiting for.
-    pub(crate) fn waiting_for_sources(&self, hosts: impl Iterator<Item = HostId>) -> String {
-        let names: Vec<String> = hosts.map(|host| self.named(host)).collect();
-        format!(
-            "waiting for {}; if a node is lost for good, restart this one with --accept-data-loss HOST_ID",
-            names.join(" and ")
-        )
+    /// Returns the error that tells operators which nodes recovery is waiting for.
+    pub(crate) fn waiting_for_sources(
+        &self,
+        hosts: impl Iterator<Item = HostId>,
+    ) -> MissingSources {
+        MissingSources {
+            names: hosts.map(|host| self.named(host)).collect(),
+        }
     }
 }

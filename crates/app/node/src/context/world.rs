@@ -9,9 +9,52 @@ use quorate_engine::{Engine, EngineError};
 use quorate_internode::{Answered, CallError, Destination, MessageHeader, PeerRequest, Wanted};
 use quorate_query::Sandbox;
 use quorate_types::Monotonic;
+use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// A failure to read or write a blob.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BlobError {
+    /// The file cannot be read, or is corrupt.
+    #[error("cannot read the file '{name}' in the data directory: {reason}")]
+    Read {
+        /// The name of the blob.
+        name: String,
+        /// The text of the I/O error.
+        reason: String,
+    },
+    /// The file cannot be replaced durably.
+    #[error("cannot write the file '{name}' in the data directory: {reason}")]
+    Write {
+        /// The name of the blob.
+        name: String,
+        /// The text of the I/O error.
+        reason: String,
+    },
+    /// The environment stores blobs through its engine, as the simulator does, and the engine failed.
+    #[error(transparent)]
+    Engine(Box<EngineError>),
+}
+
+impl BlobError {
+    /// Returns the error for a failed read of the blob `name`.
+    pub fn read(name: &str, reason: impl Display) -> Self {
+        Self::Read {
+            name: name.to_owned(),
+            reason: reason.to_string(),
+        }
+    }
+
+    /// Returns the error for a failed write of the blob `name`.
+    pub fn write(name: &str, reason: impl Display) -> Self {
+        Self::Write {
+            name: name.to_owned(),
+            reason: reason.to_string(),
+        }
+    }
+}
 
 /// The environment of one node. A clone is another handle to the same environment.
 pub trait World: Clone + Send + Sync + 'static {
@@ -87,15 +130,15 @@ pub trait World: Clone + Send + Sync + 'static {
     /// Reads a small durable file. Returns `None` if it was never written.
     ///
     /// # Errors
-    /// A description of the I/O error.
-    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String>;
+    /// [`BlobError::Read`].
+    fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError>;
 
     /// Replaces a small file, atomically and durably.
     fn persist_blob(
         &self,
         name: &str,
         bytes: Bytes,
-    ) -> impl Future<Output = Result<(), String>> + Send;
+    ) -> impl Future<Output = Result<(), BlobError>> + Send;
 }
 
 /// Returns 128 random bits.

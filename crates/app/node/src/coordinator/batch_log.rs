@@ -25,10 +25,10 @@ use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::read::live_rows;
 use quorate_data::{
-    Cell, CellState, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
-    Tombstone,
+    Cell, CellState, CorruptFragment, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget,
+    Row, Slice, Tombstone,
 };
-use quorate_engine::Engine;
+use quorate_engine::{Engine, EngineError};
 use quorate_internode::PeerRequest;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TokenRange, WriteType,
@@ -248,6 +248,15 @@ impl<W: World> Writer<W> {
     }
 }
 
+/// A failure to read or update this node's batch log.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BatchLogError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Corrupt(#[from] CorruptFragment),
+}
+
 impl<W: World> BatchReplayer<W> {
     /// Replays the unfinished batches in this node's log periodically, until the node stops.
     pub(crate) async fn replay_batches(self) {
@@ -256,9 +265,9 @@ impl<W: World> BatchReplayer<W> {
             if self.requests().is_stopping() {
                 return;
             }
-            if let Err(message) = self.replay_once().await {
+            if let Err(error) = self.replay_once().await {
                 tracing::warn!(
-                    error = message,
+                    error = error.to_string(),
                     "failed to replay the batch log; will retry"
                 );
             }
@@ -266,22 +275,18 @@ impl<W: World> BatchReplayer<W> {
     }
 
     /// Makes one pass over the batch log.
-    async fn replay_once(&self) -> Result<(), String> {
+    async fn replay_once(&self) -> Result<(), BatchLogError> {
         let now = self.now_in_seconds();
         let mut command = every_batch(now);
         loop {
-            let reply = self
-                .engine()
-                .read(command.clone())
-                .await
-                .map_err(|error| error.to_string())?;
+            let reply = self.engine().read(command.clone()).await?;
             for partition in &reply.partitions {
-                let live = live_rows(partition, now).map_err(|damage| damage.to_string())?;
+                let live = live_rows(partition, now)?;
                 for (_, row) in &live.rows {
-                    if let Err(message) = self.replay_batch(&live.key, row).await {
+                    if let Err(error) = self.replay_batch(&live.key, row).await {
                         tracing::error!(
                             key = format!("{:x}", live.key),
-                            error = message,
+                            error = error.to_string(),
                             "failed to remove a batch from the batch log; it will be replayed again"
                         );
                     }
@@ -295,7 +300,7 @@ impl<W: World> BatchReplayer<W> {
         }
     }
 
-    async fn replay_batch(&self, key: &Bytes, row: &Row) -> Result<(), String> {
+    async fn replay_batch(&self, key: &Bytes, row: &Row) -> Result<(), BatchLogError> {
         let Some(cell) = row.cells.first() else {
             return Ok(());
         };
@@ -318,21 +323,17 @@ impl<W: World> BatchReplayer<W> {
             );
         }
         let forgotten = batch_tombstone(key, cell.timestamp, self.now_in_seconds().0);
-        let applied = self.engine().apply(forgotten.into()).await;
-        applied.map_err(|error| error.to_string())
+        Ok(self.engine().apply(forgotten.into()).await?)
     }
 
     /// Returns whether this node's log still holds unfinished batches.
-    pub(crate) async fn has_stored_batches(&self) -> Result<bool, String> {
+    pub(crate) async fn has_stored_batches(&self) -> Result<bool, BatchLogError> {
         let now = self.now_in_seconds();
-        let reply = self.engine().read(every_batch(now)).await;
-        let reply = reply.map_err(|error| error.to_string())?;
+        let reply = self.engine().read(every_batch(now)).await?;
         let has_rows = |partition| live_rows(partition, now).map(|live| !live.rows.is_empty());
         let has_rows = reply.partitions.iter().map(has_rows);
-        let has_rows = has_rows.collect::<Result<Vec<_>, _>>();
-        has_rows
-            .map(|has_rows| has_rows.contains(&true))
-            .map_err(|damage| damage.to_string())
+        let has_rows = has_rows.collect::<Result<Vec<_>, _>>()?;
+        Ok(has_rows.contains(&true))
     }
 }
 

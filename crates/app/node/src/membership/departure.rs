@@ -14,6 +14,7 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
+use crate::context::world::BlobError;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, NodeState};
 use quorate_types::sync::lock;
@@ -46,7 +47,9 @@ impl Departure {
 }
 
 /// Returns whether a node's blobs show that its data directory is no longer needed (**NS1**).
-pub fn may_erase_data_directory(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
+pub fn may_erase_data_directory(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
+) -> bool {
     load_blob(LEAVING_BLOB).is_ok_and(|said| said.as_deref() == Some(RETIRED))
 }
 
@@ -148,7 +151,7 @@ impl<W: World> DepartureTracker<W> {
             .await
         {
             tracing::warn!(
-                why,
+                why = why.to_string(),
                 "failed to record that this node is leaving; its data directory must be emptied by hand before it can join again"
             );
         }

@@ -4,6 +4,7 @@ pub(crate) mod peer_progress;
 
 use crate::context::NodeContext;
 use crate::context::fence::Cause;
+use crate::context::world::BlobError;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::{CommitError, MetadataService};
 use crate::{Condition, World};
@@ -247,8 +248,8 @@ impl<W: World> Gossiper<W> {
                 Effect::Outlived(generation) => {
                     let gossiper = self.clone();
                     self.world().spawn(async move {
-                        if let Err(message) = persist_generation(gossiper.world(), generation).await {
-                            tracing::warn!(error = message, "failed to store the gossip generation; peers may ignore this node for a while after its next restart");
+                        if let Err(error) = persist_generation(gossiper.world(), generation).await {
+                            tracing::warn!(error = error.to_string(), "failed to store the gossip generation; peers may ignore this node for a while after its next restart");
                         }
                         // The other process may have registered its own addresses.
                         if !gossiper.has_left(gossiper.me()) {
@@ -423,7 +424,7 @@ impl<W: World> Gossiper<W> {
 pub(crate) async fn persist_generation<W: World>(
     world: &W,
     generation: Generation,
-) -> Result<(), String> {
+) -> Result<(), BlobError> {
     let bytes = Bytes::copy_from_slice(&generation.0.to_be_bytes());
     world.persist_blob(GENERATION_BLOB, bytes).await
 }

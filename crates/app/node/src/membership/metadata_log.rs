@@ -12,6 +12,7 @@
 //! `records.rs` defines the disk format, `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
 
 mod describe;
+mod errors;
 mod format;
 mod legacy;
 mod propose;
@@ -20,24 +21,25 @@ mod recovery;
 mod renewal;
 mod votes;
 
-pub use format::{NewerFormat, check_format};
-pub use renewal::Renewal;
+pub use errors::{CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat};
+pub use format::check_format;
+pub use renewal::{Renewal, RenewalError};
 pub(crate) use votes::VoteRecovery;
 
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::world::BlobError;
 use crate::context::{EpochListener, NodeContext};
 use crate::membership::departure::DepartureTracker;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_cluster::{
-    Change, CorruptMetadata, LegacyEntry, Metadata, Refused, TableSchema, Transformation,
-    system_tables,
+    Change, LegacyEntry, Metadata, Refused, TableSchema, Transformation, system_tables,
 };
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_paxos::{Record, Reply, Request, SlotLog};
+use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError};
 use records::{EntryHeader, LogFile};
 use std::collections::BTreeMap;
@@ -89,10 +91,13 @@ pub enum CommitError {
     Overtaken,
     /// A write to this node's disk failed. A retry may succeed.
     #[error("the metadata log cannot be written: {0}")]
-    Disk(String),
+    Disk(LogWriteError),
     /// The entry is not valid for this node's log.
-    #[error("{0}")]
-    Entry(String),
+    #[error(transparent)]
+    Entry(EntryError),
+    /// This node has committed another value in the same slot.
+    #[error(transparent)]
+    Disagreement(Disagreement),
     /// This node has lost its promises for some slots, and does not vote on them.
     #[error(
         "this node does not vote on metadata changes until the other nodes have committed entry {until} of the metadata log"
@@ -154,20 +159,20 @@ struct LogState {
 /// Returns the tables in a node's stored metadata, with which its engine is opened.
 ///
 /// # Errors
-/// A description of the corruption.
+/// [`LoadError`].
 pub fn recorded_tables(
-    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
-) -> Result<Vec<Arc<TableSchema>>, String> {
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
+) -> Result<Vec<Arc<TableSchema>>, LoadError> {
     recorded_metadata(load_blob).map(|metadata| engine_tables(&metadata))
 }
 
 /// Returns the latest metadata state that a node has stored.
 ///
 /// # Errors
-/// A description of the corruption, or of the newer format.
+/// [`LoadError`].
 pub fn recorded_metadata(
-    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
-) -> Result<Metadata, String> {
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
+) -> Result<Metadata, LoadError> {
     recover(load_blob, "").map(|(metadata, _)| metadata)
 }
 
@@ -181,32 +186,28 @@ pub(crate) fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
 }
 
 /// Returns whether a node's stored metadata belongs to a cluster. Corrupt metadata is assumed to.
-pub fn knows_cluster(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
+pub fn knows_cluster(load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>) -> bool {
     recover(load_blob, "").map_or(true, |(metadata, _)| metadata.epoch != Epoch::NONE)
 }
 
 /// Reads the log and replays it.
 ///
 /// # Errors
-/// A description of the corruption and of how to recover from it.
+/// [`LoadError`].
 pub(crate) fn recover(
-    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
     cluster_name: &str,
-) -> Result<(Metadata, MetadataLog), String> {
-    check_format(&load_blob).map_err(|newer| newer.to_string())?;
-    read_files(load_blob, cluster_name).map_err(|damage| {
-        format!(
-            "{damage}; start once with --renew-metadata to fetch the metadata log from the other nodes"
-        )
-    })
+) -> Result<(Metadata, MetadataLog), LoadError> {
+    check_format(&load_blob)?;
+    read_files(load_blob, cluster_name).map_err(LoadError::Corrupt)
 }
 
 fn read_files(
-    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
     cluster_name: &str,
-) -> Result<(Metadata, MetadataLog), String> {
+) -> Result<(Metadata, MetadataLog), CorruptLog> {
     let mut metadata = match load_blob(STATE_BLOB)? {
-        Some(bytes) => Metadata::decode(&bytes).map_err(|damage| damage.to_string())?,
+        Some(bytes) => Metadata::decode(&bytes)?,
         None => Metadata::empty(cluster_name),
     };
     let mut records = match load_blob(LOG_BLOB)? {
@@ -214,7 +215,7 @@ fn read_files(
             .or_else(|damage| legacy::convert(bytes, metadata.cluster_id).ok_or(damage))?,
         None => LogFile::default(),
     };
-    let mut log = records.log().map_err(|error| error.to_string())?;
+    let mut log = records.log()?;
     // After a crash between the two writes of a snapshot, the state is durable but the log's floor is not.
     let jump = log.install_snapshot(metadata.epoch);
     if let Some(floor) = jump.record() {
@@ -224,11 +225,10 @@ fn read_files(
         (metadata, _, _) = apply(&metadata, value)?;
     }
     if metadata.epoch < log.last() {
-        return Err(format!(
-            "the metadata log is incomplete: it can be replayed only to epoch {}, but ends at epoch {}",
-            metadata.epoch,
-            log.last()
-        ));
+        return Err(CorruptLog::Incomplete {
+            replayed: metadata.epoch,
+            last: log.last(),
+        });
     }
     let heard = AtomicU64::new(metadata.epoch.0);
     let state = LogState {
@@ -248,33 +248,29 @@ fn read_files(
 
 /// Applies an entry, and returns the new state, the change and the entry's id. The proposer applied the entry
 /// to the same state, so it fails here only if it comes from another cluster or a newer build.
-fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), String> {
+fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), EntryError> {
     let epoch = metadata.epoch.next();
-    let refused = |why: String| format!("cannot apply entry {epoch} of the metadata log: {why}");
+    let refused = |reason: InvalidEntry| EntryError { epoch, reason };
     let (entry, body) = EntryHeader::split(entry).map_err(refused)?;
     if !metadata.cluster_id.admits(entry.cluster) {
-        return Err(refused(format!(
-            "it belongs to another cluster, {}",
-            entry.cluster
-        )));
+        return Err(refused(InvalidEntry::OtherCluster(entry.cluster)));
     }
-    let corrupt = |damage: CorruptMetadata| refused(damage.to_string());
+    let corrupt = |error| refused(InvalidEntry::Corrupt(error));
     let applied = match LegacyEntry::decode(body).map_err(corrupt)? {
         Some(legacy) => metadata.apply_legacy(&legacy),
         None => metadata.apply(&Transformation::decode(body).map_err(corrupt)?),
     };
-    let (next, change) = applied.map_err(|why| refused(why.to_string()))?;
+    let (next, change) = applied.map_err(|error| refused(InvalidEntry::Refused(error)))?;
     if next.epoch != epoch || next.cluster_id != entry.cluster {
-        return Err(refused(
-            "it has no effect or changes the cluster ID".to_owned(),
-        ));
+        return Err(refused(InvalidEntry::WrongResult));
     }
     Ok((next, change, entry.id))
 }
 
 /// Prepares local data for new metadata.
 pub(crate) trait MetadataListener: Send + Sync {
-    /// Called before `metadata` becomes visible to requests, and again until it succeeds.
+    /// Called before `metadata` becomes visible to requests, and again until it succeeds. The error is text
+    /// for the log, because its type belongs to a higher layer.
     fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>>;
 }
 
@@ -357,7 +353,7 @@ impl<W: World> MetadataService<W> {
         let answer = self
             .on_own_task(async move { service.answer_locked(request).await })
             .await;
-        answer.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
+        answer.unwrap_or_else(|| Err(CommitError::Disk(LogWriteError::ShuttingDown)))
     }
 
     async fn answer_locked(&self, request: Request) -> Result<Reply, CommitError> {
@@ -384,9 +380,7 @@ impl<W: World> MetadataService<W> {
             Request::Propose { .. } | Request::Prepare { .. } | Request::Fetch { .. } => None,
         };
         let mut log = state.log.clone();
-        let answer = log
-            .answer(request)
-            .map_err(|disagreement| CommitError::Entry(disagreement.to_string()))?;
+        let answer = log.answer(request).map_err(CommitError::Disagreement)?;
         if let Some(record) = answer.record() {
             self.persist(&mut state, log, record.clone()).await?;
             if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
@@ -407,9 +401,9 @@ impl<W: World> MetadataService<W> {
         let mut records = state.records.clone();
         records.note(record);
         let written = self.world().persist_blob(LOG_BLOB, records.encode()).await;
-        written.map_err(|message| {
-            tracing::error!(error = message, "failed to write the metadata log; this node cannot apply schema or topology changes");
-            CommitError::Disk(message)
+        written.map_err(|error| {
+            tracing::error!(error = error.to_string(), "failed to write the metadata log; this node cannot apply schema or topology changes");
+            CommitError::Disk(error.into())
         })?;
         (state.log, state.records) = (log, records);
         Ok(())
@@ -451,7 +445,7 @@ impl<W: World> MetadataService<W> {
 
     async fn persist_state(&self, bytes: Bytes) -> Result<(), CommitError> {
         let written = self.world().persist_blob(STATE_BLOB, bytes).await;
-        written.map_err(CommitError::Disk)
+        written.map_err(|error| CommitError::Disk(error.into()))
     }
 
     /// Retries until the engine has created all tables.
@@ -486,7 +480,7 @@ impl<W: World> MetadataService<W> {
         made_from: Option<Epoch>,
     ) -> Result<(), CommitError> {
         let metadata =
-            Metadata::decode(bytes).map_err(|damage| CommitError::Disk(damage.to_string()))?;
+            Metadata::decode(bytes).map_err(|damage| CommitError::Disk(damage.into()))?;
         let name = &self.config().cluster_name;
         if metadata.cluster_name != *name {
             return Err(CommitError::Refused(Refused::Node(format!(
@@ -799,7 +793,7 @@ mod tests {
     fn inapplicable_entry_is_rejected_before_it_is_stored() {
         let (states, _) = states(1);
         let state = states.last().unwrap();
-        let refusal = |value: Bytes| apply(state, &value).unwrap_err();
+        let refusal = |value: Bytes| apply(state, &value).unwrap_err().to_string();
         let foreign = refusal(entry(cluster(8), keyspace(0)));
         assert!(foreign.contains("another cluster"), "{foreign}");
         let wrong = refusal(entry(cluster(7), keyspace(9)));

@@ -21,6 +21,41 @@ const ISOLATION_TIMEOUT: Duration = Duration::from_mins(10);
 /// The number of gossip rounds within which every peer has learned of a start and has published its view.
 const ROUNDS_HEARD: u32 = 4;
 
+/// The reason why a node is not ready.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotReady {
+    /// Startup is waiting at the described step.
+    #[error("{0}")]
+    Waiting(Arc<String>),
+    /// The node may have lost data.
+    #[error("the node is fenced and is repairing itself: {cause}")]
+    Fenced {
+        /// The description of the fence's cause.
+        cause: String,
+    },
+    /// The node has stopped serving clients.
+    #[error("the node no longer accepts requests")]
+    NotServing,
+    /// The node has announced that it is about to stop.
+    #[error("the node is shutting down")]
+    ShuttingDown,
+    /// The disk has the described problem, and that of a live peer has none.
+    #[error("{0}")]
+    Disk(&'static str),
+    /// All peers are down.
+    #[error("the node cannot reach any other node")]
+    Isolated,
+    /// The peers may not have learned of this start yet.
+    #[error("waiting for the other nodes to mark this node up")]
+    JustStarted,
+    /// A live peer considers this node down or holds hints for it.
+    #[error("waiting for {peer} to mark this node up and deliver its hints")]
+    MissedByPeer {
+        /// The name of the peer.
+        peer: String,
+    },
+}
+
 /// The state of the readiness check.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
@@ -80,31 +115,30 @@ impl<W: World> ReadinessProbe<W> {
     ///
     /// # Errors
     /// The reason why it is not ready.
-    pub(crate) fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn readiness(&self) -> Result<(), NotReady> {
         let readiness = &self.inner().readiness;
         let fence = self.fence().cause();
         let waits_for = self.waits_for().load_full();
         if let Some(reason) = waits_for.filter(|reason| **reason != STARTING || fence.is_none()) {
-            return Err(reason.to_string());
+            return Err(NotReady::Waiting(reason));
         }
         if let Some((cause, _)) = fence {
-            return Err(format!(
-                "the node is fenced and is repairing itself: {}",
-                cause.description()
-            ));
+            return Err(NotReady::Fenced {
+                cause: cause.description().to_owned(),
+            });
         }
         let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
-            return Err("the node no longer accepts requests".to_owned());
+            return Err(NotReady::NotServing);
         };
         if self.is_ending() {
-            return Err("the node is shutting down".to_owned());
+            return Err(NotReady::ShuttingDown);
         }
         // If every node has a problem, sending clients away from all of them would only make it worse.
         if let Some(problem) = self.disk_problem(self.me()) {
             let metadata = self.current_metadata();
             let mut hosts = metadata.present_nodes().map(|node| node.host_id);
             if hosts.any(|host| self.is_peer_up(host) && self.disk_problem(host).is_none()) {
-                return Err(problem.to_owned());
+                return Err(NotReady::Disk(problem));
             }
         }
         if readiness.was_ready.load(Ordering::Relaxed) {
@@ -147,25 +181,23 @@ impl<W: World> ReadinessProbe<W> {
 
     /// Returns the reason why a node that has served for `served` is not ready yet. Peers that are down are
     /// no such reason, because load balancers then need this node all the more.
-    fn is_early(&self, served: Duration) -> Option<String> {
+    fn is_early(&self, served: Duration) -> Option<NotReady> {
         let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
         let others = metadata.present_nodes();
         let mut others = others.filter(|node| node.host_id != self.me()).peekable();
         others.peek()?;
         if !others.any(|node| is_up(node.host_id)) && served < ISOLATION_TIMEOUT {
-            return Some("the node cannot reach any other node".to_owned());
+            return Some(NotReady::Isolated);
         }
         if served >= READINESS_TIMEOUT {
             return None;
         }
         if served < self.config().gossip_interval * ROUNDS_HEARD {
-            return Some("waiting for the other nodes to mark this node up".to_owned());
+            return Some(NotReady::JustStarted);
         }
         let peer = self.missed_by()?;
         let peer = self.named(peer);
-        Some(format!(
-            "waiting for {peer} to mark this node up and deliver its hints"
-        ))
+        Some(NotReady::MissedByPeer { peer })
     }
 
     /// Returns a live peer that considers this node down or holds hints for it.

@@ -1,5 +1,6 @@
-//! The server side of internode messaging: admits connections and dispatches each request to a service.
+//! The server side of internode messaging: admits connections (`peer_admission.rs`) and dispatches each request to a service.
 
+use super::peer_admission::admit;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
@@ -190,36 +191,6 @@ impl<W: World> PeerHandler<W> {
             .map_err(|error| refuse(error.to_string()))?;
         Ok((command, reply))
     }
-
-    /// Checks that a certificate belongs to the node that presents it. The CA may also issue certificates to
-    /// others.
-    fn verify_certificate(
-        &self,
-        caller: &Introduction,
-        certificate: &Certificate,
-    ) -> Result<(), String> {
-        if !certificate.is_for_servers {
-            return Err("the connecting node's certificate is for clients only; a node certificate must also allow server authentication".to_owned());
-        }
-        let name = self.config().node_certificate_name.as_ref();
-        if let Some(name) = name.filter(|name| !certificate.is_valid_for(name)) {
-            return Err(format!(
-                "the connecting node's certificate is not valid for {name} (node_certificate_name)"
-            ));
-        }
-        // A node that is down may come back elsewhere, with another certificate.
-        let known = Some(caller.from).filter(|from| self.is_peer_up(*from));
-        let known = known.and_then(|from| self.address_of(from));
-        for address in known.iter().chain([&caller.address]) {
-            if !certificate.is_valid_for(&address.host) {
-                return Err(format!(
-                    "the certificate of node {} is not valid for its address {address}",
-                    caller.from
-                ));
-            }
-        }
-        Ok(())
-    }
 }
 
 fn done(outcome: Result<(), PeerFailure>) -> PeerReply {
@@ -358,33 +329,8 @@ impl<W: World> Handler for PeerHandler<W> {
         caller: &Introduction,
         certificate: Option<&Certificate>,
     ) -> Result<(), String> {
-        let name = &self.config().cluster_name;
-        if caller.cluster_name != *name {
-            // Do not reveal the cluster name to a caller that does not know it.
-            return Err(
-                "the two nodes belong to different clusters; check cluster_name and seeds"
-                    .to_owned(),
-            );
-        }
-        let mine = self.current_metadata().cluster_id;
-        if !mine.admits(caller.cluster) {
-            return Err(format!(
-                "two clusters are named '{name}': node {} belongs to {mine}, node {} to {}",
-                self.me(),
-                caller.from,
-                caller.cluster
-            ));
-        }
-        if let Some(certificate) = certificate {
-            self.verify_certificate(caller, certificate)?;
-        }
-        match caller.host {
-            Some(wanted) if wanted != self.me() => Err(format!(
-                "this address belongs to node {}, not to node {wanted}",
-                self.me()
-            )),
-            Some(_) | None => Ok(()),
-        }
+        // The refusal is sent to the caller as text.
+        admit(self, caller, certificate).map_err(|refusal| refusal.to_string())
     }
 
     async fn handle(

@@ -15,6 +15,7 @@ use super::StoredState;
 use crate::admin::operations::Admin;
 use crate::context::NodeContext;
 use crate::context::fence::Fence;
+use crate::context::world::BlobError;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hint_dispatcher::HintDispatcher;
 use crate::membership::gossip::peer_progress::PeerProgress;
@@ -22,7 +23,7 @@ use crate::membership::gossip::{
     GENERATION_BLOB, Gossiper, STARTUP_GOSSIP_INTERVAL, persist_generation,
 };
 use crate::membership::metadata_log;
-use crate::membership::metadata_log::{CommitError, MetadataService};
+use crate::membership::metadata_log::{CommitError, LoadError, MetadataService};
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
@@ -45,6 +46,7 @@ use quorate_gossip::{
 use quorate_internode::{Answered, Destination, PeerReply, PeerRequest};
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, Monotonic, RequestError};
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
@@ -103,9 +105,26 @@ impl HeartbeatWatch {
 /// The reason why a node cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
-    /// The node's files cannot be read or written.
+    /// One of the node's small files cannot be read or written.
+    #[error(transparent)]
+    Blob(#[from] BlobError),
+    /// The stored metadata cannot be loaded.
+    #[error(transparent)]
+    Metadata(#[from] LoadError),
+    /// The stored metadata has another cluster name than the settings.
+    #[error("the data directory belongs to cluster '{stored}', but cluster_name is '{configured}'")]
+    OtherCluster {
+        /// The name in the metadata.
+        stored: String,
+        /// The name in the settings.
+        configured: String,
+    },
+    /// The Paxos state, the repair watermarks or the gained ranges cannot be prepared, for this reason.
     #[error("{0}")]
-    Disk(String),
+    Replica(String),
+    /// A change of the metadata log failed, although it was not refused.
+    #[error(transparent)]
+    Commit(CommitError),
     /// No seeds are configured.
     #[error(
         "no seeds are configured: set seeds to this node's own address to create a cluster, or to existing nodes to join one"
@@ -278,20 +297,19 @@ impl<W: World> Node<W> {
     /// Recovers the node's state from disk. The node can then answer peers, but does not serve clients yet.
     ///
     /// # Errors
-    /// [`StartError::Disk`].
+    /// [`StartError`].
     pub async fn open(
         world: W,
         identity: Identity,
         config: NodeConfig,
     ) -> Result<Self, StartError> {
         let (metadata, log) =
-            metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)
-                .map_err(StartError::Disk)?;
+            metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)?;
         if metadata.epoch != Epoch::NONE && metadata.cluster_name != config.cluster_name {
-            return Err(StartError::Disk(format!(
-                "the data directory belongs to cluster '{}', but cluster_name is '{}'",
-                metadata.cluster_name, config.cluster_name
-            )));
+            return Err(StartError::OtherCluster {
+                stored: metadata.cluster_name,
+                configured: config.cluster_name,
+            });
         }
         if let Some(joined) = metadata.nodes.get(&identity.host_id)
             && !metadata.stands_in(identity.host_id, &identity.datacenter, &identity.rack)
@@ -316,11 +334,10 @@ impl<W: World> Node<W> {
         }
         let fence = Fence::open(&world, generation, metadata.epoch, previous.is_some()).await;
         let stored = StoredState {
-            fence: fence.map_err(StartError::Disk)?,
-            counters: Counters::open(&world).await.map_err(StartError::Disk)?,
-            registers: Acceptor::open(&world).map_err(StartError::Disk)?,
-            repair_state: RepairState::load(&world, config.purge_delay)
-                .map_err(StartError::Disk)?,
+            fence: fence?,
+            counters: Counters::open(&world).await?,
+            registers: Acceptor::open(&world).map_err(replica_error)?,
+            repair_state: RepairState::load(&world, config.purge_delay).map_err(replica_error)?,
             peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
@@ -332,7 +349,7 @@ impl<W: World> Node<W> {
             .replica
             .clear_gained(&node.0.context.current_metadata())
             .await;
-        cleared.map_err(StartError::Disk)?;
+        cleared.map_err(replica_error)?;
         Ok(node)
     }
 }
@@ -870,10 +887,14 @@ fn wait_for_cluster(founds: bool, founder: &Endpoint, silent: &[&Endpoint]) -> S
     }
 }
 
+fn replica_error(error: impl Display) -> StartError {
+    StartError::Replica(error.to_string())
+}
+
 fn start_error(error: CommitError) -> StartError {
     match error {
         CommitError::Refused(refused) => StartError::Refused(refused.to_string()),
-        other => StartError::Disk(other.to_string()),
+        other => StartError::Commit(other),
     }
 }
 
@@ -882,19 +903,14 @@ fn start_error(error: CommitError) -> StartError {
 async fn next_generation<W: World>(
     world: &W,
 ) -> Result<(Generation, Option<Generation>), StartError> {
-    let previous = world
-        .load_blob(GENERATION_BLOB)
-        .map_err(StartError::Disk)?
-        .and_then(|bytes| {
-            bytes
-                .first_chunk()
-                .map(|eight| Generation(u64::from_be_bytes(*eight)))
-        });
+    let previous = world.load_blob(GENERATION_BLOB)?.and_then(|bytes| {
+        bytes
+            .first_chunk()
+            .map(|eight| Generation(u64::from_be_bytes(*eight)))
+    });
     let wall = WallSeconds(u64::try_from(world.unix_micros() / 1_000_000).unwrap_or(0));
     let generation = Generation::at_start(wall, previous);
-    persist_generation(world, generation)
-        .await
-        .map_err(StartError::Disk)?;
+    persist_generation(world, generation).await?;
     Ok((generation, previous))
 }
 

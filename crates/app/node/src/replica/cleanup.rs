@@ -22,7 +22,10 @@ pub(crate) struct Cleared {
 
 impl Cleared {
     pub(crate) fn load<W: World>(world: &W) -> Result<Self, String> {
-        let bytes = world.load_blob(CLEARED_BLOB)?.unwrap_or_default();
+        let bytes = world
+            .load_blob(CLEARED_BLOB)
+            .map_err(|error| error.to_string())?
+            .unwrap_or_default();
         let (epochs, _) = bytes.as_chunks::<8>();
         let epoch = |at: usize| {
             let bytes = epochs.get(at).copied();
@@ -37,7 +40,10 @@ impl Cleared {
     pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), String> {
         let epochs = [self.gained_for, self.lost_since];
         let bytes = epochs.map(|epoch| epoch.0.to_be_bytes()).concat();
-        world.persist_blob(CLEARED_BLOB, Bytes::from(bytes)).await
+        world
+            .persist_blob(CLEARED_BLOB, Bytes::from(bytes))
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 

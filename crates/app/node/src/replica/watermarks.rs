@@ -54,7 +54,7 @@ pub(crate) struct Scan {
 impl RepairState {
     pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, String> {
         let delay_secs = u32::try_from(delay.as_secs()).unwrap_or(u32::MAX);
-        let kept = world.load_blob(BLOB)?;
+        let kept = world.load_blob(BLOB).map_err(|error| error.to_string())?;
         let proofs = kept.and_then(|bytes| RepairWatermarks::decode(delay_secs, &bytes));
         Ok(Self {
             proofs: ArcSwap::from_pointee(proofs.unwrap_or(RepairWatermarks::none(delay_secs))),
@@ -122,7 +122,10 @@ impl<W: World> LocalReplica<W> {
         let repair_state = self.repair_state();
         repair_state.change(|proofs| proofs.retain(|table| metadata.table_by_id(table).is_some()));
         let bytes = repair_state.proofs.load().encode();
-        self.world().persist_blob(BLOB, bytes.into()).await
+        self.world()
+            .persist_blob(BLOB, bytes.into())
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Like [`Self::persist_watermarks`], but after a delay that batches the changes. A node that lost its

@@ -23,6 +23,7 @@
 mod batches;
 mod cache;
 mod catch_up;
+mod errors;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -30,7 +31,7 @@ use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::Unanswered;
 use crate::context::peer_calls::PeerFailure;
-use crate::context::world::random_bytes;
+use crate::context::world::{BlobError, random_bytes};
 use crate::coordinator::write_path::{Planned, WriteRequest, Writer, sum_up};
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::{CounterListener, LocalReplica};
@@ -156,7 +157,7 @@ impl<W: World> CounterService<W> {
 
 impl Counters {
     /// Takes the shard id left by a clean shutdown, which can be used only once, or else generates a new one.
-    pub(crate) async fn open<W: World>(world: &W) -> Result<Self, String> {
+    pub(crate) async fn open<W: World>(world: &W) -> Result<Self, BlobError> {
         let found = world.load_blob(SHARD_BLOB)?;
         let was_killed = found.as_ref().is_some_and(Bytes::is_empty);
         // Clear the blob before any increment, so that the shutdown counts as unclean until it has completed.
@@ -192,7 +193,7 @@ impl Counters {
     }
 
     /// Stores the shard id at a clean shutdown, when every shard that was sent is durable locally.
-    pub(crate) async fn close<W: World>(&self, world: &W) -> Result<(), String> {
+    pub(crate) async fn close<W: World>(&self, world: &W) -> Result<(), BlobError> {
         let forgets_until = self.remembers_since(world).saturating_add(AGE_MAX_MICROS);
         if world.unix_micros() < forgets_until {
             // An earlier shutdown was unclean, and clients may still retry operations whose records were lost
@@ -481,7 +482,8 @@ impl Counters {
         {
             Some(IncrementResult::Promised) => return Ok(false),
             Some(IncrementResult::WasCounted) => return Ok(true),
-            Some(IncrementResult::Refused(why) | IncrementResult::Failed(why)) => why,
+            Some(IncrementResult::Refused(why)) => why.to_string(),
+            Some(IncrementResult::Failed(error)) => error.to_string(),
             Some(IncrementResult::Counted(_)) | None => "the counter update timed out".to_owned(),
         };
         Err(PeerFailure::new(FailureReason::Unknown, &refused))
@@ -642,12 +644,15 @@ async fn count<W: World>(
     {
         IncrementResult::Counted(counted) => Ok(Some(counted)),
         IncrementResult::Refused(why) => {
-            tracing::debug!(why, "this node declined to lead a counter update");
+            tracing::debug!(
+                why = why.to_string(),
+                "this node declined to lead a counter update"
+            );
             Ok(None)
         }
-        IncrementResult::Failed(message) => {
+        IncrementResult::Failed(error) => {
             tracing::warn!(
-                error = message,
+                error = error.to_string(),
                 "a counter update failed and may or may not have been applied"
             );
             Err(RequestError::WriteFailure {

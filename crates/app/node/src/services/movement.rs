@@ -323,7 +323,7 @@ impl<W: World> MovementService<W> {
                     &mut last_logged,
                     format!("this node has left the ring and is still delivering {hints} hints and any logged batches; do not stop it yet"),
                 ),
-                Err(why) => tracing::warn!(why, "failed to read the batch log; decommissioning cannot finish until it is readable"),
+                Err(why) => tracing::warn!(why = why.to_string(), "failed to read the batch log; decommissioning cannot finish until it is readable"),
             }
             self.hint_store().hints().dispatch_soon();
             self.world().sleep(RETRY_PAUSE).await;

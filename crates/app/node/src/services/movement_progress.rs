@@ -188,7 +188,7 @@ impl<W: World> ProgressTracker<W> {
     pub(super) fn copied_before(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
         let kept = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
             tracing::warn!(
-                why,
+                why = why.to_string(),
                 "failed to load the saved streaming progress; streaming restarts from the beginning"
             );
             None
@@ -215,7 +215,10 @@ impl<W: World> ProgressTracker<W> {
             copied.kept = now;
             encode(movement, &copied.done)
         };
-        self.world().persist_blob(COPIED_BLOB, bytes).await
+        self.world()
+            .persist_blob(COPIED_BLOB, bytes)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Stops tracking a step that has finished or was abandoned.

@@ -142,7 +142,7 @@ impl<W: World> Recovery<W> {
             .recover_metadata_votes(&mut votes)
             .await
         {
-            self.wait(&reason).await;
+            self.wait(&reason.to_string()).await;
         }
         service.fence().restore_votes(attempt);
         let tables = service.tables("", "").into_iter().map(|table| table.id);
@@ -176,7 +176,7 @@ impl<W: World> Recovery<W> {
 
     async fn persist_fence(&mut self) {
         while let Err(reason) = self.service.fence().persist(self.service.world()).await {
-            self.wait(&reason).await;
+            self.wait(&reason.to_string()).await;
         }
     }
 
@@ -334,6 +334,7 @@ impl<W: World> Recovery<W> {
                 .fence()
                 .persist_recovery(service.world(), generation, attempt)
                 .await
+                .map_err(|error| error.to_string())
         };
         while let Err(reason) = persist().await {
             self.wait(&reason).await;

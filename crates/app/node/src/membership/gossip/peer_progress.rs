@@ -32,7 +32,7 @@ impl PeerProgress {
     pub(crate) fn load<W: World>(world: &W) -> Self {
         let stored = world.load_blob(BLOB).unwrap_or_else(|error| {
             tracing::warn!(
-                error,
+                error = error.to_string(),
                 "failed to load the peers' progress; a restored peer may go undetected"
             );
             None
@@ -139,7 +139,7 @@ impl PeerProgress {
         let written = gossiper.world().persist_blob(BLOB, encoded.into()).await;
         if let Err(error) = &written {
             tracing::warn!(
-                error,
+                error = error.to_string(),
                 "failed to store the peers' progress; a restored peer may go undetected"
             );
         }

@@ -2,21 +2,12 @@
 //!
 //! A finalized cluster has either a snapshot or a decided entry with the version byte of its level.
 
+use super::errors::NewerFormat;
 use super::{LOG_BLOB, STATE_BLOB};
+use crate::context::world::BlobError;
 use crate::membership::metadata_log::records::{EntryHeader, LogFile};
 use bytes::Bytes;
 use quorate_cluster::Level;
-
-/// The data directory belongs to a cluster that was finalized, or founded, by a newer release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the data directory was written in a newer format (level {level}), and this build reads levels up to {newest}; \
-     the data is intact and was not changed: start this node with a release of level {level} or later",
-    newest = Level::NEWEST
-)]
-pub struct NewerFormat {
-    level: Level,
-}
 
 /// Checks that the stored metadata is not of a newer level than this build. Reads only.
 ///
@@ -25,7 +16,7 @@ pub struct NewerFormat {
 /// # Errors
 /// [`NewerFormat`].
 pub fn check_format(
-    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
 ) -> Result<(), NewerFormat> {
     let load = |name| load_blob(name).ok().flatten();
     let of_snapshot = load(STATE_BLOB).and_then(|bytes| Level::of_encoded(&bytes));

@@ -7,7 +7,7 @@
 //!      └──────────── pre-empted, too few, unknown ◀─┘
 //! ```
 
-use super::{CommitError, MetadataService, ROUND_TIMEOUT};
+use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
@@ -49,7 +49,7 @@ impl<W: World> MetadataService<W> {
         let outcome = self
             .on_own_task(async move { service.propose_until_decided(transformation).await })
             .await;
-        outcome.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
+        outcome.unwrap_or_else(|| Err(CommitError::Disk(LogWriteError::ShuttingDown)))
     }
 
     async fn propose_until_decided(

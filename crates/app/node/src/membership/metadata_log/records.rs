@@ -5,13 +5,12 @@
 //! entry  = cluster id (16) · id of this proposal (16) · transformation
 //! ```
 
+use super::errors::{CorruptLog, InvalidEntry};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_cluster::Transformation;
 use quorate_paxos::{Record, RecoverError, SlotLog};
 use quorate_types::{ClusterId, Epoch};
 use uuid::Uuid;
-
-const CUT_SHORT: &str = "the metadata log file is truncated";
 
 /// The value of a slot: a transformation, with the ids of its cluster and its proposal.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,10 +39,12 @@ pub(super) struct EntryHeader {
 
 impl EntryHeader {
     /// Splits an encoded entry into its header and its encoded transformation.
-    pub(super) fn split(mut bytes: &[u8]) -> Result<(Self, &[u8]), String> {
+    pub(super) fn split(mut bytes: &[u8]) -> Result<(Self, &[u8]), InvalidEntry> {
         let mut id = || {
-            let id = bytes.try_get_u128().map_err(|_| "the entry is truncated")?;
-            Ok::<_, String>(Uuid::from_u128(id))
+            bytes
+                .try_get_u128()
+                .map(Uuid::from_u128)
+                .map_err(|_| InvalidEntry::Truncated)
         };
         let (cluster, id) = (ClusterId(id()?), id()?);
         Ok((Self { cluster, id }, bytes))
@@ -118,24 +119,23 @@ impl LogFile {
         out.freeze()
     }
 
-    pub(super) fn decode(mut bytes: Bytes) -> Result<Self, String> {
+    pub(super) fn decode(mut bytes: Bytes) -> Result<Self, CorruptLog> {
         Ok(Self {
-            silent_until: Epoch(bytes.try_get_u64().map_err(|_| CUT_SHORT)?),
+            silent_until: Epoch(bytes.try_get_u64().map_err(|_| CorruptLog::Truncated)?),
             records: decode_records(bytes)?,
         })
     }
 }
 
 /// Decodes records that are each preceded by their length.
-pub(super) fn decode_records(mut bytes: Bytes) -> Result<Vec<Record>, String> {
+pub(super) fn decode_records(mut bytes: Bytes) -> Result<Vec<Record>, CorruptLog> {
     let mut records = Vec::new();
     while !bytes.is_empty() {
-        let length = bytes.try_get_u32().map_err(|_| CUT_SHORT)? as usize;
+        let length = bytes.try_get_u32().map_err(|_| CorruptLog::Truncated)? as usize;
         if length > bytes.len() {
-            return Err(CUT_SHORT.to_owned());
+            return Err(CorruptLog::Truncated);
         }
-        let record = Record::decode(bytes.split_to(length));
-        records.push(record.map_err(|damage| damage.to_string())?);
+        records.push(Record::decode(bytes.split_to(length))?);
     }
     Ok(records)
 }

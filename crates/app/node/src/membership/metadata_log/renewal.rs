@@ -11,11 +11,27 @@
 use super::{LOG_BLOB, STATE_BLOB};
 use crate::membership::metadata_log::records::LogFile;
 use bytes::Bytes;
-use quorate_cluster::Metadata;
+use quorate_cluster::{CorruptMetadata, Metadata};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
-use quorate_types::{Ballot, Endpoint, Epoch, HostId};
+use quorate_types::{Ballot, ClusterId, Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
+
+/// The reason why a peer's state cannot be used to renew the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RenewalError {
+    /// The state cannot be decoded.
+    #[error(transparent)]
+    Corrupt(#[from] CorruptMetadata),
+    /// The state differs from this node in the cluster name, or from an earlier reply in the cluster id.
+    #[error("the metadata belongs to another cluster, '{name}' ({id})")]
+    OtherCluster {
+        /// The name of the peer's cluster.
+        name: String,
+        /// The id of the peer's cluster.
+        id: ClusterId,
+    },
+}
 
 /// The replies collected for renewing a metadata log.
 #[derive(Debug)]
@@ -40,17 +56,17 @@ impl Renewal {
     /// Records the state that a node sent. `from` is that node, if known.
     ///
     /// # Errors
-    /// A description of the problem, if the state is corrupt or belongs to another cluster.
-    pub fn heard(&mut self, from: Option<HostId>, state: &[u8]) -> Result<(), String> {
-        let state = Metadata::decode(state).map_err(|damage| damage.to_string())?;
+    /// If the state is corrupt or belongs to another cluster.
+    pub fn heard(&mut self, from: Option<HostId>, state: &[u8]) -> Result<(), RenewalError> {
+        let state = Metadata::decode(state)?;
         let others = self.newest.as_ref().map(|newest| newest.cluster_id);
         if state.cluster_name != self.cluster_name
             || others.is_some_and(|others| others != state.cluster_id)
         {
-            return Err(format!(
-                "the metadata belongs to another cluster, '{}' ({})",
-                state.cluster_name, state.cluster_id
-            ));
+            return Err(RenewalError::OtherCluster {
+                name: state.cluster_name,
+                id: state.cluster_id,
+            });
         }
         self.answered.extend(from);
         if self

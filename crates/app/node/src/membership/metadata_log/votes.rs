@@ -6,7 +6,7 @@
 
 use super::{CommitError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::sources::source_of;
+use crate::context::sources::{MissingSources, source_of};
 use futures_util::future::join_all;
 use quorate_coordinator::{Source, sources_suffice};
 use quorate_gossip::EndpointState;
@@ -20,6 +20,17 @@ pub(crate) struct VoteRecovery {
     highest_ballot: Ballot,
     /// Grows while replicas are up but too slow: a promise needs two syncs, which a slow disk may never finish in time.
     round_timeout: Duration,
+}
+
+/// The reason why an attempt to restore the votes must be repeated.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VoteRecoveryError {
+    /// Too few other metadata replicas have promised.
+    #[error(transparent)]
+    MissingSources(#[from] MissingSources),
+    /// This node's acceptor failed to record the vote.
+    #[error(transparent)]
+    Acceptor(#[from] CommitError),
 }
 
 impl Default for VoteRecovery {
@@ -39,7 +50,7 @@ impl<W: World> MetadataService<W> {
     pub(crate) async fn recover_metadata_votes(
         &self,
         state: &mut VoteRecovery,
-    ) -> Result<(), String> {
+    ) -> Result<(), VoteRecoveryError> {
         let known = self.current_metadata();
         let reachable = known.metadata_replicas.iter().copied();
         let reachable = reachable.filter(|host| *host != self.me() && self.gossip().is_up(*host));
@@ -122,7 +133,7 @@ impl<W: World> MetadataService<W> {
         for request in accept.into_iter().chain([prepare]) {
             match self.answer_log(request).await {
                 Ok(_) | Err(CommitError::Silent { .. }) => {}
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(())

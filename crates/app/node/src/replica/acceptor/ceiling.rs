@@ -28,7 +28,7 @@ impl Ceiling {
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
     pub(super) fn open<W: World>(world: &W) -> Result<Self, String> {
-        let known = match world.load_blob(BLOB)? {
+        let known = match world.load_blob(BLOB).map_err(|error| error.to_string())? {
             None => 0,
             Some(bytes) => {
                 let micros = <[u8; 8]>::try_from(&bytes[..]);
@@ -89,7 +89,11 @@ impl Ceiling {
             .max(unix_micros(replica))
             .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
-        replica.world().persist_blob(BLOB, bytes).await?;
+        replica
+            .world()
+            .persist_blob(BLOB, bytes)
+            .await
+            .map_err(|error| error.to_string())?;
         self.known.store(next, Ordering::Release);
         Ok(())
     }

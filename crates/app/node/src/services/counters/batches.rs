@@ -5,6 +5,7 @@ use crate::World;
 use crate::context::detach_on_drop::{Detach, DetachOnDrop};
 use crate::services::counters::cache::{Era, PartitionId};
 use crate::services::counters::catch_up;
+use crate::services::counters::errors::{IncrementError, Refusal};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::Either;
@@ -68,9 +69,9 @@ pub(super) enum IncrementResult {
     /// No promise is possible, because an attempt has been applied.
     WasCounted,
     /// The request had no effect, for this reason.
-    Refused(String),
+    Refused(Refusal),
     /// The request may or may not have taken effect.
-    Failed(String),
+    Failed(IncrementError),
 }
 
 impl BatchQueues {
@@ -82,12 +83,7 @@ impl BatchQueues {
         request: IncrementRequest,
         deadline: Deadline,
     ) -> impl Future<Output = IncrementResult> + use<W> {
-        let given_up = || {
-            IncrementResult::Failed(
-                "the counter update timed out in the queue, or the node is shutting down"
-                    .to_owned(),
-            )
-        };
+        let given_up = || IncrementResult::Failed(IncrementError::Abandoned);
         let (reply_tx, reply_rx) = oneshot::channel();
         let first = {
             let mut queues = lock(&self.0);
@@ -111,9 +107,8 @@ impl BatchQueues {
                     reply_tx,
                 });
             } else {
-                let why = "too many counter updates are queued for this partition".to_owned();
                 // The receiver is still in scope.
-                let _ = reply_tx.send(IncrementResult::Refused(why));
+                let _ = reply_tx.send(IncrementResult::Refused(Refusal::QueueFull));
             }
             queue.first.take()
         };
@@ -172,11 +167,7 @@ async fn run_first_batch<W: World>(
         let world = service.world().clone();
         world.spawn(run_batches(service, partition, waiting));
     }
-    result.unwrap_or_else(|| {
-        IncrementResult::Failed(
-            "internal error: the counter update ended without a result".to_owned(),
-        )
-    })
+    result.unwrap_or(IncrementResult::Failed(IncrementError::NoResult))
 }
 
 /// Executes batches until the partition's queue is empty.
@@ -227,9 +218,7 @@ async fn run_batch<W: World>(
     };
     let counted = AssertUnwindSafe(counted).catch_unwind();
     // A panic must not block the queue forever.
-    let outcome = counted
-        .await
-        .unwrap_or_else(|_| Err("internal error: a batch of counter updates panicked".to_owned()));
+    let outcome = counted.await.unwrap_or(Err(IncrementError::Panicked));
     outcome.unwrap_or_else(|why| {
         // The write may or may not have been applied, so the cache is invalid.
         service.inner().counters.known.forget();
@@ -244,14 +233,14 @@ async fn run_batch<W: World>(
 enum BatchError {
     /// The table was truncated after the read, and the old sum must not return. Nothing was written.
     Truncated,
-    Failed(String),
+    Failed(IncrementError),
 }
 
 impl From<EngineError> for BatchError {
     fn from(error: EngineError) -> Self {
         match error {
             EngineError::Stale(_) => Self::Truncated,
-            other => Self::Failed(other.to_string()),
+            other => Self::Failed(other.into()),
         }
     }
 }
@@ -266,7 +255,7 @@ enum Decision {
     /// None: the idempotency key was used for a different update.
     KeyReused,
     /// None: the request is too late, or cannot be checked.
-    Refuse(&'static str),
+    Refuse(Refusal),
 }
 
 /// This node's own shards before a batch.
@@ -286,8 +275,7 @@ async fn count<W: World>(
     let (table, key) = partition;
     let metadata = service.current_metadata();
     let schema = metadata.table_by_id(*table);
-    let dropped = || BatchError::Failed("the table has been dropped".to_owned());
-    let schema = schema.ok_or_else(dropped)?;
+    let schema = schema.ok_or(BatchError::Failed(IncrementError::TableDropped))?;
     let counters = &service.inner().counters;
     let known = &counters.known;
     let current_era = || known.era(**counters.shard.load(), schema.truncated);
@@ -330,8 +318,7 @@ async fn count<W: World>(
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
     if !replicas.is_some_and(|set| set.is_natural(service.me())) {
-        let refused =
-            || IncrementResult::Refused("this node is not a replica of the partition".to_owned());
+        let refused = || IncrementResult::Refused(Refusal::NotReplica);
         return Ok(requests.iter().map(|_| refused()).collect());
     }
     let decisions = decide(service, requests, &before);
@@ -357,10 +344,8 @@ async fn count<W: World>(
     let results = requests.iter().zip(decisions).map(|(request, decision)| {
         match decision {
             Decision::Promise => IncrementResult::Promised,
-            Decision::Refuse(why) => IncrementResult::Refused(why.to_owned()),
-            Decision::KeyReused => IncrementResult::Failed(
-                "the idempotency key was already used for a different counter update".to_owned(),
-            ),
+            Decision::Refuse(why) => IncrementResult::Refused(why),
+            Decision::KeyReused => IncrementResult::Failed(IncrementError::KeyReused),
             Decision::Count if requests.len() == 1 => IncrementResult::Counted(written.clone()),
             // Each request replicates only its own rows.
             Decision::Count => IncrementResult::Counted(request.part_of(&written).into()),
@@ -393,7 +378,7 @@ fn decide<W: World>(
         };
         let Ok(named_at) = operation::judge(attempt.operation, service.world().unix_micros())
         else {
-            return Decision::Refuse("the idempotency key is too old or too far in the future");
+            return Decision::Refuse(Refusal::KeyOutOfRange);
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
         let record = match before {
@@ -404,14 +389,12 @@ fn decide<W: World>(
             _ if record.counted == Some(request.digest()) => Decision::WasCounted,
             _ if record.counted.is_some() => Decision::KeyReused,
             _ if named_at < service.inner().counters.remembers_since(service.world()) => {
-                Decision::Refuse(
-                    "this node may have lost its record of an earlier attempt with this idempotency key",
-                )
+                Decision::Refuse(Refusal::RecordLost)
             }
             IncrementRequest::Count(..) if attempt.is_latest(&record) => Decision::Count,
             IncrementRequest::Promise(..) if attempt.is_later(&record) => Decision::Promise,
             IncrementRequest::Count(..) | IncrementRequest::Promise(..) => {
-                Decision::Refuse("a later attempt with the same idempotency key is in progress")
+                Decision::Refuse(Refusal::Superseded)
             }
         }
     };
@@ -545,16 +528,15 @@ fn read_command<W: World>(
 async fn read<W: World>(
     service: &CounterService<W>,
     command: ReadCommand,
-) -> Result<BTreeMap<Bytes, Row>, String> {
+) -> Result<BTreeMap<Bytes, Row>, IncrementError> {
     let now = command.now;
     let reply = service
         .engine()
         .read(service.replica().limit_purge_cutoff(command))
-        .await;
-    let reply = reply.map_err(|error| error.to_string())?;
+        .await?;
     let mut before: BTreeMap<Bytes, Row> = BTreeMap::new();
     for data in &reply.partitions {
-        let live = live_rows(data, now).map_err(|damage| damage.to_string())?;
+        let live = live_rows(data, now)?;
         before.extend(live.static_row.map(|row| (static_suffix(), row)));
         let rows = live.rows.into_iter();
         before.extend(rows.map(|(clustering, row)| (row_suffix(&clustering), row)));

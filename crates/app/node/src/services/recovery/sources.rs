@@ -42,7 +42,8 @@ impl<'a, W: World> Sources<'a, W> {
         } else {
             Err(self
                 .context
-                .waiting_for_sources(having(Source::Unreachable)))
+                .waiting_for_sources(having(Source::Unreachable))
+                .to_string())
         }
     }
 

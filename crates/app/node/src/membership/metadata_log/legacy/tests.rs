@@ -86,7 +86,7 @@ fn log_file(records: &[Record]) -> Bytes {
     framed.collect()
 }
 
-fn open(state: Option<&Bytes>, log: &Bytes) -> Result<(Metadata, LogState), String> {
+fn open(state: Option<&Bytes>, log: &Bytes) -> Result<(Metadata, LogState), crate::LoadError> {
     let load = |name: &str| {
         Ok(match name {
             STATE_BLOB => state.cloned(),

@@ -1,0 +1,90 @@
+//! Decides whether a connecting node is admitted as a peer, by its cluster, its certificate and the node that it expects.
+
+use crate::World;
+use crate::context::NodeContext;
+use quorate_internode::{Certificate, Introduction};
+use quorate_types::{ClusterId, Endpoint, HostId};
+
+/// The reason why a connection from another node is refused.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AdmissionError {
+    /// The text does not reveal the cluster name to a caller that does not know it.
+    #[error("the two nodes belong to different clusters; check cluster_name and seeds")]
+    OtherClusterName,
+    #[error(
+        "two clusters are named '{name}': node {me} belongs to {my_cluster}, node {caller} to {caller_cluster}"
+    )]
+    OtherClusterId {
+        name: String,
+        me: HostId,
+        my_cluster: ClusterId,
+        caller: HostId,
+        caller_cluster: ClusterId,
+    },
+    #[error(
+        "the connecting node's certificate is for clients only; a node certificate must also allow server authentication"
+    )]
+    ClientCertificate,
+    #[error("the connecting node's certificate is not valid for {name} (node_certificate_name)")]
+    CertificateName { name: String },
+    #[error("the certificate of node {caller} is not valid for its address {address}")]
+    CertificateAddress { caller: HostId, address: Endpoint },
+    #[error("this address belongs to node {me}, not to node {expected}")]
+    OtherNode { me: HostId, expected: HostId },
+}
+
+/// Checks the introduction and the certificate of a connecting node.
+pub(super) fn admit<W: World>(
+    context: &NodeContext<W>,
+    caller: &Introduction,
+    certificate: Option<&Certificate>,
+) -> Result<(), AdmissionError> {
+    let (me, name) = (context.me(), &context.config().cluster_name);
+    if caller.cluster_name != *name {
+        return Err(AdmissionError::OtherClusterName);
+    }
+    let my_cluster = context.current_metadata().cluster_id;
+    if !my_cluster.admits(caller.cluster) {
+        return Err(AdmissionError::OtherClusterId {
+            name: name.clone(),
+            me,
+            my_cluster,
+            caller: caller.from,
+            caller_cluster: caller.cluster,
+        });
+    }
+    if let Some(certificate) = certificate {
+        verify_certificate(context, caller, certificate)?;
+    }
+    match caller.host {
+        Some(expected) if expected != me => Err(AdmissionError::OtherNode { me, expected }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Checks that a certificate belongs to the node that presents it. The CA may also issue certificates to others.
+fn verify_certificate<W: World>(
+    context: &NodeContext<W>,
+    caller: &Introduction,
+    certificate: &Certificate,
+) -> Result<(), AdmissionError> {
+    if !certificate.is_for_servers {
+        return Err(AdmissionError::ClientCertificate);
+    }
+    let name = context.config().node_certificate_name.as_ref();
+    if let Some(name) = name.filter(|name| !certificate.is_valid_for(name)) {
+        return Err(AdmissionError::CertificateName { name: name.clone() });
+    }
+    // A node that is down may come back elsewhere, with another certificate.
+    let known = Some(caller.from).filter(|from| context.is_peer_up(*from));
+    let known = known.and_then(|from| context.address_of(from));
+    for address in known.iter().chain([&caller.address]) {
+        if !certificate.is_valid_for(&address.host) {
+            return Err(AdmissionError::CertificateAddress {
+                caller: caller.from,
+                address: address.clone(),
+            });
+        }
+    }
+    Ok(())
+}
