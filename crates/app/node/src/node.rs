@@ -1,51 +1,30 @@
-//! [`Node`], which constructs the services and dispatches calls to them.
+//! [`Node`], which dispatches calls to the services. `node/assembly.rs` constructs them.
 //!
 //! Logic belongs in a service. A service never holds a `Node`. Methods return the futures of the services
 //! unchanged, because an `async fn` around them would enlarge them.
 
+mod assembly;
 mod peer_admission;
 mod peer_handler;
 pub(crate) mod startup;
 
-use crate::admin::metrics::MetricsReader;
-use crate::admin::operations::{Admin, HintTarget, NodeStatus};
+use crate::admin::operations::{HintTarget, NodeStatus};
+use crate::context::Identity;
 use crate::context::conditions::Condition;
 use crate::context::fence::Fence;
-use crate::context::world::random_bytes;
-use crate::context::{Identity, NodeContext};
-use crate::coordinator::batch_log::BatchReplayer;
-use crate::coordinator::hint_dispatcher::HintDispatcher;
-use crate::coordinator::hints::HintStore;
-use crate::coordinator::read_path::Reader;
-use crate::coordinator::write_path::Writer;
-use crate::membership::departure::DepartureTracker;
 use crate::membership::gossip::peer_progress::PeerProgress;
-use crate::membership::gossip::{GossipListener, Gossiper};
-use crate::membership::metadata_log::{CommitError, MetadataLog, MetadataService};
-use crate::membership::readiness::{NotReady, ReadinessProbe};
+use crate::membership::metadata_log::{CommitError, MetadataLog};
+use crate::membership::readiness::NotReady;
 use crate::metrics::samples::Samples;
-use crate::replica::LocalReplica;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
-use crate::services::counters::{CounterService, Counters};
-use crate::services::lwt::LwtService;
-use crate::services::movement::MovementService;
+use crate::services::counters::Counters;
 use crate::services::movement::layout::{LayoutChange, MovementPlan};
-use crate::services::movement_progress::ProgressTracker;
-use crate::services::prepared::PreparedStatements;
-use crate::services::recovery::RecoveryService;
-use crate::services::repair::session::RangeComparer;
-use crate::services::repair::{Equality, RepairService, Repaired};
-use crate::services::tombstone_gc::{CompactReport, TombstoneGc};
-use crate::services::views::ViewService;
-use crate::statements::access::AccessControl;
-use crate::statements::passwords::Passwords;
-use crate::statements::requests::Executor;
-use crate::statements::system_tables::SystemTables;
-use crate::statements::traces::Tracer;
+use crate::services::repair::{Equality, Repaired};
+use crate::services::tombstone_gc::CompactReport;
 use crate::{NodeConfig, World};
+use assembly::Services;
 use futures_util::Stream;
-use peer_handler::PeerHandler;
 use quorate_cluster::{Change, Level, Metadata, TableSchema, Transformation};
 use quorate_engine::{EngineError, TableStats};
 use quorate_gossip::{EndpointState, Gossip, Verdict};
@@ -57,7 +36,7 @@ use quorate_request::{
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, RequestError};
-use startup::{StartError, Startup};
+use startup::StartError;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::IpAddr;
@@ -77,45 +56,8 @@ pub(crate) struct StoredState {
 #[derive(Clone)]
 pub struct Node<W: World>(Arc<Services<W>>);
 
-/// The services to which `Node` dispatches. They keep the other services alive.
-struct Services<W: World> {
-    context: NodeContext<W>,
-    #[cfg(test)]
-    departure_tracker: DepartureTracker<W>,
-    metadata_service: MetadataService<W>,
-    gossiper: Gossiper<W>,
-    readiness_probe: ReadinessProbe<W>,
-    replica: LocalReplica<W>,
-    #[cfg(test)]
-    hint_store: HintStore<W>,
-    #[cfg(test)]
-    writer: Writer<W>,
-    #[cfg(test)]
-    hint_dispatcher: HintDispatcher<W>,
-    #[cfg(test)]
-    batch_replayer: BatchReplayer<W>,
-    #[cfg(test)]
-    lwt: LwtService<W>,
-    #[cfg(test)]
-    counter_service: CounterService<W>,
-    #[cfg(test)]
-    views: ViewService<W>,
-    #[cfg(test)]
-    comparer: RangeComparer<W>,
-    repairer: RepairService<W>,
-    tombstone_gc: TombstoneGc<W>,
-    movements: MovementService<W>,
-    access: AccessControl<W>,
-    system_tables: SystemTables<W>,
-    executor: Executor<W>,
-    admin: Admin<W>,
-    metrics_reader: MetricsReader<W>,
-    peer_handler: PeerHandler<W>,
-    startup: Startup<W>,
-}
-
 impl<W: World> Node<W> {
-    /// Constructs the services, each after those that it calls.
+    /// Constructs the services.
     fn assemble(
         world: W,
         identity: Identity,
@@ -125,158 +67,9 @@ impl<W: World> Node<W> {
         gossip: Gossip,
         stored: StoredState,
     ) -> Self {
-        let prepared = Arc::new(PreparedStatements::new(
-            config.prepared_statements_max,
-            config.prepared_statements_bytes_max,
-        ));
-        let secret = [random_bytes(&world), random_bytes(&world)].concat();
-        let counters = Arc::new(stored.counters);
-        let context = NodeContext::new(world, identity, config, metadata, gossip, stored.fence);
-        let departure_tracker = DepartureTracker::new(&context);
-        let replica = LocalReplica::new(
-            &context,
-            stored.registers,
-            stored.repair_state,
-            counters.clone(),
-        );
-        let metadata_service =
-            MetadataService::new(&context, &departure_tracker, log, Box::new(replica.clone()));
-        let hint_store = HintStore::new(&context);
-        let gossiper = Gossiper::new(
-            &context,
-            &departure_tracker,
-            &metadata_service,
-            stored.peer_progress,
-            Box::new(GossipSubscribers {
-                hint_store: hint_store.clone(),
-                counters: counters.clone(),
-            }),
-        );
-        let readiness_probe = ReadinessProbe::new(&context, &gossiper);
-        let writer = Writer::new(&context, &metadata_service, &replica, &hint_store);
-        let hint_dispatcher = HintDispatcher::new(&context, &replica, &hint_store, &writer);
-        let batch_replayer = BatchReplayer::new(&context, &writer);
-        let lwt = LwtService::new(
-            &context,
-            &metadata_service,
-            &replica,
-            &writer,
-            prepared.clone(),
-        );
-        let reader = Reader::new(&context, &metadata_service, &replica, Box::new(lwt.clone()));
-        let counter_service = CounterService::new(
-            &context,
-            &metadata_service,
-            &replica,
-            &writer,
-            counters.clone(),
-        );
-        let views = ViewService::new(&context, &metadata_service, &replica, &writer, &reader);
-        let progress_tracker = ProgressTracker::new(&context);
-        let comparer = RangeComparer::new(&context, &replica, &progress_tracker);
-        let repairer = RepairService::new(&context, &replica, &views, &comparer);
-        let tombstone_gc = TombstoneGc::new(&context, &replica);
-        let movements = MovementService::new(
-            &context,
-            &departure_tracker,
-            &metadata_service,
-            &replica,
-            &hint_store,
-            &batch_replayer,
-            &progress_tracker,
-            &comparer,
-        );
-        let recovery = RecoveryService::new(
-            &context,
-            &metadata_service,
-            &gossiper,
-            &replica,
-            &counter_service,
-            &comparer,
-        );
-        let access = AccessControl::new(&context, &metadata_service, Passwords::new(&secret));
-        let tracer = Tracer::new(&context);
-        let system_tables = SystemTables::new(&context, &tracer, prepared.clone());
-        let executor = Executor::new(
-            &context,
-            &metadata_service,
-            &readiness_probe,
-            &writer,
-            &reader,
-            &lwt,
-            &counter_service,
-            &views,
-            &movements,
-            &access,
-            &tracer,
-            &system_tables,
-            prepared.clone(),
-        );
-        let admin = Admin::new(&context, &metadata_service, &gossiper, &counter_service);
-        let metrics_reader =
-            MetricsReader::new(&context, &readiness_probe, &repairer, &system_tables);
-        let peer_handler = PeerHandler::new(
-            &context,
-            &metadata_service,
-            &gossiper,
-            &replica,
-            &writer,
-            &lwt,
-            &counter_service,
-            &system_tables,
-        );
-        let startup = Startup::new(
-            &context,
-            &metadata_service,
-            &gossiper,
-            &readiness_probe,
-            &hint_dispatcher,
-            &batch_replayer,
-            &counter_service,
-            &views,
-            &repairer,
-            &tombstone_gc,
-            &movements,
-            &recovery,
-            &access,
-            &executor,
-            &admin,
-        );
-        Self(Arc::new(Services {
-            context,
-            #[cfg(test)]
-            departure_tracker,
-            metadata_service,
-            gossiper,
-            readiness_probe,
-            replica,
-            #[cfg(test)]
-            hint_store,
-            #[cfg(test)]
-            writer,
-            #[cfg(test)]
-            hint_dispatcher,
-            #[cfg(test)]
-            batch_replayer,
-            #[cfg(test)]
-            lwt,
-            #[cfg(test)]
-            counter_service,
-            #[cfg(test)]
-            views,
-            #[cfg(test)]
-            comparer,
-            repairer,
-            tombstone_gc,
-            movements,
-            access,
-            system_tables,
-            executor,
-            admin,
-            metrics_reader,
-            peer_handler,
-            startup,
-        }))
+        Self(Arc::new(Services::new(
+            world, identity, config, metadata, log, gossip, stored,
+        )))
     }
 
     /// Returns the conditions of this node, or those that a peer has published.
@@ -358,7 +151,7 @@ impl<W: World> Node<W> {
         &self,
         transformation: Transformation,
     ) -> impl Future<Output = Result<(Change, Arc<Metadata>), CommitError>> {
-        self.0.metadata_service.commit(transformation)
+        self.0.base.metadata_service.commit(transformation)
     }
 
     /// Removes permanently lost nodes from the metadata replicas. Entries that only they know are lost.
@@ -370,12 +163,12 @@ impl<W: World> Node<W> {
         &self,
         lost: &BTreeSet<HostId>,
     ) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.metadata_service.recover_metadata(lost)
+        self.0.base.metadata_service.recover_metadata(lost)
     }
 
     /// Reports that a connection to the node at `at` broke or was refused.
     pub fn doubt(&self, at: &Endpoint, is_refused: bool) {
-        self.0.gossiper.doubt(at, is_refused);
+        self.0.base.gossiper.doubt(at, is_refused);
     }
 
     /// Checks whether this node is ready, so that another node may be stopped.
@@ -383,18 +176,18 @@ impl<W: World> Node<W> {
     /// # Errors
     /// The reason why it is not ready.
     pub fn readiness(&self) -> Result<(), NotReady> {
-        self.0.readiness_probe.readiness()
+        self.0.base.readiness_probe.readiness()
     }
 
     /// Describes a problem of a node's disk that makes it count as one failed replica.
     pub fn disk_problem(&self, host: HostId) -> Option<&'static str> {
-        self.0.readiness_probe.disk_problem(host)
+        self.0.base.readiness_probe.disk_problem(host)
     }
 
     /// Announces that this node is about to stop. Peers notify their drivers, and the readiness check fails.
     /// Requests that still arrive are served.
     pub fn announce_shutdown(&self) {
-        self.0.readiness_probe.announce_shutdown();
+        self.0.base.readiness_probe.announce_shutdown();
     }
 
     /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
@@ -403,7 +196,7 @@ impl<W: World> Node<W> {
         &self,
         tables: &[Arc<TableSchema>],
     ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
-        self.0.repairer.repair(tables)
+        self.0.data.repairer.repair(tables)
     }
 
     /// Like [`Node::repair`], and then restores missing entries in the views of these tables.
@@ -411,12 +204,12 @@ impl<W: World> Node<W> {
         &self,
         tables: &[Arc<TableSchema>],
     ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
-        self.0.repairer.repair_with_views(tables)
+        self.0.data.repairer.repair_with_views(tables)
     }
 
     /// Returns the repair status of the ranges of a table that this node shares with other replicas.
     pub fn equality(&self, table: &TableSchema) -> Equality {
-        self.0.repairer.equality(table)
+        self.0.data.repairer.equality(table)
     }
 
     /// Runs tombstone GC on a table on this node, and then compacts the table.
@@ -427,7 +220,7 @@ impl<W: World> Node<W> {
         &self,
         table: &Arc<TableSchema>,
     ) -> impl Future<Output = Result<CompactReport, EngineError>> {
-        self.0.tombstone_gc.compact(table)
+        self.0.data.tombstone_gc.compact(table)
     }
 
     /// Aborts the current range movement. The previous replicas keep their ranges, and joining nodes are
@@ -436,7 +229,7 @@ impl<W: World> Node<W> {
     /// # Errors
     /// If no movement is in progress, or if the change cannot be committed.
     pub fn abort_movement(&self) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.movements.abort_movement()
+        self.0.data.movements.abort_movement()
     }
 
     /// Pauses or resumes the current range movement.
@@ -447,17 +240,17 @@ impl<W: World> Node<W> {
         &self,
         is_paused: bool,
     ) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.movements.pause_movement(is_paused)
+        self.0.data.movements.pause_movement(is_paused)
     }
 
     /// Returns whether this node has left the cluster and delivered all its hints and batches.
     pub fn has_retired(&self) -> bool {
-        self.0.movements.has_retired()
+        self.0.data.movements.has_retired()
     }
 
     /// Completes when this node has left the cluster. Drivers should then move to other nodes.
     pub fn left(&self) -> impl Future<Output = ()> {
-        self.0.movements.left()
+        self.0.data.movements.left()
     }
 
     /// Returns the data movement that a change would cause.
@@ -465,7 +258,7 @@ impl<W: World> Node<W> {
     /// # Errors
     /// The reason why the change would be rejected.
     pub fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
-        self.0.movements.plan_layout(change)
+        self.0.data.movements.plan_layout(change)
     }
 
     /// Starts a topology change. It is rejected if replica placement has changed since the epoch `planned`.
@@ -477,7 +270,7 @@ impl<W: World> Node<W> {
         change: &LayoutChange,
         planned: Option<Epoch>,
     ) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.movements.change_layout(change, planned)
+        self.0.data.movements.change_layout(change, planned)
     }
 
     /// Authenticates a role by its password. The error does not reveal whether the name or the password is
@@ -564,22 +357,6 @@ impl<W: World> Node<W> {
     /// [`StartError`].
     pub fn bring_up(&self) -> impl Future<Output = Result<(), StartError>> {
         self.0.startup.bring_up()
-    }
-}
-
-/// Forwards gossip events to the hint store and the counter leader.
-struct GossipSubscribers<W: World> {
-    hint_store: HintStore<W>,
-    counters: Arc<Counters>,
-}
-
-impl<W: World> GossipListener<W> for GossipSubscribers<W> {
-    fn peer_is_up(&self) {
-        self.hint_store.hints().dispatch_soon();
-    }
-
-    fn may_have_missed_writes(&self, context: &NodeContext<W>) {
-        self.counters.suspect_missed_deletions(context);
     }
 }
 

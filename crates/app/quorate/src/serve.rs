@@ -28,7 +28,7 @@ use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -164,36 +164,49 @@ async fn serve(
         }
         reason = node.out_of_service() => return Err(cannot_write(&reason)),
     }
-    let (stop_drivers, drivers_stopped) = watch::channel(false);
+    let config = NativeConfig {
+        connections_max: files.native as usize,
+        ..settings.native()
+    };
     let listener = quorate_native::Listener {
         socket: sockets.native,
         identity: identities.native,
-        config: NativeConfig {
-            connections_max: files.native as usize,
-            ..settings.native()
-        },
+        config,
         memory,
         cores: threads.cores.clone(),
     };
-    let native = tokio::spawn(quorate_native::serve(
-        listener,
-        node.clone(),
-        until(drivers_stopped),
-    ));
+    let (native, stop_drivers) = start_native_server(listener, &node);
     log_serving(&node, started);
-    let (leaving, stop_on_leave) = (node.clone(), stop_drivers.clone());
-    tokio::spawn(async move {
-        leaving.left().await;
-        let _ = stop_on_leave.send(true);
-    });
-    let mut servers = Servers {
+    tokio::spawn(stop_drivers_after_leaving(
+        node.clone(),
+        stop_drivers.clone(),
+    ));
+    let servers = Servers {
         stop,
         internode,
         client,
         stop_drivers,
         native: Some(native),
     };
-    let delay = settings.stop_delay();
+    run_until_stopped(
+        &node,
+        servers,
+        &mut command_rx,
+        stop_signal,
+        settings.stop_delay(),
+    )
+    .await
+}
+
+/// Carries out process commands until a signal, a command or a storage failure stops the node, and
+/// then shuts it down. `delay` is the time that clients get to react to the announcement.
+async fn run_until_stopped(
+    node: &Node<RealWorld>,
+    mut servers: Servers,
+    command_rx: &mut mpsc::UnboundedReceiver<ProcessCommand>,
+    mut stop_signal: Pin<&mut impl Future<Output = ()>>,
+    delay: Duration,
+) -> anyhow::Result<()> {
     let ended = loop {
         let command = tokio::select! {
             () = &mut stop_signal => break Ok(()),
@@ -205,14 +218,31 @@ async fn serve(
             break Ok(());
         };
         // The requester may have disconnected.
-        let _ = done.send(servers.drain(&node, delay).await);
+        let _ = done.send(servers.drain(node, delay).await);
     };
     systemd::notify("STOPPING=1");
-    if let Err(failure) = servers.drain(&node, delay).await {
+    if let Err(failure) = servers.drain(node, delay).await {
         tracing::error!(%failure, "the storage engine did not shut down cleanly; the next start will replay the commit log");
     }
     servers.close().await;
     ended
+}
+
+/// Starts the native protocol server. Returns its task and its shutdown signal.
+fn start_native_server(
+    listener: quorate_native::Listener,
+    node: &Node<RealWorld>,
+) -> (JoinHandle<()>, watch::Sender<bool>) {
+    let (stop, stopped) = watch::channel(false);
+    let server = quorate_native::serve(listener, node.clone(), until(stopped));
+    (tokio::spawn(server), stop)
+}
+
+/// Closes the native protocol server once this node has left the cluster, so that drivers move to
+/// other nodes.
+async fn stop_drivers_after_leaving(node: Node<RealWorld>, stop_drivers: watch::Sender<bool>) {
+    node.left().await;
+    let _ = stop_drivers.send(true);
 }
 
 /// Creates the memory budget for clients, and starts the thread that enforces the process's memory

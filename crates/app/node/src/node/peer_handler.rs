@@ -15,6 +15,7 @@ use crate::statements::system_tables::SystemTables;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_cluster::{Access, TableSchema};
+use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{
     Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
@@ -151,6 +152,42 @@ impl<W: World> PeerHandler<W> {
         Ok((command, reply))
     }
 
+    /// Reads a page for a peer that compares replicas, and replies with its digest and its end.
+    async fn compare_for(
+        &self,
+        from: HostId,
+        command: Bytes,
+        timeout: Duration,
+    ) -> Result<PeerReply, PeerFailure> {
+        let (command, reply) = self.read_for(from, command, timeout).await?;
+        let stopped_at = reply.stopped_at.as_ref().map(Position::encode);
+        let compared = PeerReply::Compared(reply.digest(&command), stopped_at);
+        let bytes = reply.bytes();
+        drop(reply);
+        self.wait_for_clients(bytes).await;
+        Ok(compared)
+    }
+
+    /// Promises to apply no earlier attempt of a counter update, unless one has been applied.
+    async fn promise_increment(
+        &self,
+        mutation: Bytes,
+        attempt: Attempt,
+        timeout: Duration,
+    ) -> PeerReply {
+        let service = self.counter_service();
+        let deadline = Deadline(self.now().after(timeout));
+        match service
+            .counters()
+            .promise(service, mutation, attempt, deadline)
+            .await
+        {
+            Ok(true) => PeerReply::Counted,
+            Ok(false) => PeerReply::Done,
+            Err(failure) => failed(failure),
+        }
+    }
+
     /// Throttles streaming and repair, so that client requests take priority.
     async fn wait_for_clients(&self, bytes: usize) {
         let wait = self.latencies().pace(self.now(), bytes);
@@ -211,6 +248,7 @@ fn failed(failure: PeerFailure) -> PeerReply {
 }
 
 impl<W: World> PeerHandler<W> {
+    /// Handles every request other than a plain read or write.
     async fn handle_rare(
         &self,
         from: HostId,
@@ -232,15 +270,10 @@ impl<W: World> PeerHandler<W> {
                 level,
                 attempt,
             } => {
-                let counters = self.counter_service().counters();
-                let led = counters.lead_for(
-                    self.counter_service(),
-                    from,
-                    mutation,
-                    level,
-                    attempt,
-                    timeout,
-                );
+                let service = self.counter_service();
+                let led = service
+                    .counters()
+                    .lead_for(service, from, mutation, level, attempt, timeout);
                 match led.await {
                     Ok(true) => PeerReply::Done,
                     Ok(false) => PeerReply::NotCounted,
@@ -248,16 +281,7 @@ impl<W: World> PeerHandler<W> {
                 }
             }
             PeerRequest::PromiseIncrement { mutation, attempt } => {
-                let counters = self.counter_service().counters();
-                let deadline = Deadline(self.now().after(timeout));
-                match counters
-                    .promise(self.counter_service(), mutation, attempt, deadline)
-                    .await
-                {
-                    Ok(true) => PeerReply::Counted,
-                    Ok(false) => PeerReply::Done,
-                    Err(failure) => failed(failure),
-                }
+                self.promise_increment(mutation, attempt, timeout).await
             }
             PeerRequest::Gossip {
                 from: address,
@@ -297,17 +321,10 @@ impl<W: World> PeerHandler<W> {
                 };
                 told.await.map_or_else(failed, PeerReply::Range)
             }
-            PeerRequest::Compare(command) => match self.read_for(from, command, timeout).await {
-                Ok((command, reply)) => {
-                    let stopped_at = reply.stopped_at.as_ref().map(Position::encode);
-                    let compared = PeerReply::Compared(reply.digest(&command), stopped_at);
-                    let bytes = reply.bytes();
-                    drop(reply);
-                    self.wait_for_clients(bytes).await;
-                    compared
-                }
-                Err(failure) => failed(failure),
-            },
+            PeerRequest::Compare(command) => self
+                .compare_for(from, command, timeout)
+                .await
+                .unwrap_or_else(failed),
             PeerRequest::Mutate(_)
             | PeerRequest::Repair { .. }
             | PeerRequest::Read(_)

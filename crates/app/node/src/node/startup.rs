@@ -342,10 +342,11 @@ impl<W: World> Node<W> {
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
         node.0.startup.refuse_if_cloned().await?;
-        node.0.gossiper.publish_conditions();
+        node.0.base.gossiper.publish_conditions();
         // The previous run may have ended between learning of a movement and publishing it.
         let cleared = node
             .0
+            .base
             .replica
             .clear_gained(&node.0.context.current_metadata())
             .await;

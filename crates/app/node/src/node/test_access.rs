@@ -25,59 +25,59 @@ impl<W: World> Node<W> {
     }
 
     pub(crate) fn departure_tracker(&self) -> &DepartureTracker<W> {
-        &self.0.departure_tracker
+        &self.0.base.departure_tracker
     }
 
     pub(crate) fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
+        &self.0.base.metadata_service
     }
 
     pub(crate) fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
+        &self.0.base.replica
     }
 
     pub(crate) fn hint_store(&self) -> &HintStore<W> {
-        &self.0.hint_store
+        &self.0.base.hint_store
     }
 
     pub(crate) fn writer(&self) -> &Writer<W> {
-        &self.0.writer
+        &self.0.data.writer
     }
 
     pub(crate) fn hint_dispatcher(&self) -> &HintDispatcher<W> {
-        &self.0.hint_dispatcher
+        &self.0.data.hint_dispatcher
     }
 
     pub(crate) fn batch_replayer(&self) -> &BatchReplayer<W> {
-        &self.0.batch_replayer
+        &self.0.data.batch_replayer
     }
 
     pub(crate) fn lwt(&self) -> &LwtService<W> {
-        &self.0.lwt
+        &self.0.data.lwt
     }
 
     pub(crate) fn counter_service(&self) -> &CounterService<W> {
-        &self.0.counter_service
+        &self.0.data.counter_service
     }
 
     pub(crate) fn views(&self) -> &ViewService<W> {
-        &self.0.views
+        &self.0.data.views
     }
 
     pub(crate) fn comparer(&self) -> &RangeComparer<W> {
-        &self.0.comparer
+        &self.0.data.comparer
     }
 
     pub(crate) fn repairer(&self) -> &RepairService<W> {
-        &self.0.repairer
+        &self.0.data.repairer
     }
 
     pub(crate) fn tombstone_gc(&self) -> &TombstoneGc<W> {
-        &self.0.tombstone_gc
+        &self.0.data.tombstone_gc
     }
 
     pub(crate) fn movements(&self) -> &MovementService<W> {
-        &self.0.movements
+        &self.0.data.movements
     }
 
     pub(crate) fn startup(&self) -> &Startup<W> {

@@ -318,37 +318,20 @@ impl Counters {
             plan.block_for.total(),
             plan.contacts.len() + plan.down.len(),
         );
-        let (attempt, has_it) = match operation {
+        let (attempt, applied_on) = match operation {
             None => (None, None),
             Some(operation) if operation.is_repeated => {
                 // Boxed because it is rare and its future is large.
                 let asked = Box::pin(self.ask_replicas(service, request, &planned, operation));
-                let (attempt, has_it) = asked.await?;
-                (Some(attempt), has_it)
+                let (attempt, applied_on) = asked.await?;
+                (Some(attempt), applied_on)
             }
             Some(Operation { id, .. }) => {
                 let (operation, ballot) = (id, None);
                 (Some(Attempt { operation, ballot }), None)
             }
         };
-        let here = &service.identity().datacenter;
-        let replicas = request
-            .metadata
-            .replicas_in(planned.mutation.table, planned.mutation.token());
-        let can_lead = |replica: &&Arc<Replica>| {
-            // A pending replica does not have all shards yet.
-            let has_shards = replicas
-                .as_ref()
-                .is_some_and(|set| set.is_natural(replica.host_id));
-            has_shards && has_it.is_none_or(|host| host == replica.host_id)
-        };
-        let mut leaders: Vec<&Arc<Replica>> = plan.contacts.iter().filter(can_lead).collect();
-        leaders.sort_by_key(|replica| {
-            (
-                service.is_impaired(replica.host_id),
-                replica.datacenter != *here,
-            )
-        });
+        let leaders = leaders(service, request, &planned, applied_on);
         let mut is_refused = false;
         for leader in leaders {
             if leader.host_id == service.me() {
@@ -391,17 +374,7 @@ impl Counters {
                 Err(failure) => failure,
             };
             // CO1: it is unknown whether the increment was applied.
-            return Err(match failure.reason {
-                FailureReason::Timeout | FailureReason::NodeDown => unknown(request, required),
-                reason => RequestError::WriteFailure {
-                    level: request.level,
-                    received: 0,
-                    block_for: required,
-                    write_type: WriteType::Counter,
-                    failures: vec![(leader.address.to_string(), reason)],
-                },
-            }
-            .into());
+            return Err(leader_failure(request, required, leader, failure.reason).into());
         }
         if attempt.is_some() {
             // Another attempt may have been applied.
@@ -537,6 +510,35 @@ impl Counters {
             PeerFailure::new(reason, &error.to_string())
         })
     }
+}
+
+/// Returns the live replicas that can lead an increment, healthy and local ones first. If the replica `applied_on` has
+/// already applied the operation, no other one can lead it.
+fn leaders<'p, W: World>(
+    service: &CounterService<W>,
+    request: &WriteRequest,
+    planned: &'p Planned,
+    applied_on: Option<HostId>,
+) -> Vec<&'p Arc<Replica>> {
+    let here = &service.identity().datacenter;
+    let replicas = request
+        .metadata
+        .replicas_in(planned.mutation.table, planned.mutation.token());
+    let can_lead = |replica: &&Arc<Replica>| {
+        // A pending replica does not have all shards yet.
+        let has_shards = replicas
+            .as_ref()
+            .is_some_and(|set| set.is_natural(replica.host_id));
+        has_shards && applied_on.is_none_or(|host| host == replica.host_id)
+    };
+    let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();
+    leaders.sort_by_key(|replica| {
+        (
+            service.is_impaired(replica.host_id),
+            replica.datacenter != *here,
+        )
+    });
+    leaders
 }
 
 /// Runs `work` until the deadline. Returns `None` on timeout.
@@ -687,6 +689,25 @@ fn unknown(request: &WriteRequest, block_for: u32) -> RequestError {
         received: 0,
         block_for,
         write_type: WriteType::Counter,
+    }
+}
+
+/// Returns the error for an increment whose leader has failed or did not reply.
+fn leader_failure(
+    request: &WriteRequest,
+    required: u32,
+    leader: &Replica,
+    reason: FailureReason,
+) -> RequestError {
+    match reason {
+        FailureReason::Timeout | FailureReason::NodeDown => unknown(request, required),
+        reason => RequestError::WriteFailure {
+            level: request.level,
+            received: 0,
+            block_for: required,
+            write_type: WriteType::Counter,
+            failures: vec![(leader.address.to_string(), reason)],
+        },
     }
 }
 

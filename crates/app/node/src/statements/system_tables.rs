@@ -18,7 +18,7 @@ use quorate_request::Login;
 use quorate_system::{
     GossipFact, GossipView, IndexView, LocalNode, NodeView, PreparedView, SizeEstimate, Snapshot,
 };
-use quorate_types::{Endpoint, HostId, RequestError};
+use quorate_types::{Endpoint, RequestError};
 use std::ops::Deref;
 use std::sync::Arc;
 use uuid::Uuid;

@@ -341,29 +341,16 @@ async fn count<W: World>(
         records: records(service, requests, &decisions),
     };
     let written = batch.write(&before).await?;
-    let results = requests.iter().zip(decisions).map(|(request, decision)| {
-        match decision {
-            Decision::Promise => IncrementResult::Promised,
-            Decision::Refuse(why) => IncrementResult::Refused(why),
-            Decision::KeyReused => IncrementResult::Failed(IncrementError::KeyReused),
-            Decision::Count if requests.len() == 1 => IncrementResult::Counted(written.clone()),
-            // Each request replicates only its own rows.
-            Decision::Count => IncrementResult::Counted(request.part_of(&written).into()),
-            Decision::WasCounted => match (request, &before) {
-                (IncrementRequest::Count(..), PreviousShards::Read(rows)) => {
-                    let mut mutation = Mutation::new(*table, metadata.epoch, key.clone());
-                    for suffix in request.suffixes() {
-                        if let Some(row) = rows.get(&suffix) {
-                            mutation.insert(suffix, row);
-                        }
-                    }
-                    IncrementResult::Counted(mutation.into())
-                }
-                _ => IncrementResult::WasCounted,
-            },
-        }
-    });
-    Ok(results.collect())
+    let result = |(request, decision): (&IncrementRequest, _)| match decision {
+        Decision::Promise => IncrementResult::Promised,
+        Decision::Refuse(why) => IncrementResult::Refused(why),
+        Decision::KeyReused => IncrementResult::Failed(IncrementError::KeyReused),
+        Decision::Count if requests.len() == 1 => IncrementResult::Counted(written.clone()),
+        // Each request replicates only its own rows.
+        Decision::Count => IncrementResult::Counted(request.part_of(&written).into()),
+        Decision::WasCounted => batch.repeated_result(request, &before),
+    };
+    Ok(requests.iter().zip(decisions).map(result).collect())
 }
 
 /// Decides the action for each request. Requests without an idempotency key are always applied.
@@ -464,6 +451,25 @@ impl<W: World> Batch<'_, W> {
         }
         counters.known.keep(self.era, self.partition, &shards);
         Ok(mutation)
+    }
+
+    /// Returns the result of a request whose operation was applied before. An increment replicates its stored rows again.
+    fn repeated_result(
+        &self,
+        request: &IncrementRequest,
+        before: &PreviousShards,
+    ) -> IncrementResult {
+        let (IncrementRequest::Count(..), PreviousShards::Read(rows)) = (request, before) else {
+            return IncrementResult::WasCounted;
+        };
+        let (table, key) = self.partition;
+        let mut mutation = Mutation::new(*table, self.epoch, key.clone());
+        for suffix in request.suffixes() {
+            if let Some(row) = rows.get(&suffix) {
+                mutation.insert(suffix, row);
+            }
+        }
+        IncrementResult::Counted(mutation.into())
     }
 }
 

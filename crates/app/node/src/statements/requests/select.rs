@@ -8,7 +8,9 @@ use crate::statements::system_tables::read_system_table;
 use crate::statements::traces;
 use futures_util::future::join_all;
 use quorate_coordinator::{Receipt, one_partition_only};
-use quorate_query::{BoundValue, SelectPlan};
+use quorate_data::ReadCommand;
+use quorate_data::memory::MemoryTable;
+use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{Held, Outcome, Response, Share};
 use quorate_types::RequestError;
 use smallvec::SmallVec;
@@ -26,45 +28,15 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        // A request without a page size gets the default one.
-        let page_size = request.options.page_size.or(Some(self.config().page_size));
-        let paging_state = request.options.paging_state.as_deref();
-        let mut execution = self.with_context(request, values, names, |context| {
-            plan.bind(&request.metadata, context, page_size, paging_state)
-        })?;
-        if let Some(limit) = request.options.message_limit {
-            execution.limit_message(limit);
-        }
-        let timeout = if plan.names_partitions() {
-            self.config().read_timeout
-        } else {
-            self.config().range_timeout
-        };
-        let read = ReadRequest {
-            metadata: request.metadata.clone(),
-            table: plan.table().clone(),
-            level: request.level,
-            started: request.started,
-            deadline: request.deadline(timeout),
-            wants_receipt: request.wants_receipt,
-            nearest: execution.nearest_filters().map(|filters| NearestRequest {
-                filters,
-                share: request.options.share.clone(),
-            }),
-        };
+        let mut execution = self.bind_select(request, plan, values, names)?;
+        let timeout = self.select_timeout(plan);
+        let read = read_request(request, plan, &execution, timeout);
         let login = request.options.login.as_ref();
         let mut system_table =
             self.system_tables()
                 .system_table(plan.table(), &request.metadata, login, Vec::new());
         let mut receipt: Option<Receipt> = None;
-        let nothing = || {
-            request
-                .options
-                .share
-                .as_ref()
-                .map(Share::nothing)
-                .unwrap_or_default()
-        };
+        let nothing = || empty_reservation(request);
         let mut held = nothing();
         if let Some(choice) = execution.open_choice() {
             Box::pin(self.reader().choose_lead(plan.table(), choice)).await;
@@ -85,21 +57,8 @@ impl<W: World> Executor<W> {
                 execution.set_page_bytes_max(share.page_bytes_max());
             }
             if let Some(table) = &mut system_table {
-                if plan.table().keyspace == traces::KEYSPACE {
-                    self.tracer()
-                        .gather_traces(plan.table(), &commands, &request.metadata, table)
-                        .await;
-                }
-                if quorate_system::shows_size_estimates(plan.table()) {
-                    let sizes = Box::pin(size_estimates(self, &request.metadata, &commands)).await;
-                    let filled = self.system_tables().system_table(
-                        plan.table(),
-                        &request.metadata,
-                        login,
-                        sizes,
-                    );
-                    *table = filled.unwrap_or_default();
-                }
+                self.fill_system_table(request, plan, &commands, table)
+                    .await;
                 let replies = read_system_table(table, &commands)?;
                 if execution.calls_functions() {
                     execution =
@@ -148,27 +107,122 @@ impl<W: World> Executor<W> {
             drop(arrived);
             held.resize(execution.bytes())?;
             elapsed = self.now().since(request.started);
-            let patience = if execution.has_rows() {
-                PAGE_TIME
-            } else {
-                timeout * 4 / 5
-            };
-            if elapsed >= patience && execution.pause() {
+            if elapsed >= page_time_max(&execution, timeout) && execution.pause() {
                 break;
             }
         }
-        let mut rows = if execution.calls_functions() {
+        let rows = if execution.calls_functions() {
             Box::pin(self.finish_calling(execution)).await?
         } else {
             execution.finish()?
         };
-        Ok(Response {
-            warnings: std::mem::take(&mut rows.warnings),
-            outcome: Outcome::Rows(rows),
-            receipt,
-            columns: None,
-            tracing_id: None,
-            held,
-        })
+        Ok(response(rows, receipt, held))
+    }
+
+    /// Binds the values and the paging options of a request to its plan.
+    #[inline]
+    fn bind_select(
+        &self,
+        request: &Request<'_>,
+        plan: &SelectPlan,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<SelectExecution, RequestError> {
+        // A request without a page size gets the default one.
+        let page_size = request.options.page_size.or(Some(self.config().page_size));
+        let paging_state = request.options.paging_state.as_deref();
+        let mut execution = self.with_context(request, values, names, |context| {
+            plan.bind(&request.metadata, context, page_size, paging_state)
+        })?;
+        if let Some(limit) = request.options.message_limit {
+            execution.limit_message(limit);
+        }
+        Ok(execution)
+    }
+
+    #[inline]
+    fn select_timeout(&self, plan: &SelectPlan) -> Duration {
+        if plan.names_partitions() {
+            self.config().read_timeout
+        } else {
+            self.config().range_timeout
+        }
+    }
+
+    /// Adds the rows of a system table that must be fetched for these commands: the traces of other nodes, or size
+    /// estimates.
+    async fn fill_system_table(
+        &self,
+        request: &Request<'_>,
+        plan: &SelectPlan,
+        commands: &[ReadCommand],
+        table: &mut MemoryTable,
+    ) {
+        if plan.table().keyspace == traces::KEYSPACE {
+            self.tracer()
+                .gather_traces(plan.table(), commands, &request.metadata, table)
+                .await;
+        }
+        if quorate_system::shows_size_estimates(plan.table()) {
+            let sizes = Box::pin(size_estimates(self, &request.metadata, commands)).await;
+            let filled = self.system_tables().system_table(
+                plan.table(),
+                &request.metadata,
+                request.options.login.as_ref(),
+                sizes,
+            );
+            *table = filled.unwrap_or_default();
+        }
+    }
+}
+
+/// Returns the parameters that all reads of one page share.
+#[inline]
+fn read_request(
+    request: &Request<'_>,
+    plan: &SelectPlan,
+    execution: &SelectExecution,
+    timeout: Duration,
+) -> ReadRequest {
+    ReadRequest {
+        metadata: request.metadata.clone(),
+        table: plan.table().clone(),
+        level: request.level,
+        started: request.started,
+        deadline: request.deadline(timeout),
+        wants_receipt: request.wants_receipt,
+        nearest: execution.nearest_filters().map(|filters| NearestRequest {
+            filters,
+            share: request.options.share.clone(),
+        }),
+    }
+}
+
+/// Returns an empty reservation in the memory share of the request's connection.
+#[inline]
+fn empty_reservation(request: &Request<'_>) -> Held {
+    let share = request.options.share.as_ref();
+    share.map(Share::nothing).unwrap_or_default()
+}
+
+/// Returns the time after which a page ends even if it is not full.
+#[inline]
+fn page_time_max(execution: &SelectExecution, timeout: Duration) -> Duration {
+    if execution.has_rows() {
+        PAGE_TIME
+    } else {
+        timeout * 4 / 5
+    }
+}
+
+#[inline]
+fn response(mut rows: ResultSet, receipt: Option<Receipt>, held: Held) -> Response {
+    Response {
+        warnings: std::mem::take(&mut rows.warnings),
+        outcome: Outcome::Rows(rows),
+        receipt,
+        columns: None,
+        tracing_id: None,
+        held,
     }
 }

@@ -1,0 +1,315 @@
+//! Constructs the services of a node, each after those that it calls.
+
+use super::StoredState;
+use super::peer_handler::PeerHandler;
+use super::startup::Startup;
+use crate::admin::metrics::MetricsReader;
+use crate::admin::operations::Admin;
+use crate::context::world::random_bytes;
+use crate::context::{Identity, NodeContext};
+use crate::coordinator::batch_log::BatchReplayer;
+use crate::coordinator::hint_dispatcher::HintDispatcher;
+use crate::coordinator::hints::HintStore;
+use crate::coordinator::read_path::Reader;
+use crate::coordinator::write_path::Writer;
+use crate::membership::departure::DepartureTracker;
+use crate::membership::gossip::peer_progress::PeerProgress;
+use crate::membership::gossip::{GossipListener, Gossiper};
+use crate::membership::metadata_log::{MetadataLog, MetadataService};
+use crate::membership::readiness::ReadinessProbe;
+use crate::replica::LocalReplica;
+use crate::replica::acceptor::Acceptor;
+use crate::replica::watermarks::RepairState;
+use crate::services::counters::{CounterService, Counters};
+use crate::services::lwt::LwtService;
+use crate::services::movement::MovementService;
+use crate::services::movement_progress::ProgressTracker;
+use crate::services::prepared::PreparedStatements;
+use crate::services::recovery::RecoveryService;
+use crate::services::repair::RepairService;
+use crate::services::repair::session::RangeComparer;
+use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::views::ViewService;
+use crate::statements::access::AccessControl;
+use crate::statements::passwords::Passwords;
+use crate::statements::requests::Executor;
+use crate::statements::system_tables::SystemTables;
+use crate::statements::traces::Tracer;
+use crate::{NodeConfig, World};
+use quorate_cluster::Metadata;
+use quorate_gossip::Gossip;
+use std::sync::Arc;
+
+/// All services of a node.
+pub(super) struct Services<W: World> {
+    pub(super) context: NodeContext<W>,
+    pub(super) base: BaseServices<W>,
+    pub(super) data: DataServices<W>,
+    pub(super) access: AccessControl<W>,
+    pub(super) system_tables: SystemTables<W>,
+    pub(super) executor: Executor<W>,
+    pub(super) admin: Admin<W>,
+    pub(super) metrics_reader: MetricsReader<W>,
+    pub(super) peer_handler: PeerHandler<W>,
+    pub(super) startup: Startup<W>,
+}
+
+/// The services for membership and local storage, on which all others build.
+pub(super) struct BaseServices<W: World> {
+    pub(super) departure_tracker: DepartureTracker<W>,
+    pub(super) replica: LocalReplica<W>,
+    pub(super) metadata_service: MetadataService<W>,
+    pub(super) hint_store: HintStore<W>,
+    pub(super) gossiper: Gossiper<W>,
+    pub(super) readiness_probe: ReadinessProbe<W>,
+}
+
+/// The services that read, write, repair and move replicated data.
+pub(super) struct DataServices<W: World> {
+    pub(super) writer: Writer<W>,
+    pub(super) hint_dispatcher: HintDispatcher<W>,
+    pub(super) batch_replayer: BatchReplayer<W>,
+    pub(super) lwt: LwtService<W>,
+    pub(super) reader: Reader<W>,
+    pub(super) counter_service: CounterService<W>,
+    pub(super) views: ViewService<W>,
+    #[cfg(test)]
+    pub(super) comparer: RangeComparer<W>,
+    pub(super) repairer: RepairService<W>,
+    pub(super) tombstone_gc: TombstoneGc<W>,
+    pub(super) movements: MovementService<W>,
+    pub(super) recovery: RecoveryService<W>,
+}
+
+impl<W: World> Services<W> {
+    pub(super) fn new(
+        world: W,
+        identity: Identity,
+        config: NodeConfig,
+        metadata: Metadata,
+        log: MetadataLog,
+        gossip: Gossip,
+        stored: StoredState,
+    ) -> Self {
+        let prepared = Arc::new(PreparedStatements::new(
+            config.prepared_statements_max,
+            config.prepared_statements_bytes_max,
+        ));
+        let secret = [random_bytes(&world), random_bytes(&world)].concat();
+        let counters = Arc::new(stored.counters);
+        let context = NodeContext::new(world, identity, config, metadata, gossip, stored.fence);
+        let base = BaseServices::new(
+            &context,
+            log,
+            stored.registers,
+            stored.repair_state,
+            stored.peer_progress,
+            &counters,
+        );
+        let data = DataServices::new(&context, &base, &prepared, &counters);
+        let access = AccessControl::new(&context, &base.metadata_service, Passwords::new(&secret));
+        let tracer = Tracer::new(&context);
+        let system_tables = SystemTables::new(&context, &tracer, prepared.clone());
+        let executor = Executor::new(
+            &context,
+            &base.metadata_service,
+            &base.readiness_probe,
+            &data.writer,
+            &data.reader,
+            &data.lwt,
+            &data.counter_service,
+            &data.views,
+            &data.movements,
+            &access,
+            &tracer,
+            &system_tables,
+            prepared.clone(),
+        );
+        let admin = Admin::new(
+            &context,
+            &base.metadata_service,
+            &base.gossiper,
+            &data.counter_service,
+        );
+        let metrics_reader = MetricsReader::new(
+            &context,
+            &base.readiness_probe,
+            &data.repairer,
+            &system_tables,
+        );
+        let peer_handler = PeerHandler::new(
+            &context,
+            &base.metadata_service,
+            &base.gossiper,
+            &base.replica,
+            &data.writer,
+            &data.lwt,
+            &data.counter_service,
+            &system_tables,
+        );
+        let startup = Startup::new(
+            &context,
+            &base.metadata_service,
+            &base.gossiper,
+            &base.readiness_probe,
+            &data.hint_dispatcher,
+            &data.batch_replayer,
+            &data.counter_service,
+            &data.views,
+            &data.repairer,
+            &data.tombstone_gc,
+            &data.movements,
+            &data.recovery,
+            &access,
+            &executor,
+            &admin,
+        );
+        Self {
+            context,
+            base,
+            data,
+            access,
+            system_tables,
+            executor,
+            admin,
+            metrics_reader,
+            peer_handler,
+            startup,
+        }
+    }
+}
+
+impl<W: World> BaseServices<W> {
+    fn new(
+        context: &NodeContext<W>,
+        log: MetadataLog,
+        acceptor: Acceptor,
+        repair_state: RepairState,
+        peer_progress: PeerProgress,
+        counters: &Arc<Counters>,
+    ) -> Self {
+        let departure_tracker = DepartureTracker::new(context);
+        let replica = LocalReplica::new(context, acceptor, repair_state, counters.clone());
+        let metadata_service =
+            MetadataService::new(context, &departure_tracker, log, Box::new(replica.clone()));
+        let hint_store = HintStore::new(context);
+        let gossiper = Gossiper::new(
+            context,
+            &departure_tracker,
+            &metadata_service,
+            peer_progress,
+            Box::new(GossipSubscribers {
+                hint_store: hint_store.clone(),
+                counters: counters.clone(),
+            }),
+        );
+        let readiness_probe = ReadinessProbe::new(context, &gossiper);
+        Self {
+            departure_tracker,
+            replica,
+            metadata_service,
+            hint_store,
+            gossiper,
+            readiness_probe,
+        }
+    }
+}
+
+impl<W: World> DataServices<W> {
+    fn new(
+        context: &NodeContext<W>,
+        base: &BaseServices<W>,
+        prepared: &Arc<PreparedStatements>,
+        counters: &Arc<Counters>,
+    ) -> Self {
+        let writer = Writer::new(
+            context,
+            &base.metadata_service,
+            &base.replica,
+            &base.hint_store,
+        );
+        let hint_dispatcher =
+            HintDispatcher::new(context, &base.replica, &base.hint_store, &writer);
+        let batch_replayer = BatchReplayer::new(context, &writer);
+        let lwt = LwtService::new(
+            context,
+            &base.metadata_service,
+            &base.replica,
+            &writer,
+            prepared.clone(),
+        );
+        let reader = Reader::new(
+            context,
+            &base.metadata_service,
+            &base.replica,
+            Box::new(lwt.clone()),
+        );
+        let counter_service = CounterService::new(
+            context,
+            &base.metadata_service,
+            &base.replica,
+            &writer,
+            counters.clone(),
+        );
+        let views = ViewService::new(
+            context,
+            &base.metadata_service,
+            &base.replica,
+            &writer,
+            &reader,
+        );
+        let progress_tracker = ProgressTracker::new(context);
+        let comparer = RangeComparer::new(context, &base.replica, &progress_tracker);
+        let repairer = RepairService::new(context, &base.replica, &views, &comparer);
+        let tombstone_gc = TombstoneGc::new(context, &base.replica);
+        let movements = MovementService::new(
+            context,
+            &base.departure_tracker,
+            &base.metadata_service,
+            &base.replica,
+            &base.hint_store,
+            &batch_replayer,
+            &progress_tracker,
+            &comparer,
+        );
+        let recovery = RecoveryService::new(
+            context,
+            &base.metadata_service,
+            &base.gossiper,
+            &base.replica,
+            &counter_service,
+            &comparer,
+        );
+        Self {
+            writer,
+            hint_dispatcher,
+            batch_replayer,
+            lwt,
+            reader,
+            counter_service,
+            views,
+            #[cfg(test)]
+            comparer,
+            repairer,
+            tombstone_gc,
+            movements,
+            recovery,
+        }
+    }
+}
+
+/// Forwards gossip events to the hint store and the counter leader.
+struct GossipSubscribers<W: World> {
+    hint_store: HintStore<W>,
+    counters: Arc<Counters>,
+}
+
+impl<W: World> GossipListener<W> for GossipSubscribers<W> {
+    fn peer_is_up(&self) {
+        self.hint_store.hints().dispatch_soon();
+    }
+
+    fn may_have_missed_writes(&self, context: &NodeContext<W>) {
+        self.counters.suspect_missed_deletions(context);
+    }
+}
