@@ -1,43 +1,14 @@
 //! Measures, wraps and escapes text for a terminal.
 //!
-//! A short list of ranges approximates the Unicode width tables: combining marks have width 0, and East
-//! Asian wide characters and emoji have width 2. A wrong width only misaligns a table.
+//! Widths come from the Unicode tables: combining marks have width 0, and East Asian wide characters
+//! and emoji have width 2. Text is measured one character at a time, so that [`width`] and [`fit`] agree.
 
 use std::fmt::Write as _;
+use unicode_width::UnicodeWidthChar;
 
-/// Returns the display width of a character.
-const fn width_of(character: char) -> usize {
-    match character as u32 {
-        0x0300..=0x036F
-        | 0x0483..=0x0489
-        | 0x0591..=0x05BD
-        | 0x064B..=0x065F
-        | 0x0E34..=0x0E3A
-        | 0x1AB0..=0x1AFF
-        | 0x1DC0..=0x1DFF
-        | 0x200B..=0x200F
-        | 0x2028..=0x202E
-        | 0x20D0..=0x20FF
-        | 0xFE00..=0xFE0F
-        | 0xFE20..=0xFE2F
-        | 0xFEFF => 0,
-        0x1100..=0x115F
-        | 0x2E80..=0x303E
-        | 0x3041..=0x33FF
-        | 0x3400..=0x4DBF
-        | 0x4E00..=0x9FFF
-        | 0xA000..=0xA4CF
-        | 0xAC00..=0xD7A3
-        | 0xF900..=0xFAFF
-        | 0xFE30..=0xFE6F
-        | 0xFF00..=0xFF60
-        | 0xFFE0..=0xFFE6
-        | 0x1F300..=0x1F64F
-        | 0x1F680..=0x1F6FF
-        | 0x1F900..=0x1FAFF
-        | 0x2_0000..=0x3_FFFD => 2,
-        _ => 1,
-    }
+/// Returns the display width of a character. A control character counts as one column.
+fn width_of(character: char) -> usize {
+    character.width().unwrap_or(1)
 }
 
 /// Returns the display width of text that has no control characters.
