@@ -1,4 +1,13 @@
 //! Writes CSV. Null is an empty field, and empty text is a pair of quotes, as in PostgreSQL.
+//!
+//! The writer of the `csv` crate cannot produce this output, for three reasons:
+//!
+//! - Its quote style applies to a whole writer and depends only on the bytes of a field. Null and a value
+//!   that equals the null marker have the same bytes, but only the value must be quoted.
+//! - `QuoteStyle::Necessary` does not quote the padding, prefixes and control characters that
+//!   [`Dialect::needs_quotes`] covers. The other styles quote either nothing or ordinary text too.
+//! - It escapes quotes, but not the escape character itself. With a backslash as the escape, which is the
+//!   default of COPY TO, a value that ends in a backslash could not be read back.
 
 use super::{Printer, Screen, escape_controls};
 use quorate_client::{ColumnSpec, Row};
