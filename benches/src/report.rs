@@ -1,6 +1,5 @@
 //! The command line of a benchmark program, and its tables.
 
-use std::fmt::Write;
 use std::process::Command;
 use std::time::Duration;
 
@@ -104,40 +103,8 @@ impl Table {
     }
 
     fn to_markdown(&self) -> String {
-        let widths: Vec<usize> = (0..self.columns.len())
-            .map(|index| {
-                let cells = self.rows.iter().filter_map(|row| row.get(index));
-                let header = self.columns.get(index).map_or(0, |name| name.len());
-                cells.map(String::len).fold(header.max(4), usize::max)
-            })
-            .collect();
-        let line = |cells: &mut dyn Iterator<Item = String>| {
-            let mut line = "|".to_owned();
-            for (index, (cell, &width)) in cells.zip(&widths).enumerate() {
-                // Writing to a string cannot fail.
-                let _ = if index == 0 {
-                    write!(line, " {cell:<width$} |")
-                } else {
-                    write!(line, " {cell:>width$} |")
-                };
-            }
-            line.push('\n');
-            line
-        };
-        let mut text = format!("\n### {}\n\n", self.title);
-        text += &line(&mut self.columns.iter().map(|&name| name.to_owned()));
-        text += &line(&mut widths.iter().enumerate().map(|(index, &width)| {
-            let dashes = "-".repeat(width.saturating_sub(1));
-            if index == 0 {
-                format!("{dashes}-")
-            } else {
-                format!("{dashes}:")
-            }
-        }));
-        for row in &self.rows {
-            text += &line(&mut row.iter().cloned());
-        }
-        text
+        let table = quorate_table::markdown(&self.columns, &self.rows);
+        format!("\n### {}\n\n{table}", self.title)
     }
 }
 

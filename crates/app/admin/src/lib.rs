@@ -36,12 +36,12 @@
 //! 0 if the command succeeded, and 2 if the node rejected it (the reason goes to standard error). If
 //! the node is unreachable, [`run`] returns an error.
 
-mod layout;
 mod nodetool;
 mod report;
 mod restart;
 mod rpc;
 mod text;
+mod units;
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,10 @@
 //! Formats command results as text, in the style of nodetool.
 
-use crate::layout::{Age, Alignment, Percent, Size, columns};
 use crate::report::{
     Cluster, GossipEndpoint, HintTarget, Movement, Node, RepairStatus, Report, RingToken, Table,
 };
+use crate::units::{Age, Percent, Size};
+use quorate_table::{Alignment, plain};
 use std::fmt::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -32,7 +33,7 @@ pub(crate) fn of(report: &Report) -> String {
             let rows = endpoints
                 .iter()
                 .map(|endpoint| [endpoint.address.clone(), endpoint.host_id.to_string()]);
-            format!("Token: {token}\n{}", columns(head, rows))
+            format!("Token: {token}\n{}", plain(head, rows))
         }
         Report::Tables { tables } => stats(tables),
         Report::Flushed { tables } => format!("Flushed {}", counted(*tables, "table")),
@@ -105,7 +106,7 @@ pub(crate) fn of(report: &Report) -> String {
                     free.unwrap_or_else(|| "unknown".to_owned()),
                 ]
             });
-            let rows = columns(head, rows);
+            let rows = plain(head, rows);
             format!(
                 "Epoch {epoch}: {moving} of {ranges} ranges would change replicas\n{rows}\n{next}"
             )
@@ -147,7 +148,7 @@ fn repair_status(tables: &[RepairStatus]) -> String {
             known.why.join("; "),
         ]
     });
-    columns(head, rows)
+    plain(head, rows)
 }
 
 pub(crate) fn movement_summary(movement: &Movement) -> String {
@@ -280,7 +281,7 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
                 node.rack.clone(),
             ]
         });
-        out.push_str(&columns(head, rows));
+        out.push_str(&plain(head, rows));
     }
     for node in nodes.iter().filter(|node| node.full) {
         out.extend([
@@ -345,7 +346,7 @@ fn ring(tokens: &[RingToken]) -> String {
             token.token.clone(),
         ]
     });
-    columns(head, rows)
+    plain(head, rows)
 }
 
 fn describe(cluster: &Cluster) -> String {
@@ -429,7 +430,7 @@ fn stats(tables: &[Table]) -> String {
             table.swept_entries.to_string(),
         ]
     });
-    let text = columns(head, rows);
+    let text = plain(head, rows);
     if tables.iter().all(|table| table.indexes.is_empty()) {
         return text;
     }
@@ -461,7 +462,7 @@ fn indexes(tables: &[Table]) -> String {
             ]
         })
     });
-    columns(head, rows)
+    plain(head, rows)
 }
 
 fn hints(targets: &[HintTarget], now_millis: u64) -> String {
@@ -491,7 +492,7 @@ fn hints(targets: &[HintTarget], now_millis: u64) -> String {
             age.map(|age| age.to_string()).unwrap_or_default(),
         ]
     });
-    columns(head, rows)
+    plain(head, rows)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub(crate) use style::Style;
 pub(crate) use width::{escape_controls, fit, printable, width};
 
 use quorate_client::{ColumnSpec, CqlType, Row, Value};
+use quorate_table::Alignment;
 use quorate_value::Scalar;
 use std::io;
 use std::io::Write;
@@ -110,25 +111,29 @@ pub(crate) enum Kind {
 pub(crate) struct Cell {
     pub(crate) text: String,
     pub(crate) kind: Kind,
-    /// Whether the cell is right-aligned, as numbers are.
-    pub(crate) is_right: bool,
+    /// Numbers are right-aligned, and other values left-aligned.
+    pub(crate) alignment: Alignment,
 }
 
 impl Cell {
     /// Formats a value on one line, escaping control characters.
     pub(crate) fn new(value: &Value, cql_type: &CqlType) -> Self {
         let kind = kind_of(cql_type);
-        let is_right = kind == Kind::Number;
+        let alignment = if kind == Kind::Number {
+            Alignment::Right
+        } else {
+            Alignment::Left
+        };
         match value.to_text(cql_type) {
             Some(text) => Self {
                 text: printable(text),
                 kind,
-                is_right,
+                alignment,
             },
             None => Self {
                 text: "null".to_owned(),
                 kind: Kind::Null,
-                is_right,
+                alignment,
             },
         }
     }

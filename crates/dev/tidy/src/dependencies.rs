@@ -106,6 +106,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["core/*", "quorate-proto", "quorate-node"],
     ),
     ("quorate-access", &["quorate-client"]),
+    ("quorate-table", &[]),
     (
         "quorate-shell",
         &[
@@ -115,11 +116,17 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-access",
             "quorate-client",
             "quorate-mock",
+            "quorate-table",
         ],
     ),
     (
         "quorate-admin",
-        &["quorate-types", "quorate-access", "quorate-client"],
+        &[
+            "quorate-types",
+            "quorate-access",
+            "quorate-client",
+            "quorate-table",
+        ],
     ),
     ("quorate", &["core/*", "io/*", "app/*"]),
     // dev: never shipped

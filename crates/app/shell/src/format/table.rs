@@ -7,6 +7,7 @@
 use super::expanded::Expanded;
 use super::{Cell, Kind, Printer, Screen, Style, cells, fit, width, write_count};
 use quorate_client::{ColumnSpec, Row};
+use quorate_table::{Alignment, Border, widen};
 use std::io;
 use std::io::Write;
 
@@ -42,7 +43,7 @@ impl Table {
             .map(|column| Cell {
                 text: super::printable(column.name.clone()),
                 kind: Kind::Other,
-                is_right: false,
+                alignment: Alignment::Left,
             })
             .collect();
         self.write_lines(out, &names, Some(Style::Header))?;
@@ -64,23 +65,16 @@ impl Table {
             .collect();
         let height = pieces.iter().map(Vec::len).max().unwrap_or(1);
         for line in 0..height {
-            let mut text = String::new();
-            for (index, (cell, columns)) in cells.iter().zip(&self.widths).enumerate() {
-                let piece = pieces.get(index).and_then(|lines| lines.get(line));
-                let piece = piece.map_or("", String::as_str);
-                let padding = " ".repeat(columns.saturating_sub(width(piece)));
+            let parts = cells.iter().zip(&pieces).map(|(cell, lines)| {
+                let piece = lines.get(line).map_or("", String::as_str);
                 let style = style.unwrap_or(Style::of(cell.kind));
-                let painted = style.paint(piece, self.screen.color);
-                text.push_str(if index == 0 { " " } else { " | " });
-                if cell.is_right {
-                    text.push_str(&padding);
-                    text.push_str(&painted);
-                } else {
-                    text.push_str(&painted);
-                    text.push_str(&padding);
+                quorate_table::Cell {
+                    text: style.paint(piece, self.screen.color),
+                    width: width(piece),
+                    alignment: cell.alignment,
                 }
-            }
-            writeln!(out, "{}", text.trim_end())?;
+            });
+            out.write_all(Border::CQLSH.line(&self.widths, parts).as_bytes())?;
         }
         Ok(())
     }
@@ -136,11 +130,11 @@ impl Printer for Table {
         let shown: Vec<Vec<Cell>> = rows.iter().map(|row| cells(row).collect()).collect();
         let is_new = self.screen.is_paged || !self.has_header;
         let mut widths: Vec<usize> = columns.iter().map(|column| width(&column.name)).collect();
-        for (index, widest) in widths.iter_mut().enumerate() {
-            let of_rows = shown.iter().filter_map(|row| row.get(index));
-            let of_rows = of_rows.map(|cell| width(&cell.text)).max().unwrap_or(0);
-            let before = self.widths.get(index).copied().unwrap_or(0);
-            *widest = (*widest).max(of_rows).max(if is_new { 0 } else { before });
+        for row in &shown {
+            widen(&mut widths, row.iter().map(|cell| width(&cell.text)));
+        }
+        if !is_new {
+            widen(&mut widths, self.widths.iter().copied());
         }
         if let Some(screen) = self.screen.columns
             && !shrink(&mut widths, screen)

@@ -1,42 +1,6 @@
-//! Text formatting: aligned tables, byte sizes, percentages and ages.
+//! Formats byte sizes, percentages and ages with their units.
 
 use std::fmt;
-
-/// The alignment of a column.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Alignment {
-    Left,
-    Right,
-}
-
-/// Formats rows under a header. Each column is as wide as its widest cell, and lines have no trailing
-/// spaces.
-pub(crate) fn columns<const N: usize>(
-    head: [(&str, Alignment); N],
-    rows: impl IntoIterator<Item = [String; N]>,
-) -> String {
-    let mut lines = vec![head.map(|(title, _)| title.to_owned())];
-    lines.extend(rows);
-    let mut widths = [0; N];
-    for line in &lines {
-        for (width, cell) in widths.iter_mut().zip(line) {
-            *width = cell.chars().count().max(*width);
-        }
-    }
-    let mut out = String::new();
-    for line in &lines {
-        let cells = line.iter().zip(widths).zip(head);
-        let cells: Vec<String> = cells
-            .map(|((cell, width), (_, side))| match side {
-                Alignment::Left => format!("{cell:<width$}"),
-                Alignment::Right => format!("{cell:>width$}"),
-            })
-            .collect();
-        out.push_str(cells.join("  ").trim_end());
-        out.push('\n');
-    }
-    out
-}
 
 /// Bytes in binary units, as `104.3 KiB`.
 pub(crate) struct Size(pub(crate) u64);
@@ -89,24 +53,6 @@ impl fmt::Display for Age {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
-        let head = [
-            ("name", Alignment::Left),
-            ("n", Alignment::Right),
-            ("last", Alignment::Left),
-        ];
-        let rows = [["a", "7", "x"], ["longer name", "1000", ""]];
-        assert_eq!(
-            columns(head, rows.map(|row| row.map(str::to_owned))),
-            "\
-name            n  last
-a               7  x
-longer name  1000
-"
-        );
-    }
 
     #[test]
     fn sizes_and_ages_use_largest_unit() {
