@@ -206,6 +206,27 @@ async fn finalize(service: &mut Service) -> Result<Report, Status> {
     })
 }
 
+/// Applies `action`, if any, to the current range movement, and returns the state of the movement.
+async fn movement(service: &mut Service, action: Option<MovementAction>) -> Result<Report, Status> {
+    Ok(match action {
+        None => {
+            let request = proto::MovementRequest {};
+            Report::movement(service.movement(request).await?.into_inner())
+        }
+        Some(action @ (MovementAction::Pause | MovementAction::Resume)) => {
+            let is_paused = action == MovementAction::Pause;
+            let request = proto::PauseMovementRequest { is_paused };
+            Report::movement(service.pause_movement(request).await?.into_inner())
+        }
+        Some(MovementAction::Abort) => {
+            let request = proto::AbortMovementRequest {};
+            let aborted = service.abort_movement(request).await?.into_inner();
+            let done = "Aborted the range movement: replica placement is unchanged".to_owned();
+            Report::movement(aborted).with_final_message(done)
+        }
+    })
+}
+
 /// Looks up the node called `name` through `service`, and runs the command on that node.
 pub(crate) async fn execute_on_node(
     service: &mut Service,
@@ -324,25 +345,7 @@ pub(crate) async fn execute(
             };
             Report::cluster(service.recover(request).await?.into_inner())
         }
-        Verb::Movement { action: None } => {
-            let request = proto::MovementRequest {};
-            Report::movement(service.movement(request).await?.into_inner())
-        }
-        Verb::Movement {
-            action: Some(action @ (MovementAction::Pause | MovementAction::Resume)),
-        } => {
-            let is_paused = action == MovementAction::Pause;
-            let request = proto::PauseMovementRequest { is_paused };
-            Report::movement(service.pause_movement(request).await?.into_inner())
-        }
-        Verb::Movement {
-            action: Some(MovementAction::Abort),
-        } => {
-            let request = proto::AbortMovementRequest {};
-            let aborted = service.abort_movement(request).await?.into_inner();
-            let done = "Aborted the range movement: replica placement is unchanged".to_owned();
-            Report::movement(aborted).with_final_message(done)
-        }
+        Verb::Movement { action } => movement(service, action).await?,
         Verb::ListPendingHints => {
             let request = proto::ListPendingHintsRequest {};
             Report::hints(service.list_pending_hints(request).await?.into_inner())

@@ -1,7 +1,8 @@
 //! Formats command results as text, in the style of nodetool.
 
 use crate::report::{
-    Cluster, GossipEndpoint, HintTarget, Movement, Node, RepairStatus, Report, RingToken, Table,
+    Cluster, GossipEndpoint, HintTarget, Movement, Node, NodePlan, RepairStatus, Report, RingToken,
+    Table,
 };
 use crate::units::{Age, Percent, Size};
 use quorate_table::{Alignment, plain};
@@ -58,30 +59,7 @@ pub(crate) fn of(report: &Report) -> String {
             incomplete,
             failed,
             partitions,
-        } => {
-            let mut output = format!(
-                "Repaired {} ({ranges} ranges): {partitions} {} out of sync",
-                counted(*tables, "table"),
-                if *partitions == 1 {
-                    "partition was"
-                } else {
-                    "partitions were"
-                }
-            );
-            if *incomplete > 0 {
-                let _ = write!(
-                    output,
-                    "\n{incomplete} ranges had a replica that was down; repair again when it is up"
-                );
-            }
-            if *failed > 0 {
-                let _ = write!(
-                    output,
-                    "\n{failed} ranges could not be repaired; see the node's log for the cause"
-                );
-            }
-            output
-        }
+        } => repaired(*tables, *ranges, *incomplete, *failed, *partitions),
         Report::RepairStatus { tables } => repair_status(tables),
         Report::Plan {
             epoch,
@@ -89,28 +67,10 @@ pub(crate) fn of(report: &Report) -> String {
             moving,
             nodes,
             next,
-        } => {
-            let head = [
-                ("Address", Alignment::Left),
-                ("Gains (est.)", Alignment::Right),
-                ("Loses (est.)", Alignment::Right),
-                ("Free space", Alignment::Right),
-            ];
-            let rows = nodes.iter().map(|node| {
-                let address = node.address.as_deref().unwrap_or("(new node)");
-                let free = node.free.map(|free| Size(free).to_string());
-                [
-                    address.to_owned(),
-                    Size(node.gained).to_string(),
-                    Size(node.lost).to_string(),
-                    free.unwrap_or_else(|| "unknown".to_owned()),
-                ]
-            });
-            let rows = plain(head, rows);
-            format!(
-                "Epoch {epoch}: {moving} of {ranges} ranges would change replicas\n{rows}\n{next}"
-            )
-        }
+        } => format!(
+            "Epoch {epoch}: {moving} of {ranges} ranges would change replicas\n{}\n{next}",
+            plan(nodes)
+        ),
         Report::Removed { removed } => format!(
             "Removed {}; any data that had no other replica is lost",
             counted(u32::try_from(removed.len()).unwrap_or(u32::MAX), "node")
@@ -126,6 +86,51 @@ fn finalized(level: u32, is_raised: bool) -> String {
     } else {
         format!("No upgrade was in progress: the cluster is already at format level {level}")
     }
+}
+
+fn repaired(tables: u32, ranges: u64, incomplete: u64, failed: u64, partitions: u64) -> String {
+    let mut output = format!(
+        "Repaired {} ({ranges} ranges): {partitions} {} out of sync",
+        counted(tables, "table"),
+        if partitions == 1 {
+            "partition was"
+        } else {
+            "partitions were"
+        }
+    );
+    if incomplete > 0 {
+        let _ = write!(
+            output,
+            "\n{incomplete} ranges had a replica that was down; repair again when it is up"
+        );
+    }
+    if failed > 0 {
+        let _ = write!(
+            output,
+            "\n{failed} ranges could not be repaired; see the node's log for the cause"
+        );
+    }
+    output
+}
+
+fn plan(nodes: &[NodePlan]) -> String {
+    let head = [
+        ("Address", Alignment::Left),
+        ("Gains (est.)", Alignment::Right),
+        ("Loses (est.)", Alignment::Right),
+        ("Free space", Alignment::Right),
+    ];
+    let rows = nodes.iter().map(|node| {
+        let address = node.address.as_deref().unwrap_or("(new node)");
+        let free = node.free.map(|free| Size(free).to_string());
+        [
+            address.to_owned(),
+            Size(node.gained).to_string(),
+            Size(node.lost).to_string(),
+            free.unwrap_or_else(|| "unknown".to_owned()),
+        ]
+    });
+    plain(head, rows)
 }
 
 fn repair_status(tables: &[RepairStatus]) -> String {
