@@ -5,12 +5,12 @@ use anyhow::Context;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_benches::random::Random;
 use quorate_benches::{Run, Table, cpu, micros, per_second};
 use quorate_commitlog::{
     Applied, CommitLog, LogConfig, LogError, LogPosition, LogWriter, Sink, SyncMode, WriterConfig,
     spawn_writer,
 };
+use quorate_random::Random;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -80,7 +80,7 @@ async fn append(mode: SyncMode, writers: usize) -> anyhow::Result<Figures> {
         segment: 0,
     };
     let writer = spawn_writer(log, sink, WriterConfig::default());
-    let payload = Random::new(2).bytes(RECORD_BYTES);
+    let payload = Bytes::from(Random::new(2).bytes(RECORD_BYTES));
     // Warm up, so that preparing the first segments is not measured.
     drive(&writer, &payload, writers, TIME / 4).await?;
 

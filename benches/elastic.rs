@@ -5,9 +5,9 @@ use anyhow::anyhow;
 use bytes::Bytes;
 use quorate_benches::native::{Connection, up_to};
 use quorate_benches::nodes::{Cluster, Stop};
-use quorate_benches::random::Random;
 use quorate_benches::{Run, Table};
 use quorate_frame::WireValue;
+use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -54,7 +54,10 @@ fn key(number: u64) -> WireValue {
 }
 
 fn row(number: u64, random: &mut Random) -> Vec<WireValue> {
-    vec![key(number), WireValue::Bytes(random.bytes(ROW_BYTES - 8))]
+    vec![
+        key(number),
+        WireValue::Bytes(random.bytes(ROW_BYTES - 8).into()),
+    ]
 }
 
 /// Starts nodes that each hold `megabytes` of flushed data, and waits until they are idle.

@@ -20,10 +20,10 @@ use hdrhistogram::Histogram;
 use quorate_benches::cassandra::Cassandra;
 use quorate_benches::native::{Connection, Statement, number, until, up_to};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::random::Random;
 use quorate_benches::vectors::{Space, point, product};
 use quorate_benches::{Run, Table, cpu, micros, per_second};
 use quorate_frame::{QueryParameters, Request, Response, WireValue};
+use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeSet;
 use std::thread;
@@ -323,7 +323,7 @@ fn create_index(connection: &mut Connection, table: &str) -> anyhow::Result<()> 
 }
 
 fn row(key: u64, group: u64, random: &mut Random) -> Vec<WireValue> {
-    let value = WireValue::Bytes(random.bytes(VALUE_BYTES));
+    let value = WireValue::Bytes(random.bytes(VALUE_BYTES).into());
     vec![number(key), number(group), value]
 }
 

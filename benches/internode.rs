@@ -7,13 +7,13 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_benches::random::Random;
 use quorate_benches::{Run, Table, cpu, micros, per_second, unary};
 use quorate_internode::{
     Certificate, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest, Peers,
     PeersConfig,
 };
 use quorate_net::Cores;
+use quorate_random::Random;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
@@ -55,7 +55,7 @@ async fn compare() -> anyhow::Result<()> {
             "stream : unary",
         ],
     );
-    let mutation = Random::new(5).bytes(MUTATION_BYTES);
+    let mutation = Bytes::from(Random::new(5).bytes(MUTATION_BYTES));
     let stream = stream_call(mutation.clone()).await?;
     let unary = unary_call(mutation).await?;
     for in_flight in IN_FLIGHT {

@@ -3,7 +3,6 @@
 //! One thread; each figure is the median of five samples of at least 120 ms of CPU time.
 
 use bytes::Bytes;
-use quorate_benches::random::Random;
 use quorate_benches::{Run, Table, cpu, samples};
 use quorate_cluster::Metadata;
 use quorate_coordinator::{Coverage, DigestVerdict};
@@ -12,6 +11,7 @@ use quorate_data::reconcile::{Merger, merge_fragments, normalize};
 use quorate_data::{DataReply, Entry, FragmentView, Mutation, PartitionData, ReadCommand, Row};
 use quorate_node::metrics::{Answered, Metrics, Operation};
 use quorate_query::{BoundValue, Context, Found, Plan, RowPlan, TimestampLimits, prepare};
+use quorate_random::Random;
 use quorate_types::{ConsistencyLevel, HostId, NowInSeconds, TableId, Token, WriteTimestamp};
 use quorate_value::ordered::{decode_component, encode_component};
 use quorate_value::{CqlType, Scalar};
@@ -163,7 +163,7 @@ fn key_codec(bench: &mut Bench) -> anyhow::Result<()> {
 }
 
 fn messages(bench: &mut Bench) -> anyhow::Result<()> {
-    let value = Random::new(1).bytes(samples::VALUE_BYTES);
+    let value = Bytes::from(Random::new(1).bytes(samples::VALUE_BYTES));
     let mutation = samples::mutation(1 << 60, value, MICROS);
     let encoded = mutation.encode();
     let size = encoded.len();

@@ -5,10 +5,10 @@
 use bytes::Bytes;
 use quorate_benches::native::{Connection, up_to};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::random::Random;
 use quorate_benches::samples::VALUE_BYTES;
 use quorate_benches::{Run, Table, micros, per_second};
 use quorate_frame::WireValue;
+use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::thread;
 use std::time::Duration;
@@ -100,7 +100,7 @@ fn main() -> anyhow::Result<()> {
     let mut note = |what: &str, tables: Cost, view: Cost| table.row(line(what, tables, view));
     let mut random = Random::new(30);
     let mut row = |key: u64, moved: u64| {
-        let value = WireValue::Bytes(random.bytes(VALUE_BYTES));
+        let value = WireValue::Bytes(random.bytes(VALUE_BYTES).into());
         vec![number(key), number(key % groups + moved), value]
     };
     let twice = |values: Vec<WireValue>| [values.clone(), values].concat();

@@ -8,9 +8,9 @@ use futures_util::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
 use quorate_benches::flights::Flights;
 use quorate_benches::nodes::Cluster;
-use quorate_benches::random::Random;
 use quorate_benches::{cpu, flights, samples};
 use quorate_client::{Client, ConsistencyLevel, PreparedStatement, RequestOptions};
+use quorate_random::Random;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -117,7 +117,7 @@ impl Load {
             select: client.prepare(select).await?,
             replace: client.prepare(replace).await?,
             insert_once: client.prepare(insert_once).await?,
-            values: Random::new(6).bytes(VALUES_BYTES),
+            values: Bytes::from(Random::new(6).bytes(VALUES_BYTES)),
             rows,
         })
     }

@@ -4,8 +4,8 @@ use crate::load::{Measurement, Stopwatch, at, histogram};
 use anyhow::Context;
 use hdrhistogram::Histogram;
 use quorate_benches::nodes::Cluster;
-use quorate_benches::random::Random;
 use quorate_client::{Client, ConsistencyLevel, PreparedStatement, Value};
+use quorate_random::Random;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 

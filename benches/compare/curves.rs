@@ -5,9 +5,9 @@ use crate::{Server, charts, joined};
 use anyhow::Context;
 use quorate_benches::native::{Connection, Seen, Statement, number, until, up_to};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::random::Random;
 use quorate_benches::{Table, cpu, micros, per_second};
 use quorate_frame::{Request, WireValue};
+use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::path::Path;
 use std::thread;
@@ -50,7 +50,7 @@ impl Points {
     }
 
     fn write(&mut self, key: u64) -> Request {
-        let value = WireValue::Bytes(self.random.bytes(VALUE_BYTES));
+        let value = WireValue::Bytes(self.random.bytes(VALUE_BYTES).into());
         self.write.execute(vec![number(key), value])
     }
 

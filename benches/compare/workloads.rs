@@ -2,8 +2,8 @@
 
 use quorate_benches::Run;
 use quorate_benches::native::{Connection, Statement, number, up_to, value};
-use quorate_benches::random::Random;
 use quorate_frame::{BatchKind, Request};
+use quorate_random::Random;
 use std::time::{Duration, Instant};
 
 /// The number of 300-byte rows for point reads and writes.
@@ -193,7 +193,7 @@ impl Client {
 
     /// Returns an incompressible value.
     fn blob(&mut self, bytes: usize) -> quorate_frame::WireValue {
-        quorate_frame::WireValue::Bytes(self.random.bytes(bytes))
+        quorate_frame::WireValue::Bytes(self.random.bytes(bytes).into())
     }
 
     fn point(&mut self, bytes: usize) -> Vec<quorate_frame::WireValue> {

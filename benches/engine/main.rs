@@ -11,10 +11,10 @@ mod raw;
 use anyhow::Context;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_benches::random::Random;
 use quorate_benches::{Run, Table, cpu, micros, samples};
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_engine::Engine;
+use quorate_random::Random;
 use quorate_storage::{DiskEngine, EngineConfig, SyncMode};
 use raw::RawTable;
 use std::path::Path;
@@ -48,7 +48,7 @@ fn main() -> anyhow::Result<()> {
 fn mutations() -> Vec<Mutation> {
     let mut random = Random::new(3);
     let mut mutation = |number| {
-        let value = random.bytes(samples::VALUE_BYTES);
+        let value = random.bytes(samples::VALUE_BYTES).into();
         samples::mutation(number, value, 1_700_000_000_000_000)
     };
     (0..ROWS).map(&mut mutation).collect()

@@ -12,7 +12,6 @@ pub mod flights;
 pub mod latte;
 pub mod native;
 pub mod nodes;
-pub mod random;
 mod report;
 pub mod samples;
 pub mod switches;

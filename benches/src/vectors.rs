@@ -3,8 +3,8 @@
 //! point in a way that preserves angles, so the exact search result is cheap to compute even for a
 //! million vectors.
 
-use crate::random::Random;
 use quorate_frame::WireValue;
+use quorate_random::Random;
 use std::f32::consts::TAU;
 
 /// The number of dimensions of a point.

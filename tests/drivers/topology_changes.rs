@@ -28,8 +28,8 @@ async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
         let (client, insert) = (client.clone(), insert.clone());
         async move {
             // The values must not compress well.
-            let words = (0..125_u64)
-                .map(|word| (k as u64 ^ word << 32).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            let words =
+                (0..125_u64).map(|word| quorate_random::fibonacci_hash(k as u64 ^ word << 32));
             let value: Vec<u8> = words
                 .flat_map(|word| (word ^ word >> 29).to_be_bytes())
                 .collect();

@@ -407,7 +407,7 @@ impl World for TestWorld {
     fn random(&self) -> u64 {
         let mut time = lock(&self.cluster.0.time);
         time.sequence += 1;
-        time.sequence.wrapping_mul(0x9E37_79B9_7F4A_7C15)
+        quorate_random::fibonacci_hash(time.sequence)
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static {

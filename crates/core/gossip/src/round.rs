@@ -76,7 +76,7 @@ mod tests {
             down: addresses("down", down),
             seeds,
         };
-        let mut random = crate::tests::random(7);
+        let mut random = quorate_random::xorshift(7);
         let mut counts = (0, 0, 0);
         for _ in 0..10_000 {
             for endpoint in candidates.choose(&mut random) {
@@ -126,7 +126,7 @@ mod tests {
             down: vec![],
             seeds: vec![],
         };
-        let mut random = crate::tests::random(3);
+        let mut random = quorate_random::xorshift(3);
         let mut seen: Vec<Endpoint> = (0..100)
             .flat_map(|_| candidates.choose(&mut random))
             .collect();

@@ -1,34 +1,24 @@
 //! Seeded random numbers in independent streams, so that extra draws from one stream do not affect another.
 
-/// One stream of random numbers (SplitMix64).
+use quorate_random::Random;
+
+/// One stream of random numbers, with the distributions that the simulator uses.
 #[derive(Debug, Clone)]
-pub struct Rng(u64);
-
-const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
-
-const fn mix(mut z: u64) -> u64 {
-    z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    z ^ (z >> 31)
-}
+pub struct Rng(Random);
 
 impl Rng {
     /// Returns the stream with this name and number for a seed.
     pub fn stream(seed: u64, name: &str, number: u64) -> Self {
-        let mut state = mix(seed.wrapping_add(GOLDEN));
-        for byte in name.bytes() {
-            state = mix(state ^ u64::from(byte)).wrapping_add(GOLDEN);
-        }
-        Self(mix(state ^ number.wrapping_mul(GOLDEN)))
+        Self(Random::stream(seed, name, number))
     }
 
     /// Returns 64 random bits.
     pub fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(GOLDEN);
-        mix(self.0)
+        self.0.number()
     }
 
-    /// Returns a number below `bound`, or 0 if `bound` is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. It scales the draw, whereas [`Random::below`]
+    /// takes a remainder, so the two return different numbers.
     pub fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.draw()) * u128::from(bound);
         (wide >> 64) as u64

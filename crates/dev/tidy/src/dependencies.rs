@@ -34,8 +34,8 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "quorate-engine",
         &["quorate-types", "quorate-data", "quorate-cluster"],
     ),
-    ("quorate-paxos", &["quorate-types"]),
-    ("quorate-gossip", &["quorate-types"]),
+    ("quorate-paxos", &["quorate-types", "quorate-random"]),
+    ("quorate-gossip", &["quorate-types", "quorate-random"]),
     (
         "quorate-coordinator",
         &[
@@ -69,7 +69,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("quorate-frame", &["quorate-types", "quorate-value"]),
     // io: each crate owns one external resource
-    ("quorate-commitlog", &["quorate-types"]),
+    ("quorate-commitlog", &["quorate-types", "quorate-random"]),
     (
         "quorate-storage",
         &[
@@ -79,6 +79,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-cluster",
             "quorate-engine",
             "quorate-commitlog",
+            "quorate-random",
         ],
     ),
     ("quorate-net", &["quorate-types"]),
@@ -89,7 +90,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-http", &["quorate-net"]),
     ("quorate-wasm", &["quorate-types", "quorate-query"]),
     // app: services and programs; the node uses the engine only through a trait
-    ("quorate-node", &["core/*", "quorate-internode"]),
+    (
+        "quorate-node",
+        &["core/*", "quorate-internode", "quorate-random"],
+    ),
     (
         "quorate-client",
         &[
@@ -132,9 +136,15 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // dev: never shipped
     (
         "quorate-sim",
-        &["core/*", "quorate-internode", "quorate-node"],
+        &[
+            "core/*",
+            "quorate-internode",
+            "quorate-node",
+            "quorate-random",
+        ],
     ),
     ("quorate-mock", &["quorate-types", "quorate-proto"]),
+    ("quorate-random", &[]),
     ("quorate-tidy", &[]),
     ("quorate-tests", &["*"]),
     ("quorate-benches", &["*"]),

@@ -1,6 +1,5 @@
 //! A small cluster in one thread: messages travel up to a fifth of an interval, some are lost.
 
-use crate::tests::random;
 use crate::*;
 use quorate_types::{Endpoint, HostId, Monotonic};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +37,7 @@ impl Cluster {
             in_flight: BTreeMap::new(),
             now: Monotonic(0),
             sent_count: 0,
-            random: Box::new(random(seed)),
+            random: Box::new(quorate_random::xorshift(seed)),
             loss_percent,
             cut: BTreeSet::new(),
             events: Vec::new(),

@@ -423,15 +423,10 @@ impl World {
     }
 }
 
-/// Random numbers from a seed (xorshift64*).
+/// Returns a generator of 56-bit random numbers.
 fn random(seed: u64) -> impl FnMut() -> u64 {
-    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    move || {
-        state ^= state >> 12;
-        state ^= state << 25;
-        state ^= state >> 27;
-        state.wrapping_mul(0x2545_F491_4F6C_DD1D) >> 8
-    }
+    let mut next = quorate_random::xorshift(seed);
+    move || next() >> 8
 }
 
 /// Runs a schedule. Returns the violation, if any, and the number of decided slots.

@@ -5,6 +5,7 @@
 //! [`SimulatedDisk::killed`] returns the state after `kill -9`, in which nothing is lost.
 
 use super::{Disk, DiskFile};
+use quorate_random::Random;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -55,20 +56,6 @@ struct Fault {
     is_permanent: bool,
     /// The error's number, if it has one.
     code: Option<i32>,
-}
-
-/// A small deterministic random number generator.
-#[derive(Debug, Clone)]
-pub(crate) struct Rng(pub(crate) u64);
-
-impl Rng {
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
 }
 
 impl State {
@@ -222,7 +209,7 @@ impl SimulatedDisk {
 
     /// Returns the disk's state after a power cut. Each unsynced sector and name survives with
     /// probability `kept_in_4` / 4.
-    pub(crate) fn power_cut(&self, rng: &mut Rng, kept_in_4: u64) -> Self {
+    pub(crate) fn power_cut(&self, rng: &mut Random, kept_in_4: u64) -> Self {
         let state = self.lock();
         let mut after = State {
             durable_names: state.durable_names.clone(),

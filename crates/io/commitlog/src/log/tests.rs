@@ -2,9 +2,10 @@
 //! at every step.
 
 use super::*;
-use crate::disk::simulated::{Rng, SimulatedDisk};
+use crate::disk::simulated::SimulatedDisk;
 use crate::{CorruptionKind, CorruptionPolicy, LogCorruption, ReplaySummary, TornTail};
 use proptest::prelude::*;
+use quorate_random::Random;
 use std::ops::Range;
 
 fn config(segment_bytes: u32, damage_policy: CorruptionPolicy) -> LogConfig {
@@ -250,7 +251,7 @@ fn a_log_cut_in_its_first_record_or_its_header_starts_empty() {
 #[test]
 fn power_cut_during_header_rewrite_is_not_corruption() {
     for case in 0..400u64 {
-        let mut rng = Rng(case);
+        let mut rng = Random::new(case);
         let (disk, _) = five_records();
         disk.set_content(&segment_name(1), &[7; 10]);
         // Opening takes fourteen operations, the last ones at the old segment.
@@ -617,7 +618,7 @@ fn transient_failure_leaves_no_partial_segment() {
                 break;
             }
         }
-        let power_cut = disk.power_cut(&mut Rng(at), 2);
+        let power_cut = disk.power_cut(&mut Random::new(at), 2);
         run.clone().check(&open(&power_cut), at);
         run.check(&open(&disk.killed()), at);
     }
@@ -718,7 +719,7 @@ fn records_replayed_after_a_failed_sync_survive_a_power_cut() {
     let restarted = disk.killed();
     let opened = open(&restarted);
     assert_eq!(opened.records, records);
-    let after_power_cut = restarted.power_cut(&mut Rng(0), 0);
+    let after_power_cut = restarted.power_cut(&mut Random::new(0), 0);
     assert_eq!(open(&after_power_cut).records, records);
 }
 
@@ -836,7 +837,7 @@ impl Run {
 
 /// A varied run: batches, rolls, discards, recycling.
 fn script(seed: u64) -> Vec<Step> {
-    let mut rng = Rng(seed);
+    let mut rng = Random::new(seed);
     (0..60)
         .map(|_| match rng.below(10) {
             0..6 => Step::Append(4 + rng.below(150) as usize),
@@ -850,7 +851,7 @@ fn script(seed: u64) -> Vec<Step> {
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
     for case in 0..4_000u64 {
-        let mut rng = Rng(case);
+        let mut rng = Random::new(case);
         let mut disk = SimulatedDisk::default();
         let mut run = Run::new();
         for _run in 0..4 {
@@ -888,7 +889,7 @@ fn a_power_cut_at_each_operation_of_one_run_loses_nothing_that_was_synced() {
                 assert!(at > 60, "the run has that many operations");
                 return;
             }
-            let mut rng = Rng(at * 8 + kept_in_4);
+            let mut rng = Random::new(at * 8 + kept_in_4);
             run.clone()
                 .check(&open(&disk.power_cut(&mut rng, kept_in_4)), at);
             run.check(&open(&disk.killed()), at);

@@ -532,12 +532,8 @@ fn cleared_ranges_free_disk_space_without_further_writes() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let keys = || (0_u32..2_000).map(u32::to_be_bytes);
-    let incompressible = |key| {
-        let factor = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835_u128;
-        factor
-            .wrapping_mul(u32::from_be_bytes(key).into())
-            .to_be_bytes()
-    };
+    let incompressible =
+        |key| quorate_random::fibonacci_hash_128(u32::from_be_bytes(key).into()).to_be_bytes();
     let rows = keys().map(|key| insert(1, &key, 1, &incompressible(key), 10));
     block_on(engine.apply_many(rows.collect())).unwrap();
     block_on(engine.compact(table_id(1))).unwrap();
