@@ -2,10 +2,8 @@
 
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Random, Setup, until, with_cluster};
+use quorate_tests::{Cluster, Random, Setup, copy_directory, until, with_cluster};
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -58,17 +56,6 @@ async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
         .find(|node| node.address == address)
         .context("the node is not a member")?;
     Ok(Uuid::from_slice(&node.host_id)?.to_string())
-}
-
-fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
-    ensure!(
-        Command::new("cp")
-            .arg("-a")
-            .args([from, to])
-            .status()?
-            .success()
-    );
-    Ok(())
 }
 
 async fn until_logged(cluster: &Cluster, number: u8, text: &str) -> anyhow::Result<()> {

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::{Setup, binary, until, with_cluster};
+use quorate_tests::{Setup, binary, copy_directory, until, with_cluster};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -132,13 +132,7 @@ fn a_fenced_node_recovers_although_a_promise_takes_over_a_second() -> anyhow::Re
         let data = cluster.data_directory(3)?;
         let copy = data.with_extension("copy");
         cluster.stop(3).await?;
-        ensure!(
-            Command::new("cp")
-                .arg("-a")
-                .args([&data, &copy])
-                .status()?
-                .success()
-        );
+        copy_directory(&data, &copy)?;
         cluster.start(3)?;
         for number in [1, 2] {
             cluster.stop(number).await?;

@@ -1,7 +1,9 @@
-//! Lists the files in a node's data directory.
+//! Lists and copies the files in a node's data directory.
 
+use anyhow::ensure;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Returns `folder` and every path below it. Directories that vanish during the walk are not descended into,
 /// because a running node creates and deletes files.
@@ -15,4 +17,19 @@ pub fn paths_below(folder: &Path) -> Vec<PathBuf> {
         }
     }
     paths
+}
+
+/// Copies a directory to the new path `to`, preserving permissions and times.
+///
+/// # Errors
+/// If `cp` fails.
+pub fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .args([from, to])
+            .status()?
+            .success()
+    );
+    Ok(())
 }

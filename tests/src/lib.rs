@@ -21,7 +21,7 @@ mod wait;
 
 pub use cluster::{Cluster, Setup, with_cluster};
 pub use direct::{Direct, Refusal, integer, rows_of, text, wire};
-pub use files::paths_below;
+pub use files::{copy_directory, paths_below};
 pub use process::{SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped};
 pub use quorate_client::proto;
 pub use quorate_random::Random;
