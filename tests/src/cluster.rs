@@ -3,11 +3,10 @@
 //! [`Setup`] describes the cluster and [`with_cluster`] runs a test on it. [`Cluster`] starts, stops, kills
 //! and pauses nodes, and connects clients to them.
 
-use crate::network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Network};
-use crate::process::{Limits, Process, program};
 use crate::{CertificateDefect, Direct, SUPERUSER, SUPERUSER_PASSWORD, Security, until};
 use anyhow::{Context, anyhow, ensure};
 use quorate_client::{Access, Client, ConsistencyLevel};
+use quorate_harness::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Limits, Network, Process, program};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitStatus;

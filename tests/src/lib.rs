@@ -7,24 +7,21 @@
 //!
 //! Clusters are isolated: each has its own loopback addresses (127.0.X.1 and up). Instead of sleeping for a
 //! fixed time, tests use [`until`] to poll a condition. When a test fails, the logs of its nodes are printed.
+//! The code that runs the processes is in `quorate-harness`, which the benchmarks share.
 //!
 //! `QUORATE_BIN` names the binary under test. The default is `target/under-test/quorate` in this checkout.
 
 mod cluster;
 mod direct;
 mod files;
-mod network;
-mod process;
 mod releases;
 mod security;
-mod wait;
 
 pub use cluster::{Cluster, Setup, with_cluster};
 pub use direct::{Direct, Refusal, integer, rows_of, text, wire};
 pub use files::{copy_directory, paths_below};
-pub use process::{SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped};
 pub use quorate_client::proto;
+pub use quorate_harness::{SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped, until};
 pub use quorate_random::Random;
 pub use releases::old_release;
 pub use security::{CertificateDefect, Security};
-pub use wait::until;

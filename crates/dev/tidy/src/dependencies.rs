@@ -144,6 +144,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-mock", &["quorate-types", "quorate-proto"]),
+    ("quorate-harness", &[]),
     ("quorate-random", &[]),
     ("quorate-tidy", &[]),
     ("quorate-tests", &["*"]),

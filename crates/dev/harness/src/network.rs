@@ -5,11 +5,11 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 /// The internode port. All nodes use the same ports, because each has its own address.
-pub(crate) const INTERNODE_PORT: u16 = 7000;
+pub const INTERNODE_PORT: u16 = 7000;
 /// The gRPC client port.
-pub(crate) const CLIENT_PORT: u16 = 9160;
+pub const CLIENT_PORT: u16 = 9160;
 /// The HTTP port for probes and metrics.
-pub(crate) const HTTP_PORT: u16 = 9180;
+pub const HTTP_PORT: u16 = 9180;
 /// The third octet of the first test network. Lower ones are left for manual use (`quorate dev` uses
 /// 127.0.0).
 const FIRST: u8 = 16;
@@ -24,14 +24,15 @@ static NEXT_OFFSET: AtomicU8 = AtomicU8::new(0);
 
 /// The addresses 127.0.X.1 to 127.0.X.253, reserved until this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Network {
+pub struct Network {
     third: u8,
     /// A listener on 127.0.X.254 that serves as the lock for the network.
     _claim: TcpListener,
 }
 
 impl Network {
-    pub(crate) fn claim() -> anyhow::Result<Self> {
+    /// Reserves a free network for a test cluster.
+    pub fn claim() -> anyhow::Result<Self> {
         let from = u64::from(std::process::id()) * 7
             + u64::from(NEXT_OFFSET.fetch_add(1, Ordering::Relaxed));
         let candidates = (0..COUNT).map(|step| {
@@ -54,7 +55,7 @@ impl Network {
     }
 
     /// Returns the IP address of a node.
-    pub(crate) fn host(&self, number: u8) -> String {
+    pub fn host(&self, number: u8) -> String {
         format!("127.0.{}.{number}", self.third)
     }
 }

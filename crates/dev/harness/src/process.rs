@@ -9,10 +9,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 /// Resource limits of a process. `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Limits {
-    pub(crate) memory_bytes: Option<u64>,
-    pub(crate) files: Option<u32>,
-    pub(crate) cores: Option<u32>,
+pub struct Limits {
+    /// The maximum memory, in bytes.
+    pub memory_bytes: Option<u64>,
+    /// The maximum number of open files, including sockets.
+    pub files: Option<u32>,
+    /// The maximum CPU time, in cores.
+    pub cores: Option<u32>,
 }
 
 /// Allowance for address space that is not resident memory: stacks, mapped files and untouched pages.
@@ -80,12 +83,15 @@ pub const SUPERUSER_PASSWORD: &str = "canary-of-the-superuser";
 
 /// The process of a node, which may be running or stopped.
 #[derive(Debug)]
-pub(crate) struct Process {
-    pub(crate) host: String,
-    pub(crate) directory: PathBuf,
-    pub(crate) settings: Vec<String>,
+pub struct Process {
+    /// The IP address of the node.
+    pub host: String,
+    /// The directory that contains the log and the data directory.
+    pub directory: PathBuf,
+    /// The settings for the next start, as `name=value`. A later value overrides an earlier one.
+    pub settings: Vec<String>,
     /// The binary to run. `None` selects the binary under test.
-    pub(crate) program: Option<PathBuf>,
+    pub program: Option<PathBuf>,
     /// The resource limits of the process.
     limits: Limits,
     child: Option<Child>,
@@ -94,12 +100,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(
-        host: String,
-        directory: PathBuf,
-        settings: Vec<String>,
-        limits: Limits,
-    ) -> Self {
+    /// Creates a stopped process.
+    pub fn new(host: String, directory: PathBuf, settings: Vec<String>, limits: Limits) -> Self {
         Self {
             host,
             directory,
@@ -111,7 +113,8 @@ impl Process {
         }
     }
 
-    pub(crate) fn start(&mut self, flags: &[&str]) -> anyhow::Result<()> {
+    /// Starts `quorate serve` with the settings and `flags`, without waiting until the node is ready.
+    pub fn start(&mut self, flags: &[&str]) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.host);
         std::fs::create_dir_all(&self.directory)?;
         self.run_log_offset = self.log().len();
@@ -144,13 +147,13 @@ impl Process {
     }
 
     /// Returns true if the process was started and has not exited.
-    pub(crate) fn is_running(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         let child = self.child.as_mut();
         child.is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
     /// Returns the exit status if the process has exited unexpectedly.
-    pub(crate) fn exit_status(&mut self) -> anyhow::Result<Option<ExitStatus>> {
+    pub fn exit_status(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(match self.child.as_mut() {
             Some(child) => child.try_wait()?,
             None => None,
@@ -159,7 +162,7 @@ impl Process {
 
     /// Returns the exit status after an expected exit and allows a restart. Returns `None` while the process
     /// runs.
-    pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
+    pub fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         let status = self.exit_status()?;
         if status.is_some() {
             self.child = None;
@@ -168,7 +171,7 @@ impl Process {
     }
 
     /// Sends SIGKILL without waiting for the process to exit.
-    pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
+    pub fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(child) = self.child.as_mut() {
             child.kill()?;
         }
@@ -176,20 +179,21 @@ impl Process {
     }
 
     /// Waits for a killed process to exit.
-    pub(crate) fn reap(&mut self) -> anyhow::Result<()> {
+    pub fn reap(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.wait()?;
         }
         Ok(())
     }
 
-    pub(crate) fn signal(&self, name: &str) -> anyhow::Result<()> {
+    /// Sends a signal, such as `TERM`, to the running process.
+    pub fn signal(&self, name: &str) -> anyhow::Result<()> {
         let child = self.child.as_ref().context("the node does not run")?;
         signal(child.id(), name)
     }
 
     /// Sets the soft open file limit, so that no descriptor with the number `count` or higher can be opened.
-    pub(crate) fn limit_files(&self, count: u32) -> anyhow::Result<()> {
+    pub fn limit_files(&self, count: u32) -> anyhow::Result<()> {
         let child = self.child.as_ref().context("the node does not run")?;
         let limited = Command::new("prlimit")
             .args([
@@ -202,12 +206,13 @@ impl Process {
         Ok(())
     }
 
-    pub(crate) fn id(&self) -> anyhow::Result<u32> {
+    /// Returns the process ID, or an error if the node is stopped.
+    pub fn id(&self) -> anyhow::Result<u32> {
         Ok(self.child.as_ref().context("it does not run")?.id())
     }
 
     /// Returns the resident memory in bytes.
-    pub(crate) fn resident_bytes(&self) -> anyhow::Result<u64> {
+    pub fn resident_bytes(&self) -> anyhow::Result<u64> {
         let child = self.child.as_ref().context("it does not run")?;
         let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -215,20 +220,22 @@ impl Process {
         Ok(kib.context("no VmRSS")?.trim().parse::<u64>()? * 1_024)
     }
 
-    pub(crate) fn log(&self) -> String {
+    /// Returns the log of all runs.
+    pub fn log(&self) -> String {
         let bytes = std::fs::read(self.log_file()).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Returns the log since the last start.
-    pub(crate) fn log_since_start(&self) -> String {
+    pub fn log_since_start(&self) -> String {
         let log = self.log();
         log.get(self.run_log_offset..)
             .unwrap_or_default()
             .to_owned()
     }
 
-    pub(crate) fn data_directory(&self) -> PathBuf {
+    /// Returns the path of the data directory.
+    pub fn data_directory(&self) -> PathBuf {
         self.directory.join("data")
     }
 
@@ -321,7 +328,7 @@ fn command(program: &Path, signal: &str, prelude: &str) -> Command {
 /// # Errors
 /// If the binary does not exist.
 pub fn binary() -> anyhow::Result<PathBuf> {
-    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/under-test/quorate");
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../target/under-test/quorate");
     let path = std::env::var_os("QUORATE_BIN").map_or(checkout, PathBuf::from);
     ensure!(
         path.is_file(),

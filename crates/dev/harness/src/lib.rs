@@ -1,0 +1,15 @@
+//! Runs nodes as real processes on loopback addresses, for the integration tests and the benchmarks.
+//!
+//! A [`Network`] reserves the addresses of one cluster. A [`Process`] starts, signals and stops one node, and
+//! [`until`] polls a condition, such as readiness. The tests and the benchmarks each build a cluster from these
+//! parts, with their own settings and their own definition of readiness.
+
+mod network;
+mod process;
+mod wait;
+
+pub use network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Network};
+pub use process::{
+    Limits, Process, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped,
+};
+pub use wait::until;
