@@ -1,6 +1,7 @@
 //! Runs one Apache Cassandra node, fetched from Maven Central, on a loopback address.
 
 use anyhow::{Context, bail, ensure};
+use quorate_harness::NATIVE_PORT;
 use std::fs::File;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,6 @@ use tempfile::TempDir;
 
 /// The listen address, which no other benchmark uses.
 const HOST: &str = "127.0.249.1";
-const NATIVE_PORT: u16 = 9042;
 const START_MAX: Duration = Duration::from_mins(3);
 /// The Maven goal that copies dependencies to a directory.
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";

@@ -4,18 +4,16 @@
 use crate::cpu;
 use anyhow::{Context, bail, ensure};
 use quorate_client::Client;
-use std::fs::File;
+use quorate_harness::{
+    CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Limits, NATIVE_PORT, Network, Process, until,
+};
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const INTERNODE_PORT: u16 = 7000;
-const CLIENT_PORT: u16 = 9160;
-const NATIVE_PORT: u16 = 9042;
-const HTTP_PORT: u16 = 9180;
 /// The third octets of the networks 127.0.250.0 to 127.0.253.0, which only benchmarks use.
 const NETWORKS: [u8; 4] = [250, 251, 252, 253];
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
@@ -47,23 +45,15 @@ pub fn binary() -> anyhow::Result<PathBuf> {
 #[derive(Debug)]
 pub struct Cluster {
     // Declared before the directory, so that the processes end before it is removed.
-    nodes: Vec<Node>,
+    nodes: Vec<Process>,
     /// The command prefix for starting a node; empty to run the binary directly.
     launcher: Vec<String>,
     binary: PathBuf,
-    network: u8,
     settings: Vec<String>,
     /// The number of worker threads per node.
     threads_each: usize,
     directory: TempDir,
-    /// A listener on the network's last address, which reserves the network for this cluster.
-    _claim: TcpListener,
-}
-
-#[derive(Debug)]
-struct Node {
-    number: u8,
-    child: Option<Child>,
+    network: Network,
 }
 
 impl Cluster {
@@ -86,11 +76,7 @@ impl Cluster {
         count: u8,
         settings: &[&str],
     ) -> anyhow::Result<Self> {
-        let claim = NETWORKS.into_iter().find_map(|network| {
-            let claim = TcpListener::bind((format!("127.0.{network}.254"), INTERNODE_PORT));
-            claim.ok().map(|claim| (network, claim))
-        });
-        let (network, claim) = claim.context("no loopback network is free")?;
+        let network = Network::claim_among(NETWORKS)?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut cluster = Self {
             nodes: Vec::new(),
@@ -102,7 +88,6 @@ impl Cluster {
             directory: tempfile::Builder::new()
                 .prefix("quorate-bench-")
                 .tempdir_in(parent)?,
-            _claim: claim,
         };
         for _ in 0..count {
             cluster.add()?;
@@ -121,37 +106,7 @@ impl Cluster {
     /// When it cannot be started.
     pub fn add(&mut self) -> anyhow::Result<u8> {
         let number = u8::try_from(self.nodes.len() + 1)?;
-        let child = Some(self.spawn(number)?);
-        self.nodes.push(Node { number, child });
-        Ok(number)
-    }
-
-    fn spawn(&self, number: u8) -> anyhow::Result<Child> {
         let folder = self.directory.path().join(format!("node{number}"));
-        std::fs::create_dir_all(&folder)?;
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(folder.join("log"))?;
-        let mut command = match &self.launcher[..] {
-            [] => Command::new(&self.binary),
-            [launcher, arguments @ ..] => {
-                let mut command = Command::new(launcher);
-                command.args(arguments).arg(&self.binary);
-                command
-            }
-        };
-        command
-            .arg("serve")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null());
-        command.stderr(log);
-        // The nodes must not inherit the benchmark's own `QUORATE_` variables.
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("QUORATE_") {
-                command.env_remove(name);
-            }
-        }
         let own = [
             format!("data_directory={}", folder.join("data").display()),
             format!("listen_address={}", self.host(number)),
@@ -163,15 +118,18 @@ impl Cluster {
             // The nodes share this machine's cores.
             format!("worker_threads={}", self.threads_each),
         ];
-        for setting in own.iter().chain(&self.settings) {
-            command.args(["--set", setting]);
-        }
-        command.spawn().context("a node cannot be started")
+        let settings = own.into_iter().chain(self.settings.clone()).collect();
+        let mut node = Process::new(self.host(number), folder, settings, Limits::default());
+        node.program = Some(self.binary.clone());
+        // Not `Process::start`: a benchmark may add a node from a thread that exits before the node does.
+        node.start_under(&self.launcher, &[])?;
+        self.nodes.push(node);
+        Ok(number)
     }
 
     /// Returns a node's IP address.
     pub fn host(&self, number: u8) -> String {
-        format!("127.0.{}.{number}", self.network)
+        self.network.host(number)
     }
 
     /// Returns a node's gRPC address.
@@ -191,8 +149,10 @@ impl Cluster {
 
     /// Returns the process IDs of the running nodes.
     pub fn pids(&self) -> Vec<u32> {
-        let running = self.nodes.iter().filter_map(|node| node.child.as_ref());
-        running.map(Child::id).collect()
+        self.nodes
+            .iter()
+            .filter_map(|node| node.id().ok())
+            .collect()
     }
 
     /// Returns the total CPU time of all nodes.
@@ -226,29 +186,26 @@ impl Cluster {
     /// # Errors
     /// The wait times out. The nodes' logs are then printed.
     pub async fn settled(&self) -> anyhow::Result<Client> {
-        let ends = Instant::now() + READY_TIMEOUT;
         let mut settled = None;
-        for node in &self.nodes {
-            let client = loop {
-                if let Some(client) = self.sees_all(node.number).await {
-                    break client;
-                }
-                if Instant::now() > ends {
-                    self.print_logs();
-                    bail!("node {} does not see its cluster", node.number);
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            };
-            settled = Some(client);
+        for (number, _) in (1_u8..).zip(&self.nodes) {
+            let client = until("the nodes see each other", READY_TIMEOUT, async || {
+                self.sees_all(number).await
+            })
+            .await;
+            settled = Some(client.inspect_err(|_| self.print_logs())?);
         }
         settled.context("a cluster without nodes")
     }
 
-    async fn sees_all(&self, number: u8) -> Option<Client> {
-        let client = Client::connect(&self.address(number)).await.ok()?;
+    async fn sees_all(&self, number: u8) -> anyhow::Result<Client> {
+        let client = Client::connect(&self.address(number)).await?;
         let view = client.cluster();
         let up = view.nodes.iter().filter(|node| node.up).count();
-        (up == self.nodes.len()).then_some(client)
+        ensure!(
+            up == self.nodes.len(),
+            "node {number} does not see its cluster"
+        );
+        Ok(client)
     }
 
     /// Flushes the memtables of all nodes with `quorate admin flush`.
@@ -256,8 +213,8 @@ impl Cluster {
     /// # Errors
     /// The command fails on a node.
     pub fn flush(&self) -> anyhow::Result<()> {
-        let mut nodes = self.nodes.iter();
-        nodes.try_for_each(|node| self.admin(node.number, "flush"))
+        let mut nodes = (1_u8..).zip(&self.nodes);
+        nodes.try_for_each(|(number, _)| self.admin(number, "flush"))
     }
 
     /// Runs a `quorate admin` command on a node and waits for it to finish.
@@ -291,20 +248,12 @@ impl Cluster {
     /// # Errors
     /// A node cannot be signalled.
     pub fn stop(&mut self, how: Stop) -> anyhow::Result<()> {
-        for node in &mut self.nodes {
-            let Some(mut child) = node.child.take() else {
-                continue;
-            };
+        for node in self.nodes.iter_mut().filter(|node| node.id().is_ok()) {
             match how {
-                Stop::Kill => child.kill()?,
-                Stop::Clean => {
-                    let status = Command::new("kill")
-                        .args(["-TERM", &child.id().to_string()])
-                        .status()?;
-                    ensure!(status.success(), "node {} cannot be told", node.number);
-                }
+                Stop::Kill => node.kill()?,
+                Stop::Clean => node.signal("TERM")?,
             }
-            child.wait()?;
+            node.reap()?;
         }
         Ok(())
     }
@@ -315,12 +264,8 @@ impl Cluster {
     /// A node cannot be started, or the wait times out.
     pub async fn start_again(&mut self, cql: &str) -> anyhow::Result<Started> {
         let begun = Instant::now();
-        for index in 0..self.nodes.len() {
-            let number = u8::try_from(index + 1)?;
-            let child = self.spawn(number)?;
-            if let Some(node) = self.nodes.get_mut(index) {
-                node.child = Some(child);
-            }
+        for node in &mut self.nodes {
+            node.start_under(&self.launcher, &[])?;
         }
         self.first_answer(begun, cql).await
     }
@@ -350,21 +295,9 @@ impl Cluster {
 
     /// Prints the nodes' logs, to help diagnose a failure.
     pub fn print_logs(&self) {
-        for node in &self.nodes {
-            let path = self
-                .directory
-                .path()
-                .join(format!("node{}/log", node.number));
-            let log = std::fs::read_to_string(path).unwrap_or_default();
-            eprintln!("node {}:\n{log}", node.number);
+        for (number, node) in (1_u8..).zip(&self.nodes) {
+            eprintln!("node {number}:\n{}", node.log());
         }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        // An error only means that the nodes have already exited.
-        let _ = self.stop(Stop::Kill);
     }
 }
 

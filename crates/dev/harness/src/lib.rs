@@ -8,7 +8,7 @@ mod network;
 mod process;
 mod wait;
 
-pub use network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Network};
+pub use network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, NATIVE_PORT, Network};
 pub use process::{
     Limits, Process, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped,
 };

@@ -1,4 +1,4 @@
-//! Reserves a range of loopback addresses that no other test cluster on this machine uses.
+//! Reserves a range of loopback addresses that no other cluster on this machine uses.
 
 use anyhow::Context;
 use std::net::TcpListener;
@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 pub const INTERNODE_PORT: u16 = 7000;
 /// The gRPC client port.
 pub const CLIENT_PORT: u16 = 9160;
+/// The port of the CQL native protocol.
+pub const NATIVE_PORT: u16 = 9042;
 /// The HTTP port for probes and metrics.
 pub const HTTP_PORT: u16 = 9180;
 /// The third octet of the first test network. Lower ones are left for manual use (`quorate dev` uses
@@ -39,6 +41,11 @@ impl Network {
             let offset = (from + u64::from(step)) % u64::from(COUNT);
             FIRST + u8::try_from(offset).unwrap_or(0)
         });
+        Self::claim_among(candidates)
+    }
+
+    /// Reserves the first free network 127.0.X.0 for the values of X in `candidates`.
+    pub fn claim_among(candidates: impl IntoIterator<Item = u8>) -> anyhow::Result<Self> {
         let mut last = None;
         for third in candidates {
             match claim(third) {

@@ -114,7 +114,14 @@ impl Process {
     }
 
     /// Starts `quorate serve` with the settings and `flags`, without waiting until the node is ready.
+    /// The node is killed when the calling thread exits.
     pub fn start(&mut self, flags: &[&str]) -> anyhow::Result<()> {
+        self.start_under(&death_signal("KILL"), flags)
+    }
+
+    /// Like [`Self::start`], but runs the node under the command prefix `launcher`, such as a profiler, or
+    /// directly if the prefix is empty. The node outlives the calling thread.
+    pub fn start_under(&mut self, launcher: &[String], flags: &[&str]) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.host);
         std::fs::create_dir_all(&self.directory)?;
         self.run_log_offset = self.log().len();
@@ -124,7 +131,7 @@ impl Process {
             .open(self.log_file())?;
         let prelude = self.limits.prelude(&self.host)?;
         let program = self.program.clone().map_or_else(binary, Ok)?;
-        let mut command = command_with_death_signal(&program, "KILL", &prelude);
+        let mut command = command(launcher, &program, &prelude);
         command
             .arg("serve")
             .stdin(Stdio::null())
@@ -290,28 +297,26 @@ pub fn signal(process: u32, name: &str) -> anyhow::Result<()> {
 /// If the binary does not exist.
 pub fn program() -> anyhow::Result<Command> {
     // Use SIGTERM, because the command may have child processes to stop.
-    Ok(command_with_death_signal(&binary()?, "TERM", ""))
+    Ok(command(&death_signal("TERM"), &binary()?, ""))
 }
 
-fn command_with_death_signal(program: &Path, signal: &str, prelude: &str) -> Command {
-    let mut command = command(program, signal, prelude);
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("QUORATE_") {
-            command.env_remove(name);
-        }
+/// Returns a command prefix under which a program receives `signal` when its parent thread exits, if `setpriv`
+/// is available. An interrupted test run therefore leaves no nodes behind.
+fn death_signal(signal: &str) -> Vec<String> {
+    let setpriv = "/usr/bin/setpriv";
+    if Path::new(setpriv).is_file() {
+        [setpriv, "--pdeathsig", signal, "--"]
+            .map(str::to_owned)
+            .into()
+    } else {
+        Vec::new()
     }
-    command
 }
 
-/// Returns a command that receives `signal` when its parent thread exits, if `setpriv` is available. An
-/// interrupted test run therefore leaves no nodes behind. `prelude` runs in a shell that then executes the
-/// program.
-fn command(program: &Path, signal: &str, prelude: &str) -> Command {
-    let setpriv = Path::new("/usr/bin/setpriv");
-    let mut words: Vec<&OsStr> = Vec::new();
-    if setpriv.is_file() {
-        words.extend(["/usr/bin/setpriv", "--pdeathsig", signal, "--"].map(OsStr::new));
-    }
+/// Returns a command that runs `program` under the command prefix `launcher`, without this process's
+/// `QUORATE_*` environment variables. `prelude` runs in a shell that then executes the program.
+fn command(launcher: &[String], program: &Path, prelude: &str) -> Command {
+    let mut words: Vec<&OsStr> = launcher.iter().map(OsStr::new).collect();
     let script = format!("{prelude} exec \"$@\"");
     if !prelude.is_empty() {
         words.extend(["/bin/sh", "-ec", &script, "sh"].map(OsStr::new));
@@ -320,6 +325,11 @@ fn command(program: &Path, signal: &str, prelude: &str) -> Command {
     let (first, others) = words.split_first().expect("the program is there");
     let mut command = Command::new(first);
     command.args(others);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("QUORATE_") {
+            command.env_remove(name);
+        }
+    }
     command
 }
 
@@ -336,4 +346,30 @@ pub fn binary() -> anyhow::Result<PathBuf> {
         path.display()
     );
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(launcher: &[&str], prelude: &str) -> Vec<String> {
+        let launcher: Vec<String> = launcher.iter().map(|&word| word.to_owned()).collect();
+        let command = command(&launcher, Path::new("quorate"), prelude);
+        let words = std::iter::once(command.get_program()).chain(command.get_args());
+        words.map(|word| word.display().to_string()).collect()
+    }
+
+    #[test]
+    fn command_is_the_launcher_then_the_prelude_then_the_program() {
+        assert_eq!(words(&[], ""), ["quorate"]);
+        assert_eq!(
+            words(&["valgrind", "-q"], ""),
+            ["valgrind", "-q", "quorate"]
+        );
+        let script = "ulimit -n 9; exec \"$@\"";
+        assert_eq!(
+            words(&["env"], "ulimit -n 9;"),
+            ["env", "/bin/sh", "-ec", script, "sh", "quorate"]
+        );
+    }
 }
