@@ -4,7 +4,7 @@
 use crate::convert::{UserTypes, cql_type, host_id, user_types};
 use crate::proto;
 use proto::cluster_snapshot;
-use quorate_cluster::{ReplicationStrategy, Topology};
+use quorate_ring::{ReplicationStrategy, Topology};
 use quorate_types::{HostId, Token};
 use quorate_value::{CqlType, UserType};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,7 @@
 //! The error returned for a refused transformation. A refusal leaves the metadata unchanged.
 
+use quorate_ring::InvalidReplication;
+
 /// The reason that a transformation was refused. Each variant maps to a CQL error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
@@ -41,6 +43,12 @@ impl Refused {
             Self::SyntaxUnknownProperty(_) | Self::Syntax(_) => 0x2000,
             Self::Unauthorized(_) => 0x2100,
         }
+    }
+}
+
+impl From<InvalidReplication> for Refused {
+    fn from(error: InvalidReplication) -> Self {
+        Self::Config(error.0)
     }
 }
 

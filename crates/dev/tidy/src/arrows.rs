@@ -17,9 +17,15 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-types", &[]),
     ("quorate-value", &[]),
     ("quorate-data", &["quorate-types", "quorate-value"]),
+    ("quorate-ring", &[]),
     (
         "quorate-cluster",
-        &["quorate-types", "quorate-value", "quorate-data"],
+        &[
+            "quorate-types",
+            "quorate-value",
+            "quorate-data",
+            "quorate-ring",
+        ],
     ),
     (
         "quorate-system",
@@ -95,7 +101,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "quorate-types",
             "quorate-value",
-            "quorate-cluster",
+            "quorate-ring",
             "quorate-proto",
             "quorate-net",
             "quorate-mock",

@@ -1,14 +1,20 @@
-//! Replication maps as written.
+//! Tests of the parsing and display of replication maps.
 
 use super::*;
-use crate::testing;
+
+fn texts(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
+    entries
+        .iter()
+        .map(|(name, text)| ((*name).to_owned(), (*text).to_owned()))
+        .collect()
+}
 
 fn parse(
     written: &[(&str, &str)],
     previous: Option<&ReplicationStrategy>,
-) -> Result<ReplicationStrategy, Refused> {
+) -> Result<ReplicationStrategy, InvalidReplication> {
     let datacenters = ["dc1", "dc2"].map(str::to_owned).into();
-    ReplicationStrategy::parse("k", &testing::texts(written), &datacenters, previous)
+    ReplicationStrategy::parse("k", &texts(written), &datacenters, previous)
 }
 
 fn network(factors: &[(&str, u32)]) -> ReplicationStrategy {
@@ -74,7 +80,7 @@ fn invalid_replication_maps_fail_with_cassandra_messages() {
     ] {
         assert_eq!(
             parse(written, None),
-            Err(Refused::Config(expected.to_owned()))
+            Err(InvalidReplication(expected.to_owned()))
         );
     }
 }
@@ -125,7 +131,7 @@ fn full_class_names_are_read_and_shown() {
     assert_eq!(strategy, ReplicationStrategy::Simple { factor: 2 });
     assert_eq!(
         strategy.options(),
-        testing::texts(&[full, ("replication_factor", "2")])
+        texts(&[full, ("replication_factor", "2")])
     );
     assert_eq!(strategy.total_factor(), 2);
     assert_eq!(network(&[("dc1", 3), ("dc2", 2)]).total_factor(), 5);

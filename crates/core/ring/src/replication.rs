@@ -1,6 +1,5 @@
-//! Replication strategies and the parsing of their options. The ring walk that picks replicas is in `placement`.
+//! Replication strategies and the parsing of their options. The ring walk that picks replicas is in `topology`.
 
-use crate::Refused;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The replication strategy of a keyspace.
@@ -19,6 +18,11 @@ pub enum ReplicationStrategy {
     /// Every node for itself (system keyspaces); has no replica set.
     Local,
 }
+
+/// The reason why a replication map is invalid, in Cassandra's words.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidReplication(pub String);
 
 const PACKAGE: &str = "org.apache.cassandra.locator.";
 const REPLICATION_FACTOR: &str = "replication_factor";
@@ -86,9 +90,9 @@ impl ReplicationStrategy {
         written: &BTreeMap<String, String>,
         datacenters: &BTreeSet<String>,
         previous: Option<&Self>,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, InvalidReplication> {
         let Some(class) = written.get("class") else {
-            return Err(Refused::Config(
+            return Err(InvalidReplication(
                 "Missing replication strategy class".to_owned(),
             ));
         };
@@ -99,10 +103,10 @@ impl ReplicationStrategy {
             "NetworkTopologyStrategy" => {
                 parse_network_topology(keyspace, options, datacenters, previous)
             }
-            "LocalStrategy" => refused(
+            "LocalStrategy" => invalid(
                 "Unable to use given strategy class: LocalStrategy is reserved for internal use.",
             ),
-            "OldNetworkTopologyStrategy" => refused(
+            "OldNetworkTopologyStrategy" => invalid(
                 "The support for the OldNetworkTopologyStrategy has been removed in C* version 4.0. The keyspace strategy should be switch to NetworkTopologyStrategy",
             ),
             short => {
@@ -111,7 +115,7 @@ impl ReplicationStrategy {
                 } else {
                     format!("{PACKAGE}{short}")
                 };
-                refused(format!(
+                invalid(format!(
                     "Unable to find replication strategy class '{named}'"
                 ))
             }
@@ -119,14 +123,14 @@ impl ReplicationStrategy {
     }
 }
 
-fn refused<T>(message: impl Into<String>) -> Result<T, Refused> {
-    Err(Refused::Config(message.into()))
+fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidReplication> {
+    Err(InvalidReplication(message.into()))
 }
 
 fn parse_simple(
     keyspace: &str,
     options: &BTreeMap<String, String>,
-) -> Result<ReplicationStrategy, Refused> {
+) -> Result<ReplicationStrategy, InvalidReplication> {
     let factor = match options.get(REPLICATION_FACTOR) {
         Some(factor) => parse_factor(factor)?,
         None => 1,
@@ -144,7 +148,7 @@ fn parse_network_topology(
     mut options: BTreeMap<String, String>,
     datacenters: &BTreeSet<String>,
     previous: Option<&ReplicationStrategy>,
-) -> Result<ReplicationStrategy, Refused> {
+) -> Result<ReplicationStrategy, InvalidReplication> {
     let mut expanded = options
         .remove(REPLICATION_FACTOR)
         .map(|text| parse_factor(&text))
@@ -176,27 +180,27 @@ fn parse_network_topology(
     }
     factors.retain(|_, factor| *factor > 0);
     if factors.is_empty() {
-        return refused("Configuration for at least one datacenter must be present");
+        return invalid("Configuration for at least one datacenter must be present");
     }
     Ok(ReplicationStrategy::NetworkTopology { factors })
 }
 
-fn parse_factor(text: &str) -> Result<u32, Refused> {
+fn parse_factor(text: &str) -> Result<u32, InvalidReplication> {
     if text.contains('/') {
-        return refused("Transient replication is disabled. Enable in cassandra.yaml to use.");
+        return invalid("Transient replication is disabled. Enable in cassandra.yaml to use.");
     }
     match text.parse::<i32>() {
-        Err(_) => refused(format!("Replication factor must be numeric; found {text}")),
+        Err(_) => invalid(format!("Replication factor must be numeric; found {text}")),
         Ok(factor) => u32::try_from(factor).or_else(|_| {
-            refused(format!(
+            invalid(format!(
                 "Replication factor must be non-negative; found {text}"
             ))
         }),
     }
 }
 
-fn unrecognized<T>(option: &str, class: &str, keyspace: &str) -> Result<T, Refused> {
-    refused(format!(
+fn unrecognized<T>(option: &str, class: &str, keyspace: &str) -> Result<T, InvalidReplication> {
+    invalid(format!(
         "Unrecognized strategy option {{{option}}} passed to {class} for keyspace {keyspace}"
     ))
 }
