@@ -468,7 +468,7 @@ impl Operator for NodeOperator {
                 node.state != NodeState::Left && !self.0.is_peer_up(node.host_id)
             }),
             placed: addresses(&|node| {
-                movement.is_some_and(|movement| movement.places.contains_key(&node.host_id))
+                movement.is_some_and(|movement| movement.positions.contains_key(&node.host_id))
             }),
             aborted: metadata.layout.aborted.0,
             keyspaces: movement

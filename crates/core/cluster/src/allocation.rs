@@ -7,7 +7,7 @@
 //! bounded by a step count rather than a clock, seeds its generator from the cluster and datacenter names, and uses
 //! integer arithmetic.
 
-use crate::{Metadata, Node, NodeState, Place};
+use crate::{Metadata, Node, NodePosition, NodeState};
 use quorate_types::{HostId, Token, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
         .filter(|node| node.datacenter == joining.datacenter && !node.tokens.is_empty())
         .collect();
     let seed = seed(metadata, joining, locals.len());
-    let places = if locals.is_empty() {
+    let positions = if locals.is_empty() {
         evenly_spaced(seed, num_tokens)
     } else {
         let mut balance = Balance::new(&locals, joining, num_tokens);
@@ -56,26 +56,26 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
         .flat_map(|node| node.tokens.iter().copied())
         .collect();
     let mut tokens = BTreeSet::new();
-    for place in places {
-        let mut place = place;
+    for position in positions {
+        let mut position = position;
         // On a collision take the next position; the effect on ownership is negligible.
-        while !taken.insert(token_at(place)) {
-            place = place.wrapping_add(1);
+        while !taken.insert(token_at(position)) {
+            position = position.wrapping_add(1);
         }
-        tokens.insert(token_at(place));
+        tokens.insert(token_at(position));
     }
     assert_eq!(
         tokens.len(),
         num_tokens,
-        "each place became a token of its own"
+        "each position became a token of its own"
     );
     tokens
 }
 
 /// Returns new tokens for existing nodes that make ownership proportional to each node's number of tokens. Tokens
 /// move as little as necessary, and not at all in a datacenter that is already balanced.
-pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, Place> {
-    let mut places = BTreeMap::new();
+pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, NodePosition> {
+    let mut positions = BTreeMap::new();
     for datacenter in metadata.datacenters() {
         let members = metadata.nodes.values();
         let members =
@@ -99,16 +99,16 @@ pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, Place> {
         }
         for (member, node) in members.iter().enumerate() {
             let tokens = balance.positions_of(member).into_iter().map(token_at);
-            let place = Place {
+            let position = NodePosition {
                 rack: node.rack.clone(),
                 tokens: tokens.collect(),
             };
-            if place.tokens != node.tokens {
-                places.insert(node.host_id, place);
+            if position.tokens != node.tokens {
+                positions.insert(node.host_id, position);
             }
         }
     }
-    places
+    positions
 }
 
 /// Depends on names and counts only, so that clusters differ and nodes agree.
@@ -142,9 +142,9 @@ fn near(balance: &Balance, before: u64, random: &mut SplitMix) -> u64 {
 }
 
 /// Moves an entry, and undoes the move if it raises the cost.
-fn try_move(balance: &mut Balance, moved: usize, place: u64, cost: &mut i128) {
+fn try_move(balance: &mut Balance, moved: usize, position: u64, cost: &mut i128) {
     let before = balance.position(moved);
-    let Some(moved) = balance.move_entry(moved, place) else {
+    let Some(moved) = balance.move_entry(moved, position) else {
         return;
     };
     let new_cost = balance.cost();
@@ -153,7 +153,7 @@ fn try_move(balance: &mut Balance, moved: usize, place: u64, cost: &mut i128) {
     } else {
         balance
             .move_entry(moved, before)
-            .expect("its old place is free again");
+            .expect("its old position is free again");
     }
 }
 
@@ -166,8 +166,8 @@ fn refine_balance(balance: &mut Balance, seed: u64) {
             return;
         }
         let moved = balance.random_entry(random.next());
-        let place = near(balance, balance.position(moved), &mut random);
-        try_move(balance, moved, place, &mut cost);
+        let position = near(balance, balance.position(moved), &mut random);
+        try_move(balance, moved, position, &mut cost);
     }
 }
 
@@ -178,12 +178,12 @@ fn search(balance: &mut Balance, seed: u64) {
     let mut cost = balance.cost();
     for step in 0..steps {
         let moved = balance.random_of_joining(random.next());
-        let place = if step % 2 == 0 && step < steps / 2 {
+        let position = if step % 2 == 0 && step < steps / 2 {
             random.next()
         } else {
             near(balance, balance.position(moved), &mut random)
         };
-        try_move(balance, moved, place, &mut cost);
+        try_move(balance, moved, position, &mut cost);
     }
 }
 

@@ -20,8 +20,8 @@ mod views;
 mod wire;
 
 use crate::{
-    LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodeState, Place,
-    RoleChange, SchemaChange, Transformation, Waiting,
+    LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition,
+    NodeState, PendingJoin, RoleChange, SchemaChange, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -230,15 +230,15 @@ coded_struct!(Movement {
     id,
     step,
     replication,
-    places,
+    positions,
     dead,
     waits_for,
     is_paused,
 });
 
-coded_struct!(Place { rack, tokens });
+coded_struct!(NodePosition { rack, tokens });
 
-coded_struct!(Waiting {
+coded_struct!(PendingJoin {
     num_tokens,
     replaces,
 });

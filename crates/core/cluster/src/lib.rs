@@ -48,7 +48,7 @@ pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
 pub use metadata::{Metadata, Missing};
-pub use movement::{Access, LayoutEpochs, Movement, MovementStep, Place, Waiting};
+pub use movement::{Access, LayoutEpochs, Movement, MovementStep, NodePosition, PendingJoin};
 pub use node::{Node, NodeState};
 pub use options::{Property, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableOptions};
 pub use quorate_ring::ReplicationStrategy;

@@ -9,8 +9,8 @@
 
 use crate::placement::{Placement, RingMembers};
 use crate::{
-    Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node, NodeState, Replica, ReplicaSet,
-    ReplicationStrategy, Role, Routines, TableSchema, TokenRing, Waiting,
+    Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node, NodeState, PendingJoin, Replica,
+    ReplicaSet, ReplicationStrategy, Role, Routines, TableSchema, TokenRing,
 };
 use quorate_types::{ClusterId, Epoch, HostId, TableId, Token, TokenRange, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub struct Metadata {
     /// The range movement in progress.
     pub movement: Option<Movement>,
     /// The nodes that will join with the next movement.
-    pub waiting: BTreeMap<HostId, Waiting>,
+    pub waiting: BTreeMap<HostId, PendingJoin>,
     /// The epochs of the last placement changes, used to detect stale request plans.
     pub layout: LayoutEpochs,
     /// The format level that the nodes write.

@@ -37,7 +37,7 @@ pub struct Movement {
     /// The pending strategy of each keyspace whose replication changes.
     pub replication: BTreeMap<String, ReplicationStrategy>,
     /// The pending rack and tokens of each existing node that moves.
-    pub places: BTreeMap<HostId, Place>,
+    pub positions: BTreeMap<HostId, NodePosition>,
     /// Nodes that will never return. Data that only they had is lost.
     pub dead: BTreeSet<HostId>,
     /// The nodes that have work in this step and have not reported its completion.
@@ -68,7 +68,7 @@ impl MovementStep {
 
 /// A node's position in its datacenter: its rack and tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct NodePosition {
     /// Its rack.
     pub rack: String,
     /// The ends of the ranges it owns.
@@ -77,7 +77,7 @@ pub struct Place {
 
 /// A node that is waiting to join with the next movement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
+pub struct PendingJoin {
     /// How many tokens it gets, unless it brings some.
     pub num_tokens: u32,
     /// The dead node whose tokens it gets.
@@ -202,20 +202,23 @@ impl Metadata {
                 NodeState::Joining | NodeState::Normal | NodeState::Left => {}
             }
         }
-        let places = self.movement.iter().flat_map(|movement| &movement.places);
-        for (host_id, place) in places {
+        let positions = self
+            .movement
+            .iter()
+            .flat_map(|movement| &movement.positions);
+        for (host_id, position) in positions {
             if let Some(node) = nodes.get_mut(host_id) {
-                node.rack.clone_from(&place.rack);
-                node.tokens.clone_from(&place.tokens);
+                node.rack.clone_from(&position.rack);
+                node.tokens.clone_from(&position.tokens);
             }
         }
         nodes
     }
 
     /// Returns whether the node is in this datacenter and rack, or will be when the current movement completes.
-    pub fn stands_in(&self, host_id: HostId, datacenter: &str, rack: &str) -> bool {
-        let place = |movement: &Movement| Some(movement.places.get(&host_id)?.rack == rack);
-        let will_be_in_rack = self.movement.as_ref().and_then(place);
+    pub fn is_in_rack(&self, host_id: HostId, datacenter: &str, rack: &str) -> bool {
+        let position = |movement: &Movement| Some(movement.positions.get(&host_id)?.rack == rack);
+        let will_be_in_rack = self.movement.as_ref().and_then(position);
         let node = self.nodes.get(&host_id);
         node.is_some_and(|node| {
             node.datacenter == datacenter && (node.rack == rack || will_be_in_rack == Some(true))

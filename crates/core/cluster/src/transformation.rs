@@ -2,8 +2,8 @@
 //! `apply` validates them.
 
 use crate::{
-    IndexDefinition, Level, Mask, MovementStep, Node, Place, Property, Refused, Resource, Routine,
-    RoutineKind, RoutineName, SaltedHash, ViewChange,
+    IndexDefinition, Level, Mask, MovementStep, Node, NodePosition, Property, Refused, Resource,
+    Routine, RoutineKind, RoutineName, SaltedHash, ViewChange,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, Permission, TableId};
 use quorate_value::CqlType;
@@ -113,9 +113,9 @@ pub enum MovementChange {
         late: BTreeSet<HostId>,
     },
     /// Starts a movement that gives existing nodes new racks or tokens.
-    Place {
+    Reposition {
         /// The new rack and tokens of each node.
-        places: BTreeMap<HostId, Place>,
+        positions: BTreeMap<HostId, NodePosition>,
         /// The epoch at which the change was planned. It is refused if replica placement has changed since.
         planned: Epoch,
     },

@@ -294,7 +294,7 @@ impl<W: World> Node<W> {
             )));
         }
         if let Some(joined) = metadata.nodes.get(&identity.host_id)
-            && !metadata.stands_in(identity.host_id, &identity.datacenter, &identity.rack)
+            && !metadata.is_in_rack(identity.host_id, &identity.datacenter, &identity.rack)
         {
             return Err(StartError::Moved {
                 datacenter: joined.datacenter.clone(),

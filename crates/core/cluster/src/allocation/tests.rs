@@ -95,13 +95,13 @@ fn rebalancing_evens_ownership_after_nodes_leave() {
     }
     let before = worst(&metadata.ownership(None));
     assert!(before > 0.1, "{before}");
-    let places = rebalanced(&metadata);
-    assert_eq!(places, rebalanced(&metadata));
-    let place = Transformation::Movement(crate::MovementChange::Place {
-        places,
+    let positions = rebalanced(&metadata);
+    assert_eq!(positions, rebalanced(&metadata));
+    let reposition = Transformation::Movement(crate::MovementChange::Reposition {
+        positions,
         planned: metadata.epoch,
     });
-    let even = testing::applied(&metadata, &place).unwrap();
+    let even = testing::applied(&metadata, &reposition).unwrap();
     for keyspace in [None, Some(&simple(3))] {
         let after = worst(&even.ownership(keyspace));
         assert!(after < 0.06, "{after}");
@@ -126,11 +126,11 @@ fn a_large_ring_is_evened_out_too() {
     });
     metadata = testing::applied(&metadata, &leave).unwrap();
     let before = worst(&metadata.ownership(None));
-    let place = Transformation::Movement(crate::MovementChange::Place {
-        places: rebalanced(&metadata),
+    let reposition = Transformation::Movement(crate::MovementChange::Reposition {
+        positions: rebalanced(&metadata),
         planned: metadata.epoch,
     });
-    let even = testing::applied(&metadata, &place).unwrap();
+    let even = testing::applied(&metadata, &reposition).unwrap();
     for keyspace in [None, Some(&simple(3))] {
         let after = worst(&even.ownership(keyspace));
         assert!(after < 0.1 && after < before / 2.0, "{before} {after}");

@@ -4,8 +4,8 @@ use super::first_names;
 use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
 use crate::movement::Movement;
 use crate::{
-    Change, Keyspace, Metadata, MovementChange, MovementStep, Node, NodeState, Place, Refused,
-    ReplicaSet, ReplicationStrategy,
+    Change, Keyspace, Metadata, MovementChange, MovementStep, Node, NodePosition, NodeState,
+    Refused, ReplicaSet, ReplicationStrategy,
 };
 use quorate_types::{Epoch, HostId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,9 @@ impl Metadata {
                 dead,
                 late,
             } => self.start(leaving, dead.clone(), late),
-            MovementChange::Place { places, planned } => self.place(places, *planned),
+            MovementChange::Reposition { positions, planned } => {
+                self.reposition(positions, *planned)
+            }
             MovementChange::Report {
                 movement,
                 step,
@@ -128,24 +130,24 @@ impl Metadata {
     }
 
     /// Starts a movement that gives existing nodes new racks or tokens.
-    fn place(
+    fn reposition(
         &mut self,
-        places: &BTreeMap<HostId, Place>,
+        positions: &BTreeMap<HostId, NodePosition>,
         planned: Epoch,
     ) -> Result<Change, Refused> {
         self.check_no_movement()?;
         self.check_planned(planned)?;
-        let mut places = places.clone();
-        for (host_id, place) in &places {
+        let mut positions = positions.clone();
+        for (host_id, position) in &positions {
             match self.nodes.get(host_id) {
                 Some(node) if node.state == NodeState::Normal => {}
                 Some(node) => return refused(format!("node {host_id} is {}", node.state)),
                 None => return refused(format!("node {host_id} is not in this cluster")),
             }
-            if place.rack.is_empty() {
+            if position.rack.is_empty() {
                 return refused(format!("node {host_id} needs a rack"));
             }
-            if !(1..=NUM_TOKENS_MAX as usize).contains(&place.tokens.len()) {
+            if !(1..=NUM_TOKENS_MAX as usize).contains(&position.tokens.len()) {
                 return refused(format!(
                     "node {host_id} needs between 1 and {NUM_TOKENS_MAX} tokens"
                 ));
@@ -153,21 +155,23 @@ impl Metadata {
         }
         let mut owned = BTreeSet::new();
         for node in self.present_nodes() {
-            let place = places.get(&node.host_id);
-            let tokens = place.map_or(&node.tokens, |place| &place.tokens);
+            let position = positions.get(&node.host_id);
+            let tokens = position.map_or(&node.tokens, |position| &position.tokens);
             if let Some(token) = tokens.iter().find(|token| !owned.insert(**token)) {
                 return refused(format!("token {token} would have two owners"));
             }
         }
-        places.retain(|host_id, place| {
+        positions.retain(|host_id, position| {
             let node = self.nodes.get(host_id);
-            node.is_some_and(|node| (&node.rack, &node.tokens) != (&place.rack, &place.tokens))
+            node.is_some_and(|node| {
+                (&node.rack, &node.tokens) != (&position.rack, &position.tokens)
+            })
         });
-        if places.is_empty() {
+        if positions.is_empty() {
             return Ok(Change::None);
         }
         self.move_ranges(Movement {
-            places,
+            positions,
             ..Movement::default()
         })?;
         Ok(Change::Nodes)
@@ -332,9 +336,9 @@ impl Metadata {
                 }
                 ReplicationStrategy::Local => None,
             };
-            if let Some((left, factor, place)) = short {
+            if let Some((left, factor, position)) = short {
                 return refused(format!(
-                    "only {left} nodes would remain{place}, but keyspace {} ({tables}) has \
+                    "only {left} nodes would remain{position}, but keyspace {} ({tables}) has \
                      replication factor {factor}: add a node first, or lower the replication \
                      factor",
                     keyspace.name

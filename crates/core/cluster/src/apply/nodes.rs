@@ -1,7 +1,7 @@
 //! Applies the log entries that create the cluster, add nodes and update node attributes.
 
 use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
-use crate::{Change, Level, Metadata, Node, NodeState, Refused, Waiting};
+use crate::{Change, Level, Metadata, Node, NodeState, PendingJoin, Refused};
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
 
@@ -96,7 +96,7 @@ impl Metadata {
             ..node.clone()
         };
         self.nodes.insert(joined.host_id, joined);
-        let waiting = Waiting {
+        let waiting = PendingJoin {
             num_tokens,
             replaces,
         };
@@ -136,7 +136,7 @@ impl Metadata {
         update: &NodeUpdate<'_>,
     ) -> Result<Change, Refused> {
         self.check_build(update.build)?;
-        let is_in_rack = self.stands_in(host_id, update.datacenter, update.rack);
+        let is_in_rack = self.is_in_rack(host_id, update.datacenter, update.rack);
         let Some(node) = self.nodes.get_mut(&host_id) else {
             return refused(format!("node {host_id} is not in this cluster"));
         };

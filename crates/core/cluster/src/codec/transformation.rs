@@ -62,7 +62,7 @@ coded_enum!(MovementChange, "movement change" {
     25 => Report { movement, step, host },
     26 => Abort { movement },
     28 => Pause { movement, is_paused },
-    29 => Place { places, planned },
+    29 => Reposition { positions, planned },
 });
 
 coded_enum!(SchemaChange, "schema change" {

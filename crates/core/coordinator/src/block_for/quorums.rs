@@ -4,8 +4,8 @@
 use crate::BlockFor;
 use proptest::prelude::*;
 use quorate_cluster::{
-    Access, Metadata, MovementChange, MovementStep, Node, NodeChange, NodeState, Place, Replica,
-    ReplicaSet, SchemaChange, Transformation,
+    Access, Metadata, MovementChange, MovementStep, Node, NodeChange, NodePosition, NodeState,
+    Replica, ReplicaSet, SchemaChange, Transformation,
 };
 use quorate_types::{ClusterId, ConsistencyLevel, Endpoint, HostId, Token};
 use std::collections::{BTreeMap, BTreeSet};
@@ -163,13 +163,13 @@ fn states(
             waiting.apply(&start(BTreeSet::new()))
         }
         Move::Place(number, token) => {
-            let place = Place {
+            let place = NodePosition {
                 rack: "r4".to_owned(),
                 tokens: BTreeSet::from([Token::new(*token)]),
             };
             let places = BTreeMap::from([(host(1 + number % nodes), place)]);
-            before.apply(&Transformation::Movement(MovementChange::Place {
-                places,
+            before.apply(&Transformation::Movement(MovementChange::Reposition {
+                positions: places,
                 planned: before.epoch,
             }))
         }

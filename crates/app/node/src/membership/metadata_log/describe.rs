@@ -118,7 +118,7 @@ fn describe_movement(change: &MovementChange) -> String {
         MovementChange::Start { leaving, .. } => {
             format!("started a range movement to remove nodes {}", list(leaving))
         }
-        MovementChange::Place { .. } => {
+        MovementChange::Reposition { .. } => {
             "started a range movement to change racks or tokens".to_owned()
         }
         MovementChange::Report {

@@ -3,8 +3,8 @@
 use super::{MovementService, is_dead, lacks_majority};
 use crate::World;
 use quorate_cluster::{
-    Metadata, MovementChange, NodeChange, Place, Refused, SchemaChange, Transformation, Waiting,
-    rebalanced,
+    Metadata, MovementChange, NodeChange, NodePosition, PendingJoin, Refused, SchemaChange,
+    Transformation, rebalanced,
 };
 use quorate_gossip::ApplicationState;
 use quorate_types::{Epoch, HostId, RequestError};
@@ -185,23 +185,23 @@ impl<W: World> MovementService<W> {
                         "node {host} is already in rack {rack}, or is not in this cluster"
                     ));
                 };
-                let place = Place {
+                let position = NodePosition {
                     rack: rack.clone(),
                     tokens: node.tokens.clone(),
                 };
-                Transformation::Movement(MovementChange::Place {
-                    places: BTreeMap::from([(*host, place)]),
+                Transformation::Movement(MovementChange::Reposition {
+                    positions: BTreeMap::from([(*host, position)]),
                     planned,
                 })
             }
             LayoutChange::Rebalance => {
-                let places = rebalanced(&metadata);
-                if places.is_empty() {
+                let positions = rebalanced(&metadata);
+                if positions.is_empty() {
                     return invalid(
                         "the cluster is already as balanced as the sizes of its racks allow",
                     );
                 }
-                Transformation::Movement(MovementChange::Place { places, planned })
+                Transformation::Movement(MovementChange::Reposition { positions, planned })
             }
             LayoutChange::Replicate { keyspace, factors } => {
                 for (datacenter, factor) in factors {
@@ -348,7 +348,7 @@ fn start(
     is_gone: impl Fn(HostId) -> bool,
 ) -> Transformation {
     // Do not replace a node that is up again or is only restarting.
-    let is_late = |(host, waiting): &(&HostId, &Waiting)| {
+    let is_late = |(host, waiting): &(&HostId, &PendingJoin)| {
         !is_up(**host) || waiting.replaces.is_some_and(|replaced| !is_gone(replaced))
     };
     let late = metadata.waiting.iter().filter(is_late);

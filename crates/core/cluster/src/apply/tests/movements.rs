@@ -3,7 +3,7 @@
 use super::refusal;
 use crate::testing::{applied, change};
 use crate::{
-    Access, Change, Metadata, MovementChange, MovementStep, NodeChange, NodeState, Place,
+    Access, Change, Metadata, MovementChange, MovementStep, NodeChange, NodePosition, NodeState,
     SchemaChange, Transformation, testing,
 };
 use quorate_types::{Epoch, HostId, Token, TokenRange};
@@ -32,9 +32,9 @@ fn join(number: u32) -> Transformation {
 
 /// Returns a cluster of `nodes` nodes with one table at replication factor `factor`.
 fn cluster(nodes: usize, factor: &str) -> Metadata {
-    let places = vec![("dc1", "r1"); nodes];
+    let locations = vec![("dc1", "r1"); nodes];
     let replication = [("class", "SimpleStrategy"), ("replication_factor", factor)];
-    let mut metadata = testing::cluster("moves", &places);
+    let mut metadata = testing::cluster("moves", &locations);
     for transformation in [
         testing::create_keyspace("k", &replication),
         testing::create_table(testing::definition("t", "a int", "a", "")),
@@ -77,32 +77,32 @@ fn hosts(metadata: &Metadata) -> BTreeSet<HostId> {
 #[test]
 fn token_move_takes_effect_after_streaming() {
     let before = cluster(4, "2");
-    let place = |number, tokens: &[i64], rack: &str| {
+    let position = |number, tokens: &[i64], rack: &str| {
         let tokens = tokens.iter().map(|token| Token::new(*token));
-        let place = Place {
+        let position = NodePosition {
             rack: rack.to_owned(),
             tokens: tokens.collect(),
         };
-        let places = BTreeMap::from([(host(number), place)]);
-        Transformation::Movement(MovementChange::Place {
-            places,
+        let positions = BTreeMap::from([(host(number), position)]);
+        Transformation::Movement(MovementChange::Reposition {
+            positions,
             planned: before.epoch,
         })
     };
-    assert!(refusal(&before, &place(9, &[1], "r1")).contains("not in this cluster"));
-    assert!(refusal(&before, &place(2, &[], "r1")).contains("tokens"));
+    assert!(refusal(&before, &position(9, &[1], "r1")).contains("not in this cluster"));
+    assert!(refusal(&before, &position(2, &[], "r1")).contains("tokens"));
     let taken = before.nodes[&host(1)].tokens.first().unwrap().value();
-    assert!(refusal(&before, &place(2, &[taken], "r1")).contains("two owners"));
-    let moving = applied(&before, &place(2, &[1, 2], "r2")).unwrap();
+    assert!(refusal(&before, &position(2, &[taken], "r1")).contains("two owners"));
+    let moving = applied(&before, &position(2, &[1, 2], "r2")).unwrap();
     assert_eq!(moving.ring(), before.ring());
-    assert!(moving.stands_in(host(2), "dc1", "r1") && moving.stands_in(host(2), "dc1", "r2"));
+    assert!(moving.is_in_rack(host(2), "dc1", "r1") && moving.is_in_rack(host(2), "dc1", "r2"));
     assert_eq!(Metadata::decode(&moving.encode()), Ok(moving.clone()));
     let after = stepped(&stepped(&moving));
     assert_eq!(step(&after), None);
     let node = &after.nodes[&host(2)];
     assert_eq!((node.tokens.len(), &*node.rack), (2, "r2"));
-    assert!(!after.stands_in(host(2), "dc1", "r1"));
-    assert!(refusal(&after, &place(3, &[1], "r1")).contains("plan is out of date"));
+    assert!(!after.is_in_rack(host(2), "dc1", "r1"));
+    assert!(refusal(&after, &position(3, &[1], "r1")).contains("plan is out of date"));
     let abort = MovementChange::Abort {
         movement: moving.epoch,
     };
@@ -113,8 +113,8 @@ fn token_move_takes_effect_after_streaming() {
 /// A decoded copy of the state must have the same replicas.
 #[test]
 fn rack_change_alone_changes_replicas() {
-    let places = [("dc1", "r1"), ("dc1", "r2"), ("dc1", "r3"), ("dc1", "r3")];
-    let mut before = testing::cluster("racks", &places);
+    let positions = [("dc1", "r1"), ("dc1", "r2"), ("dc1", "r3"), ("dc1", "r3")];
+    let mut before = testing::cluster("racks", &positions);
     let replication = [("class", "NetworkTopologyStrategy"), ("dc1", "3")];
     for transformation in [
         testing::create_keyspace("k", &replication),
@@ -122,12 +122,12 @@ fn rack_change_alone_changes_replicas() {
     ] {
         before = applied(&before, &transformation).unwrap();
     }
-    let place = Place {
+    let position = NodePosition {
         rack: "r1".to_owned(),
         tokens: before.nodes[&host(4)].tokens.clone(),
     };
-    let change = Transformation::Movement(MovementChange::Place {
-        places: BTreeMap::from([(host(4), place)]),
+    let change = Transformation::Movement(MovementChange::Reposition {
+        positions: BTreeMap::from([(host(4), position)]),
         planned: before.epoch,
     });
     let copying = applied(&before, &change).unwrap();
@@ -425,8 +425,8 @@ fn unavailable_joining_node_does_not_count_as_remaining() {
 
 #[test]
 fn substitute_metadata_replica_comes_from_same_rack() {
-    let places = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
-    let metadata = testing::cluster("racks", &places);
+    let positions = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
+    let metadata = testing::cluster("racks", &positions);
     assert_eq!(metadata.substitute(host(3), |_| true), Some(host(6)));
     let other = metadata.substitute(host(3), |node| node != host(6));
     assert_eq!(other, Some(host(4)));
