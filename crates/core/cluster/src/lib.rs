@@ -4,7 +4,8 @@
 //! and tables, the replicas of each token, and the permissions of each role. The state is a fold:
 //! [`Metadata::apply`] takes one [`Transformation`] and returns the next immutable [`Metadata`], or the reason for
 //! refusing it ([`Refused`]). The same transformations produce the same bytes on every node. Consensus, storage,
-//! transport, rows and liveness are handled elsewhere; the crate uses no clock or randomness.
+//! transport, rows and failure detection are handled elsewhere; the crate uses no clock or randomness.
+//! The [`Planner`] turns an operator's request into the transformation that starts a range movement.
 //!
 //! Start with [`Metadata`], then [`Transformation`], then [`TableSchema`] and [`ReplicaSet`].
 
@@ -48,7 +49,11 @@ pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
 pub use metadata::{Metadata, Missing};
-pub use movement::{Access, LayoutEpochs, Movement, MovementStep, NodePosition, PendingJoin};
+pub use movement::{
+    Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,
+    MovementPlan, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange,
+    Planner, SILENCE, Takeovers,
+};
 pub use node::{Node, NodeState};
 pub use options::{Property, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableOptions};
 pub use quorate_ring::ReplicationStrategy;

@@ -14,11 +14,32 @@
 //! The pending layout is the ring without the leaving nodes, with the joining nodes and any new racks or tokens,
 //! together with the keyspaces' new replication strategies.
 //!
+//! The submodules hold the decisions that depend on liveness, which each node makes from its own [`LivenessView`]:
+//! whether a change may start ([`Planner`]), which replicas it needs, and who takes over for a node that is down
+//! ([`Takeovers`]).
+//!
 //! # Invariants
 //!
 //! * **MV1** Until the last step is over, every acknowledged write satisfies its level over the current replicas,
 //!   so a movement can be aborted at any moment.
 //! * **MV2** A node that knows that a step has begun serves no request that was planned before that step.
+
+mod estimate;
+mod liveness;
+mod participants;
+mod plan_error;
+mod planner;
+mod ranges;
+mod takeover;
+#[cfg(test)]
+mod tests;
+
+pub use estimate::{MovementPlan, NodePlan};
+pub use liveness::{LivenessView, SILENCE};
+pub use participants::MissingParticipants;
+pub use plan_error::PlanError;
+pub use planner::{LayoutChange, PlannedChange, Planner};
+pub use takeover::{Assignment, Takeovers};
 
 use crate::{
     Keyspace, Metadata, Node, NodeState, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy,

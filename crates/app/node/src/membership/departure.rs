@@ -177,7 +177,7 @@ mod tests {
                 let planned = node
                     .movements()
                     .plan_movement(&node.current_metadata(), &leave);
-                let mut metadata = planned.unwrap().1.unwrap();
+                let mut metadata = planned.unwrap().next.unwrap();
                 cluster.tell(&metadata);
                 node.departure_tracker().track_departure();
                 cluster.sleep(absence).await;

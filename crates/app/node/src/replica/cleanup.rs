@@ -5,9 +5,9 @@ use crate::World;
 use crate::membership::metadata_log::MetadataListener;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
-use quorate_cluster::{Metadata, ReplicaSet};
+use quorate_cluster::Metadata;
 use quorate_engine::{Engine, EngineError};
-use quorate_types::{Epoch, HostId, TableId, TokenRange};
+use quorate_types::{Epoch, TableId, TokenRange};
 use std::collections::BTreeMap;
 
 /// The blob that stores [`Cleared`].
@@ -41,39 +41,6 @@ impl Cleared {
     }
 }
 
-/// Returns, for each table, the ranges whose replica set satisfies `is_wanted`.
-pub(crate) fn ranges_of(
-    metadata: &Metadata,
-    is_wanted: impl Fn(&ReplicaSet) -> bool,
-) -> BTreeMap<TableId, Vec<TokenRange>> {
-    let keyspaces = metadata.keyspaces.values();
-    let of_keyspace = keyspaces.filter(|keyspace| !keyspace.tables.is_empty());
-    let mut ranges = BTreeMap::new();
-    for keyspace in of_keyspace {
-        let mut wanted: Vec<TokenRange> = Vec::new();
-        for (range, replicas) in metadata.replica_ranges(keyspace) {
-            if !is_wanted(&replicas) {
-                continue;
-            }
-            match wanted.last_mut() {
-                Some(last) if last.end().value() == range.start() => {
-                    *last = TokenRange::new(last.start(), range.end()).unwrap_or(range);
-                }
-                _ => wanted.push(range),
-            }
-        }
-        if !wanted.is_empty() {
-            let tables = keyspace.tables.values();
-            ranges.extend(tables.map(|table| (table.id, wanted.clone())));
-        }
-    }
-    ranges
-}
-
-fn gained_by(host: HostId, metadata: &Metadata) -> BTreeMap<TableId, Vec<TokenRange>> {
-    ranges_of(metadata, |set| set.gaining().any(|one| one.host_id == host))
-}
-
 impl<W: World> LocalReplica<W> {
     /// Deletes this node's old data in the ranges that it gains. Called before `metadata` is published
     /// (**MO1**).
@@ -90,7 +57,7 @@ impl<W: World> LocalReplica<W> {
         if cleared.gained_for == movement.id {
             return Ok(());
         }
-        let gained = gained_by(self.me(), metadata);
+        let gained = metadata.ranges_gained_by(self.me());
         if !gained.is_empty() {
             self.clear(gained).await?;
             self.inner().counter_listener.ranges_cleared(self.world());

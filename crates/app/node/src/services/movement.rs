@@ -1,5 +1,5 @@
 //! This node's part in range movements: streaming the ranges that it gains, post-streaming repair, and cleanup of the
-//! ranges that it loses. `quorate_cluster::movement` defines the steps.
+//! ranges that it loses. `quorate_cluster::movement` defines the steps and makes the decisions.
 //!
 //! # Invariants
 //!
@@ -8,10 +8,11 @@
 //! * **MO2** Streaming is only an optimization: streamed data does not count until it has been repaired.
 
 mod guard;
-pub(crate) mod layout;
+mod layout;
+mod liveness;
 
-pub(crate) use layout::SILENCE;
-pub use layout::{LayoutChange, MovementPlan, NodePlan};
+pub(crate) use quorate_cluster::SILENCE;
+pub use quorate_cluster::{LayoutChange, MovementPlan, NodePlan};
 
 use crate::World;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
@@ -21,19 +22,18 @@ use crate::coordinator::hints::HintStore;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
-use crate::replica::cleanup::{Cleared, ranges_of};
+use crate::replica::cleanup::Cleared;
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::{
-    Metadata, Movement, MovementChange, MovementStep, NodeState, Replica, ReplicaSet, TableSchema,
-    Transformation,
+    Assignment, Metadata, MissingParticipants, Movement, MovementChange, MovementStep, Replica,
+    ReplicaSet, TableSchema, Takeovers, Transformation,
 };
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
 use quorate_types::{Deadline, Epoch, HostId, RequestError, TableId, TokenRange};
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::ops::Deref;
 use std::pin::pin;
@@ -53,73 +53,6 @@ const RANGES_AT_ONCE: usize = 4;
 const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-
-/// Returns whether the current movement treats a node as dead.
-fn is_dead(metadata: &Metadata, host: HostId) -> bool {
-    let movement = metadata.movement.as_ref();
-    movement.is_some_and(|movement| movement.dead.contains(&host))
-}
-
-/// Returns a datacenter with too few live replicas for repair. Repair needs a majority of both the current
-/// and the pending replicas, except for those that are declared dead.
-fn lacks_majority<'s>(
-    metadata: &Metadata,
-    set: &'s ReplicaSet,
-    is_there: impl Fn(HostId) -> bool,
-) -> Option<&'s Arc<str>> {
-    let next = set.next.as_ref().map(|next| &next.replicas);
-    for side in std::iter::once(&set.natural).chain(next) {
-        let mut by_datacenter: BTreeMap<&Arc<str>, Vec<HostId>> = BTreeMap::new();
-        for replica in side.iter() {
-            let hosts = by_datacenter.entry(&replica.datacenter).or_default();
-            hosts.push(replica.host_id);
-        }
-        for (datacenter, hosts) in by_datacenter {
-            let left = hosts.iter().filter(|host| !is_dead(metadata, **host));
-            let there = hosts.iter().filter(|host| is_there(**host)).count();
-            if there < (hosts.len() / 2 + 1).min(left.count()) {
-                return Some(datacenter);
-            }
-        }
-    }
-    None
-}
-
-/// Returns whether a write on any majority of the current replicas is on a majority of the pending replicas
-/// once the gaining ones have received everything. This must hold overall and in each datacenter.
-fn gainers_preserve_majorities(set: &ReplicaSet) -> bool {
-    let next = || set.next.iter().flat_map(|next| next.replicas.iter());
-    let holds_in = |datacenter: Option<&Arc<str>>| {
-        let is_inside = |one: &&Arc<Replica>| datacenter.is_none_or(|name| one.datacenter == *name);
-        let current = set.natural.iter().filter(is_inside).count();
-        let losing = set.losing().filter(is_inside).count();
-        let holders = (current / 2 + 1).min(current).saturating_sub(losing);
-        holders + set.gaining().filter(is_inside).count() > next().filter(is_inside).count() / 2
-    };
-    holds_in(None) && next().all(|one| holds_in(Some(&one.datacenter)))
-}
-
-/// Returns the full replicas that post-streaming repair only reads, so that a new node can relieve them. A full
-/// replica is spared if it loses the range, or if quorum reads will find every quorum write without it.
-fn spared(set: &ReplicaSet, hosts: &[HostId], is_full: impl Fn(HostId) -> bool) -> Vec<HostId> {
-    let full: Vec<_> = set
-        .natural
-        .iter()
-        .filter(|one| is_full(one.host_id))
-        .collect();
-    let is_given = |one: &&Arc<Replica>| {
-        hosts.contains(&one.host_id) && !full.iter().any(|full| full.host_id == one.host_id)
-    };
-    let is_all_spared = gainers_preserve_majorities(set);
-    let spared = full.iter().filter(|one| {
-        let next = set.next.iter().flat_map(|next| next.replicas.iter());
-        let near = next.filter(|other| other.datacenter == one.datacenter);
-        is_all_spared
-            || set.losing().any(|other| other.host_id == one.host_id)
-            || near.clone().filter(is_given).count() > near.count() / 2
-    });
-    spared.map(|one| one.host_id).collect()
-}
 
 /// Plans range movements and performs this node's part of them.
 #[derive(Clone)]
@@ -208,7 +141,7 @@ impl<W: World> MovementService<W> {
 
     /// Performs this node's part of every range movement, until the node has left.
     pub(crate) async fn follow_movements(self) {
-        let mut stood_in_for = BTreeSet::new();
+        let mut takeovers = Takeovers::default();
         loop {
             let moved = pin!(self.metadata_service().log().moved.notified());
             let metadata = self.current_metadata();
@@ -216,17 +149,16 @@ impl<W: World> MovementService<W> {
                 return self.retire().await;
             }
             let done = if let Some(movement) = &metadata.movement {
-                let Some(host) = self.is_waited_for(&metadata, movement) else {
+                let assignment =
+                    takeovers.next_assignment(&metadata, self.me(), &liveness::view(&self));
+                let Some(assignment) = assignment else {
                     let look_again = pin!(self.world().sleep(RETRY_PAUSE));
                     select(moved, look_again).await;
                     continue;
                 };
-                // A node that has just started considers all others down, so it yields when the peer comes
-                // up. It yields only once, because a flapping peer might never finish.
-                let gives_way = host != self.me() && stood_in_for.insert(host);
-                self.take_part(&metadata, movement, host, gives_way).await
+                self.take_part(&metadata, movement, assignment).await
             } else {
-                stood_in_for.clear();
+                takeovers = Takeovers::default();
                 self.clean_up_lost_ranges().await
             };
             match done {
@@ -335,31 +267,12 @@ impl<W: World> MovementService<W> {
         self.inner().has_retired.store(true, Ordering::Release);
     }
 
-    /// Returns the node whose part this node must perform now: itself, or a node that is down. Any node can
-    /// repair the replicas of another.
-    fn is_waited_for(&self, metadata: &Metadata, movement: &Movement) -> Option<HostId> {
-        let waits_for = &movement.waits_for;
-        if waits_for.contains(&self.me()) {
-            return Some(self.me());
-        }
-        let is_up = self.liveness_check();
-        let mut members = metadata
-            .nodes
-            .values()
-            .filter(|node| node.state == NodeState::Normal);
-        let first = members.find(|node| is_up(node.host_id))?;
-        let stands_in = movement.step == MovementStep::Settling && first.host_id == self.me();
-        let mut absent = waits_for.iter().filter(|host| !is_up(**host));
-        absent.next().filter(|_| stands_in).copied()
-    }
-
-    /// Performs the part of `host` in the current step. If `gives_way` is set, stops when `host` comes up.
+    /// Performs the part of `host` in the current step. If `yields` is set, stops when `host` comes up.
     async fn take_part(
         &self,
         metadata: &Metadata,
         movement: &Movement,
-        host: HostId,
-        gives_way: bool,
+        Assignment { host, yields }: Assignment,
     ) -> Result<(), String> {
         let (movement, step) = (movement.id, movement.step);
         tracing::info!(
@@ -367,32 +280,11 @@ impl<W: World> MovementService<W> {
             step = step.name(),
             "starting a step of the range movement"
         );
-        let is_mine = |set: &ReplicaSet| match step {
-            MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
-            MovementStep::Settling => set.next.is_some() && set.repair_coordinator() == Some(host),
-        };
-        // Each range has a single replica set.
-        let keyspaces = metadata.keyspaces.values();
-        let ranges = keyspaces.flat_map(|keyspace| {
-            let ranges = metadata.moving_ranges(keyspace).into_iter();
-            let mine: Vec<TokenRange> = ranges
-                .filter(|(_, set)| is_mine(set))
-                .map(|(range, _)| range)
-                .collect();
-            let tables = keyspace.tables.values();
-            tables.flat_map(move |table| {
-                mine.clone()
-                    .into_iter()
-                    .map(|range| (Arc::clone(table), range))
-            })
-        });
-        let mut ranges: Vec<_> = ranges.collect();
+        let mut ranges = metadata.assigned_ranges(step, host);
         if step == MovementStep::Copying {
             let done = self.progress_tracker().copied_before(movement);
             ranges.retain(|(table, range)| !done.contains(&(table.id, *range)));
         }
-        // Start on every table early, because its first range gives an estimate of its size.
-        ranges.sort_by_key(|(_, range)| range.end());
         self.progress_tracker()
             .begin_step(ranges.iter().map(|(table, range)| (table.id, *range)));
         let parts = ranges.into_iter().map(|(table, range)| async move {
@@ -411,7 +303,7 @@ impl<W: World> MovementService<W> {
             .buffer_unordered(RANGES_AT_ONCE)
             .try_collect::<()>();
         let relieved = async {
-            if !gives_way {
+            if !yields {
                 pending::<()>().await;
             }
             while !self.liveness_check()(host) {
@@ -482,7 +374,7 @@ impl<W: World> MovementService<W> {
             if set
                 .natural
                 .iter()
-                .all(|one| is_dead(&metadata, one.host_id))
+                .all(|one| metadata.is_declared_dead(one.host_id))
             {
                 // All replicas are dead, so there is no data to stream.
                 return Ok(());
@@ -567,12 +459,12 @@ impl<W: World> MovementService<W> {
             let compared = match self.repair_participants(&metadata, &set) {
                 Ok(hosts) => {
                     // A replica that is down may return with the rows of a corrupt block.
-                    let is_complete = set
-                        .all()
-                        .all(|one| hosts.contains(&one.host_id) || is_dead(&metadata, one.host_id));
+                    let is_complete = set.all().all(|one| {
+                        hosts.contains(&one.host_id) || metadata.is_declared_dead(one.host_id)
+                    });
                     let may_skip = |host| is_complete && set.is_natural(host);
                     let comparison = RepairSession {
-                        only_read: spared(&set, &hosts, |host| self.is_full(host)),
+                        only_read: set.spared(&hosts, |host| self.is_full(host)),
                         comparer: self.comparer(),
                         table: table.id,
                         epoch: metadata.epoch,
@@ -593,33 +485,21 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// Returns the replicas to repair. They must include a majority of both the current and the pending
-    /// replicas in each datacenter, every gaining replica, and every losing replica that is not dead.
+    /// Returns the replicas for the post-streaming repair of a range, or the reason to wait.
     fn repair_participants(
         &self,
         metadata: &Metadata,
         set: &ReplicaSet,
     ) -> Result<Vec<HostId>, String> {
-        let is_up = self.liveness_check();
-        if let Some(datacenter) = lacks_majority(metadata, set, &is_up) {
-            return Err(format!(
+        let hosts = metadata.repair_participants(set, &liveness::view(self), DOWN_NODE_TIMEOUT);
+        hosts.map_err(|missing| match missing {
+            MissingParticipants::Majority(datacenter) => format!(
                 "waiting for a majority of the replicas in datacenter {datacenter} to be up"
-            ));
-        }
-        let is_given_up = |host| {
-            let down_for = self.liveness().down_for(host, self.now());
-            is_dead(metadata, host) || down_for > DOWN_NODE_TIMEOUT
-        };
-        let losing = set.losing().filter(|one| !is_given_up(one.host_id));
-        let mut needed = set.gaining().chain(losing);
-        if let Some(needed) = needed.find(|one| !is_up(one.host_id)) {
-            return Err(format!(
-                "waiting for node {} to be up",
-                self.named(needed.host_id)
-            ));
-        }
-        let all = set.all().map(|one| one.host_id);
-        Ok(all.filter(|host| is_up(*host)).collect())
+            ),
+            MissingParticipants::Node(host) => {
+                format!("waiting for node {} to be up", self.named(host))
+            }
+        })
     }
 
     /// Deletes the data of ranges that this node no longer replicates, to free disk space.
@@ -636,8 +516,7 @@ impl<W: World> MovementService<W> {
             if metadata.movement.is_some() {
                 return Ok(());
             }
-            let me = service.me();
-            let lost = ranges_of(&metadata, |set| !set.contains(me));
+            let lost = metadata.ranges_not_on(service.me());
             service.replica().clear(lost).await?;
             let cleared = Cleared {
                 lost_since: metadata.layout.changed,

@@ -119,7 +119,7 @@ impl Metadata {
     }
 
     /// Rejects a topology change that was planned before replica placement last changed.
-    pub fn check_planned(&self, planned: Epoch) -> Result<(), Refused> {
+    pub(crate) fn check_planned(&self, planned: Epoch) -> Result<(), Refused> {
         let changed = self.layout.changed;
         if planned < changed {
             return refused(format!(

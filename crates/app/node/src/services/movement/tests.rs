@@ -145,10 +145,14 @@ fn no_node_takes_over_for_a_node_that_is_up_again() {
         cluster.set_up(2, false);
         // No repair can finish.
         cluster.silence(3, true);
-        let mut part = Box::pin(
-            node.movements()
-                .take_part(&metadata, &settling, host(2), true),
-        );
+        let mut part = Box::pin(node.movements().take_part(
+            &metadata,
+            &settling,
+            Assignment {
+                host: host(2),
+                yields: true,
+            },
+        ));
         assert!(part.as_mut().now_or_never().is_none());
         cluster.set_up(2, true);
         cluster.sleep(2 * RETRY_PAUSE).await;
@@ -191,40 +195,5 @@ fn truncate_does_not_bypass_a_datacenter() {
         cluster.set_up(4, false);
         let refused = cluster.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
         assert_eq!(refused.await.unwrap_err().name(), "Unavailable");
-    });
-}
-
-#[test]
-fn full_replicas_are_spared_if_the_gaining_one_preserves_majorities() {
-    with_nodes(3, async |cluster| {
-        let table = cluster.create_table(2, DAY).id;
-        let set = with_replicas(cluster, 3)
-            .replicas_in(table, Token::MAX)
-            .unwrap();
-        let all: Vec<HostId> = set.all().map(|one| one.host_id).collect();
-        let [first, second, gaining] = all[..] else {
-            panic!("{all:?}")
-        };
-        assert_eq!(spared(&set, &all, |host| host == first), [first]);
-        assert_eq!(spared(&set, &all, |host| host == gaining), []);
-        assert_eq!(spared(&set, &all, |host| host != gaining), [first, second]);
-    });
-}
-
-#[test]
-fn full_replicas_are_not_spared_if_a_quorum_write_could_end_up_on_a_minority() {
-    with_nodes(5, async |cluster| {
-        let table = cluster.create_table(5, DAY).id;
-        let set = with_replicas(cluster, 3)
-            .replicas_in(table, Token::MAX)
-            .unwrap();
-        let all: Vec<HostId> = set.all().map(|one| one.host_id).collect();
-        let mut spared_hosts: Vec<HostId> = set.losing().map(|one| one.host_id).collect();
-        assert_eq!(spared(&set, &all, |_| true), spared_hosts);
-
-        let staying = all[0];
-        spared_hosts = spared(&set, &all, |host| host == staying);
-        assert_eq!(spared_hosts, [staying], "the two others are a majority");
-        assert_eq!(spared(&set, &all[..2], |host| host == staying), []);
     });
 }

@@ -1,0 +1,70 @@
+//! The ranges that a node streams, repairs or deletes in a range movement.
+
+use crate::{Metadata, MovementStep, ReplicaSet, TableSchema};
+use quorate_types::{HostId, TableId, TokenRange};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Metadata {
+    /// Returns the ranges that `host` streams or repairs in a step, in the order of processing. Each range has a
+    /// single replica set.
+    pub fn assigned_ranges(
+        &self,
+        step: MovementStep,
+        host: HostId,
+    ) -> Vec<(Arc<TableSchema>, TokenRange)> {
+        let mut assigned = Vec::new();
+        for keyspace in self.keyspaces.values() {
+            let mut ranges = self.moving_ranges(keyspace);
+            ranges.retain(|(_, set)| match step {
+                MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
+                MovementStep::Settling => set.repair_coordinator() == Some(host),
+            });
+            for table in keyspace.tables.values() {
+                assigned.extend(ranges.iter().map(|(range, _)| (Arc::clone(table), *range)));
+            }
+        }
+        // Start on every table early, because its first range gives an estimate of its size.
+        assigned.sort_by_key(|(_, range)| range.end());
+        assigned
+    }
+
+    /// Returns, for each table, the ranges that `host` gains in the current movement.
+    pub fn ranges_gained_by(&self, host: HostId) -> BTreeMap<TableId, Vec<TokenRange>> {
+        self.ranges_where(|set| set.gaining().any(|one| one.host_id == host))
+    }
+
+    /// Returns, for each table, the ranges of which `host` is neither a current nor a pending replica.
+    pub fn ranges_not_on(&self, host: HostId) -> BTreeMap<TableId, Vec<TokenRange>> {
+        self.ranges_where(|set| !set.contains(host))
+    }
+
+    /// Returns, for each table, the ranges whose replica set satisfies `is_wanted`. Adjacent ranges are merged.
+    fn ranges_where(
+        &self,
+        is_wanted: impl Fn(&ReplicaSet) -> bool,
+    ) -> BTreeMap<TableId, Vec<TokenRange>> {
+        let keyspaces = self.keyspaces.values();
+        let of_keyspace = keyspaces.filter(|keyspace| !keyspace.tables.is_empty());
+        let mut ranges = BTreeMap::new();
+        for keyspace in of_keyspace {
+            let mut wanted: Vec<TokenRange> = Vec::new();
+            for (range, replicas) in self.replica_ranges(keyspace) {
+                if !is_wanted(&replicas) {
+                    continue;
+                }
+                match wanted.last_mut() {
+                    Some(last) if last.end().value() == range.start() => {
+                        *last = TokenRange::new(last.start(), range.end()).unwrap_or(range);
+                    }
+                    _ => wanted.push(range),
+                }
+            }
+            if !wanted.is_empty() {
+                let tables = keyspace.tables.values();
+                ranges.extend(tables.map(|table| (table.id, wanted.clone())));
+            }
+        }
+        ranges
+    }
+}

@@ -1,0 +1,316 @@
+//! Tests of movement planning, participants and takeover.
+
+use super::*;
+use crate::testing::{self, applied};
+use crate::{MovementChange, NodeChange, Transformation};
+use quorate_types::RequestError;
+use std::time::Duration;
+use uuid::Uuid;
+
+const TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The nodes that are down, each for the same time. All others have long been up.
+#[derive(Default, Clone)]
+struct Outage {
+    down: Vec<HostId>,
+    duration: Duration,
+    has_heartbeats: bool,
+}
+
+impl LivenessView for Outage {
+    fn is_up(&self, host: HostId) -> bool {
+        !self.down.contains(&host)
+    }
+
+    fn has_heartbeats(&self, host: HostId) -> bool {
+        self.is_up(host) || self.has_heartbeats
+    }
+
+    fn down_for(&self, host: HostId) -> Duration {
+        self.duration * u32::from(!self.is_up(host))
+    }
+
+    fn up_for(&self, host: HostId) -> Duration {
+        TIMEOUT * u32::from(self.is_up(host))
+    }
+}
+
+fn down(hosts: &[HostId], duration: Duration) -> Outage {
+    Outage {
+        down: hosts.to_vec(),
+        duration,
+        has_heartbeats: false,
+    }
+}
+
+fn host(number: u128) -> HostId {
+    HostId(Uuid::from_u128(number))
+}
+
+/// Returns a cluster of `nodes` nodes with one table at replication factor `factor`.
+fn cluster(nodes: usize, factor: &str) -> Metadata {
+    let metadata = testing::cluster("plans", &vec![("dc1", "r1"); nodes]);
+    let replication = [("class", "NetworkTopologyStrategy"), ("dc1", factor)];
+    let metadata = applied(&metadata, &testing::create_keyspace("k", &replication)).unwrap();
+    let table = testing::definition("t", "a int", "a", "");
+    applied(&metadata, &testing::create_table(table)).unwrap()
+}
+
+fn plan(
+    metadata: &Metadata,
+    liveness: Outage,
+    change: &LayoutChange,
+) -> Result<PlannedChange, PlanError> {
+    let planner = Planner {
+        metadata,
+        liveness,
+        local_node: Node {
+            state: NodeState::Normal,
+            ..testing::node(1, "dc1", "r1")
+        },
+        num_tokens: 4,
+    };
+    planner.plan(change)
+}
+
+/// Returns the metadata after a change has started with all nodes up.
+fn started(metadata: &Metadata, change: &LayoutChange) -> Metadata {
+    plan(metadata, Outage::default(), change)
+        .unwrap()
+        .next
+        .unwrap()
+}
+
+fn replicate(factor: u32) -> LayoutChange {
+    LayoutChange::Replicate {
+        keyspace: "k".to_owned(),
+        factors: BTreeMap::from([("dc1".to_owned(), factor)]),
+    }
+}
+
+fn take_out(number: u128, are_dead: bool) -> LayoutChange {
+    LayoutChange::TakeOut {
+        hosts: BTreeSet::from([host(number)]),
+        are_dead,
+    }
+}
+
+fn report(metadata: &Metadata, host: HostId) -> Metadata {
+    let movement = metadata.movement.as_ref().unwrap();
+    let (movement, step) = (movement.id, movement.step);
+    let report = MovementChange::Report {
+        movement,
+        step,
+        host,
+    };
+    applied(metadata, &Transformation::Movement(report)).unwrap()
+}
+
+/// Returns the replica set of the last range, and its current and pending replicas.
+fn last_range(metadata: &Metadata) -> (ReplicaSet, Vec<HostId>) {
+    let set = metadata.replicas(metadata.keyspace("k").unwrap(), Token::MAX);
+    let all = set.all().map(|one| one.host_id).collect();
+    (set, all)
+}
+
+#[test]
+fn node_is_removed_as_dead_only_after_its_heartbeats_have_stopped() {
+    let (metadata, remove) = (cluster(4, "3"), take_out(4, true));
+    let alive = Err(PlanError::NodeAlive(host(4)));
+    assert_eq!(plan(&metadata, Outage::default(), &remove), alive);
+    let silent = down(&[host(4)], SILENCE);
+    let partitioned = Outage {
+        has_heartbeats: true,
+        ..silent.clone()
+    };
+    assert_eq!(plan(&metadata, partitioned, &remove), alive);
+    let next = plan(&metadata, silent, &remove).unwrap().next.unwrap();
+    assert!(next.is_declared_dead(host(4)));
+}
+
+#[test]
+fn decommission_is_rejected_while_a_gaining_node_is_down() {
+    let outage = down(&[host(2)], SILENCE);
+    let error = plan(&cluster(4, "3"), outage, &take_out(4, false)).unwrap_err();
+    let expected = "cannot move the data of keyspace k while node 10.0.0.2:7000 is down: start it, or remove or replace all dead nodes in one operation";
+    assert_eq!(
+        RequestError::from(error),
+        RequestError::Invalid(expected.to_owned())
+    );
+}
+
+#[test]
+fn restarting_node_is_not_replaced() {
+    // The replacement has to wait, because a movement is in progress when it is requested.
+    let moving = started(&cluster(4, "2"), &replicate(3));
+    let replace = NodeChange::Replace {
+        node: testing::node(5, "dc1", "r1"),
+        dead: host(4),
+    };
+    let waiting = applied(&moving, &Transformation::Nodes(replace)).unwrap();
+    let start = LayoutChange::TakeOut {
+        hosts: BTreeSet::new(),
+        are_dead: false,
+    };
+    let late = |outage| match plan(&waiting, outage, &start).unwrap().entry {
+        Transformation::Movement(MovementChange::Start { late, .. }) => Vec::from_iter(late),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(late(down(&[host(4)], SILENCE / 2)), [host(5)]);
+    assert_eq!(late(down(&[host(4)], SILENCE)), []);
+    assert_eq!(late(down(&[host(4), host(5)], SILENCE)), [host(5)]);
+}
+
+#[test]
+fn impossible_or_empty_changes_are_rejected() {
+    let metadata = cluster(2, "1");
+    let error = |change| plan(&metadata, Outage::default(), &change).unwrap_err();
+    assert_eq!(
+        error(replicate(3)).to_string(),
+        "datacenter dc1 has 2 nodes, too few for 3 replicas"
+    );
+    let same_rack = LayoutChange::Rack {
+        host: host(1),
+        rack: "r1".to_owned(),
+    };
+    assert!(matches!(error(same_rack), PlanError::RackUnchanged { .. }));
+}
+
+#[test]
+fn plan_expires_when_placement_changes() {
+    let before = cluster(2, "1");
+    let after = started(&before, &replicate(2));
+    assert_eq!(before.check_plan_epoch(before.epoch), Ok(()));
+    assert!(matches!(
+        before.check_plan_epoch(after.epoch),
+        Err(PlanError::FutureEpoch { .. })
+    ));
+    assert!(matches!(
+        after.check_plan_epoch(before.epoch),
+        Err(PlanError::Refused(_))
+    ));
+}
+
+#[test]
+fn estimate_extrapolates_local_data_and_checks_disk_space() {
+    let join = LayoutChange::Join {
+        rack: "r1".to_owned(),
+    };
+    let next = started(&cluster(1, "2"), &join);
+    let estimate = |free| MovementPlan::estimate(&next, host(1), |_| 1_000_000, |_| free);
+    let nodes: Vec<NodePlan> = estimate(None).unwrap().nodes.into_values().collect();
+    let [new] = &nodes[..] else {
+        panic!("{nodes:?}")
+    };
+    assert_eq!((new.address.as_str(), new.lost), ("", 0));
+    assert!((999_900..=1_000_000).contains(&new.gained), "{new:?}");
+    assert!(estimate(Some(new.gained)).is_ok());
+    assert!(matches!(
+        estimate(Some(new.gained - 1)),
+        Err(PlanError::DiskSpace { .. })
+    ));
+}
+
+#[test]
+fn post_streaming_repair_waits_for_majorities_and_gaining_replicas() {
+    let metadata = started(&cluster(4, "3"), &replicate(4));
+    let (set, all) = last_range(&metadata);
+    let without = |hosts| metadata.repair_participants(&set, &down(hosts, 2 * TIMEOUT), TIMEOUT);
+    assert_eq!(without(&all[..1]), Ok(all[1..].to_vec()));
+    assert_eq!(
+        without(&all[..2]),
+        Err(MissingParticipants::Majority("dc1".into()))
+    );
+    assert_eq!(without(&all[3..]), Err(MissingParticipants::Node(all[3])));
+}
+
+#[test]
+fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
+    let metadata = started(&cluster(3, "3"), &replicate(2));
+    let (set, all) = last_range(&metadata);
+    let after = |time| metadata.repair_participants(&set, &down(&all[2..], time), TIMEOUT);
+    assert_eq!(after(TIMEOUT), Err(MissingParticipants::Node(all[2])));
+    assert_eq!(after(2 * TIMEOUT), Ok(all[..2].to_vec()));
+}
+
+#[test]
+fn full_replicas_are_spared_if_the_gaining_one_preserves_majorities() {
+    let (set, all) = last_range(&started(&cluster(3, "2"), &replicate(3)));
+    let [first, second, gaining] = all[..] else {
+        panic!("{all:?}")
+    };
+    assert_eq!(set.spared(&all, |host| host == first), [first]);
+    assert_eq!(set.spared(&all, |host| host == gaining), []);
+    assert_eq!(set.spared(&all, |host| host != gaining), [first, second]);
+}
+
+#[test]
+fn full_replicas_are_not_spared_if_a_quorum_write_could_end_up_on_a_minority() {
+    let (set, all) = last_range(&started(&cluster(5, "5"), &replicate(3)));
+    let losing: Vec<HostId> = set.losing().map(|one| one.host_id).collect();
+    assert_eq!(set.spared(&all, |_| true), losing);
+
+    let staying = all[0];
+    let spared = set.spared(&all, |host| host == staying);
+    assert_eq!(spared, [staying], "the two others are a majority");
+    assert_eq!(set.spared(&all[..2], |host| host == staying), []);
+}
+
+#[test]
+fn first_live_member_takes_over_repair_but_not_streaming() {
+    let outage = down(&[host(2)], SILENCE);
+    let mut takeovers = Takeovers::default();
+    let mut next = |metadata: &Metadata, me| {
+        let assignment = takeovers.next_assignment(metadata, host(me), &outage)?;
+        Some((assignment.host, assignment.yields))
+    };
+    let copying = started(&cluster(3, "2"), &replicate(3));
+    assert_eq!(next(&copying, 1), Some((host(1), false)));
+    let copying = report(&report(&copying, host(1)), host(3));
+    assert_eq!(next(&copying, 1), None);
+    let settling = report(&copying, host(2));
+    assert_eq!(
+        next(&settling, 1),
+        Some((host(1), false)),
+        "its own part comes first"
+    );
+    let settling = report(&report(&settling, host(1)), host(3));
+    assert_eq!(next(&settling, 3), None);
+    assert_eq!(next(&settling, 1), Some((host(2), true)));
+    assert_eq!(
+        next(&settling, 1),
+        Some((host(2), false)),
+        "it yields only once"
+    );
+}
+
+#[test]
+fn first_live_metadata_replica_replaces_one_that_stays_down() {
+    let metadata = cluster(8, "1");
+    let replicas = Vec::from_iter(metadata.metadata_replicas.iter().copied());
+    let exchange = |me, time| metadata.metadata_replica_exchange(me, &down(&replicas[..1], time));
+    assert_eq!(exchange(replicas[1], SILENCE), None);
+    assert_eq!(exchange(replicas[2], TIMEOUT), None);
+    let Some(NodeChange::Relieve { absent, by }) = exchange(replicas[1], TIMEOUT) else {
+        panic!("no exchange")
+    };
+    assert!(absent == replicas[0] && !replicas.contains(&by));
+}
+
+#[test]
+fn node_streams_exactly_the_ranges_that_it_did_not_have() {
+    let before = cluster(3, "1");
+    let moving = started(&before, &replicate(3));
+    let gained = moving.ranges_gained_by(host(1));
+    assert_eq!(gained, before.ranges_not_on(host(1)));
+    assert!(moving.ranges_not_on(host(1)).is_empty());
+    let assigned = moving.assigned_ranges(MovementStep::Copying, host(1));
+    assert!(!assigned.is_empty() && assigned.is_sorted_by_key(|(_, range)| range.end()));
+    for (table, range) in assigned {
+        assert!(
+            gained[&table.id]
+                .iter()
+                .any(|one| one.contains(range.end()))
+        );
+    }
+}
