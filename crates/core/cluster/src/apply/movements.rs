@@ -336,9 +336,9 @@ impl Metadata {
                 }
                 ReplicationStrategy::Local => None,
             };
-            if let Some((left, factor, position)) = short {
+            if let Some((left, factor, location)) = short {
                 return refused(format!(
-                    "only {left} nodes would remain{position}, but keyspace {} ({tables}) has \
+                    "only {left} nodes would remain{location}, but keyspace {} ({tables}) has \
                      replication factor {factor}: add a node first, or lower the replication \
                      factor",
                     keyspace.name

@@ -113,8 +113,8 @@ fn token_move_takes_effect_after_streaming() {
 /// A decoded copy of the state must have the same replicas.
 #[test]
 fn rack_change_alone_changes_replicas() {
-    let positions = [("dc1", "r1"), ("dc1", "r2"), ("dc1", "r3"), ("dc1", "r3")];
-    let mut before = testing::cluster("racks", &positions);
+    let locations = [("dc1", "r1"), ("dc1", "r2"), ("dc1", "r3"), ("dc1", "r3")];
+    let mut before = testing::cluster("racks", &locations);
     let replication = [("class", "NetworkTopologyStrategy"), ("dc1", "3")];
     for transformation in [
         testing::create_keyspace("k", &replication),
@@ -425,8 +425,8 @@ fn unavailable_joining_node_does_not_count_as_remaining() {
 
 #[test]
 fn substitute_metadata_replica_comes_from_same_rack() {
-    let positions = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
-    let metadata = testing::cluster("racks", &positions);
+    let locations = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
+    let metadata = testing::cluster("racks", &locations);
     assert_eq!(metadata.substitute(host(3), |_| true), Some(host(6)));
     let other = metadata.substitute(host(3), |node| node != host(6));
     assert_eq!(other, Some(host(4)));
