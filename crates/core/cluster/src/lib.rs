@@ -35,7 +35,6 @@ mod transformation;
 mod user_types;
 mod view;
 mod warnings;
-mod watermarks;
 
 pub use allocation::{allocate_tokens, rebalanced};
 pub use authorization::Denied;
@@ -71,4 +70,3 @@ pub use transformation::{
 };
 pub use user_types::UserTypes;
 pub use view::{View, ViewChange, ViewCondition, ViewDefinition, ViewTest};
-pub use watermarks::{RepairWatermark, RepairWatermarks};

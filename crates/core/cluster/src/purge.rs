@@ -1,5 +1,5 @@
 //! Decides when tombstones may be purged by age alone: if no other replica can have missed them and no range is
-//! moving. Otherwise purging needs a [repair watermark](crate::RepairWatermarks). Expired cells are treated alike, because
+//! moving. Otherwise purging needs a repair watermark (`core/repair`). Expired cells are treated alike, because
 //! they shadow older values as tombstones do.
 
 use crate::{Metadata, TableSchema, is_system_keyspace};

@@ -51,6 +51,15 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-paxos",
         ],
     ),
+    (
+        "quorate-repair",
+        &[
+            "quorate-types",
+            "quorate-data",
+            "quorate-cluster",
+            "quorate-engine",
+        ],
+    ),
     ("quorate-cql", &["quorate-types"]),
     (
         "quorate-query",

@@ -135,7 +135,7 @@ pub enum RangeCommand {
     Note(WatermarkMessage),
 }
 
-/// A repair watermark ([`RepairWatermark`](quorate_cluster::RepairWatermark)) in a form that tolerates clock
+/// A repair watermark (`quorate_repair::RepairWatermark`) in a form that tolerates clock
 /// differences between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WatermarkMessage {

@@ -7,10 +7,11 @@ use super::LocalReplica;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use arc_swap::ArcSwap;
-use quorate_cluster::{Access, Metadata, RepairWatermark, RepairWatermarks, TableSchema};
+use quorate_cluster::{Access, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
 use quorate_engine::{Engine, WriteMark};
 use quorate_internode::{RangeCommand, RangeState, WatermarkMessage};
+use quorate_repair::{RepairWatermark, RepairWatermarks};
 use quorate_types::sync::lock;
 use quorate_types::{
     Epoch, FailureReason, HostId, Monotonic, NowInSeconds, TableId, Token, TokenRange,

@@ -1,0 +1,5 @@
+//! Repair watermarks.
+
+mod watermarks;
+
+pub use watermarks::{RepairWatermark, RepairWatermarks};
