@@ -32,7 +32,7 @@ use crate::services::movement_progress::ProgressTracker;
 use crate::services::prepared::PreparedStatements;
 use crate::services::recovery::RecoveryService;
 use crate::services::repair::session::RangeComparer;
-use crate::services::repair::{Equality, RepairService, Repaired};
+use crate::services::repair::{RepairService, RepairStatus};
 use crate::services::tombstone_gc::{CompactReport, TombstoneGc};
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
@@ -49,6 +49,7 @@ use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
     Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
+use quorate_repair::RepairTotals;
 use quorate_request::{
     Batch, Connected, Execute, Frontend, Login, Options, PreparedStatement, Response,
 };
@@ -399,7 +400,10 @@ impl<W: World> Node<W> {
     pub fn repair(
         &self,
         tables: &[Arc<TableSchema>],
-    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+    ) -> (
+        u64,
+        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
+    ) {
         self.0.repairer.repair(tables)
     }
 
@@ -407,13 +411,16 @@ impl<W: World> Node<W> {
     pub fn repair_with_views(
         &self,
         tables: &[Arc<TableSchema>],
-    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+    ) -> (
+        u64,
+        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
+    ) {
         self.0.repairer.repair_with_views(tables)
     }
 
     /// Returns the repair status of the ranges of a table that this node shares with other replicas.
-    pub fn equality(&self, table: &TableSchema) -> Equality {
-        self.0.repairer.equality(table)
+    pub fn equality(&self, table: &TableSchema) -> RepairStatus {
+        self.0.repairer.status(table)
     }
 
     /// Runs tombstone GC on a table on this node, and then compacts the table.

@@ -1,5 +1,38 @@
-//! Repair watermarks.
+//! The decisions of anti-entropy repair and of tombstone GC. The crate does no I/O and reads no clock: the services
+//! of the node read pages and send messages, and pass the results and the time to these state machines.
+//!
+//! 1. A [`RepairRound`] spreads the ranges over the repair interval.
+//! 2. A [`RangeRepair`] plans a *session* for each part of a range that has a single replica set, and retries it.
+//! 3. The session asks each replica for its state, which forms the [`Baseline`]. If the [`ComparisonHistory`] shows
+//!    that nothing was written since the replicas were last found equal, it reads no data.
+//! 4. Otherwise it compares them page by page. A [`PaxosPager`] sizes the pages of Paxos state, and a [`RowPager`]
+//!    those of rows. A [`Bisection`] narrows down corrupt blocks.
+//! 5. If all replicas took part, the [`Baseline`] yields a new watermark, which each stores in its
+//!    [`RepairWatermarks`].
+//! 6. Tombstones older than the watermark may then be purged, at the times that the [`SweepSchedule`] sets.
 
+mod baseline;
+mod bisection;
+mod history;
+mod pages;
+mod paxos_pages;
+mod range_repair;
+mod round;
+mod sweeps;
+#[cfg(test)]
+mod testing;
 mod watermarks;
 
-pub use watermarks::{RepairWatermark, RepairWatermarks};
+pub use baseline::{
+    Baseline, ReplicaState, WatermarkError, WatermarkReport, watermark_to_distribute,
+};
+pub use bisection::Bisection;
+pub use history::{COMPARISON_AGE_MAX, ComparisonHistory};
+pub use pages::{PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, RowPager, throttle_pause};
+pub use paxos_pages::{PaxosPage, PaxosPager};
+pub use range_repair::{
+    RangeRepair, RepairTotals, SessionPlan, first_part, remainder, repaired_part,
+};
+pub use round::{RepairRound, idle_pause, replicated_ranges};
+pub use sweeps::{LastWrite, SweepSchedule};
+pub use watermarks::{RepairWatermark, RepairWatermarks, replicated_grace_secs};

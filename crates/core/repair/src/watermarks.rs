@@ -16,6 +16,7 @@
 use quorate_types::{NowInSeconds, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A repair watermark: the record that a full repair synchronized all replicas of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
@@ -23,7 +24,7 @@ pub struct RepairWatermark {
     /// Tombstones written before this second may be purged.
     pub purge_before_secs: u32,
     /// The time at which the watermark was received, by the clock of the node that stores it.
-    pub came: NowInSeconds,
+    pub received_at: NowInSeconds,
 }
 
 /// The effective and pending watermarks of one range.
@@ -70,18 +71,18 @@ impl RangeWatermarks {
         }
     }
 
-    fn with(&self, proof: RepairWatermark, now: NowInSeconds, delay_secs: u32) -> Self {
+    fn with(&self, watermark: RepairWatermark, now: NowInSeconds, delay_secs: u32) -> Self {
         let mut effective = self.at(now, delay_secs);
         // The clock may have been set back.
-        effective.came = effective.came.min(now);
+        effective.received_at = effective.received_at.min(now);
         let is_waiting = self.pending != RepairWatermark::default()
-            && self.pending.came <= now
+            && self.pending.received_at <= now
             && !self.pending.is_older_than(delay_secs, now);
         let waiting = Some(self.pending).filter(|_| is_waiting);
         // Raising `gc_grace_seconds` can produce an earlier cutoff, but a purge cannot be undone.
         let merged = RepairWatermark {
-            purge_before_secs: proof.purge_before_secs.max(effective.purge_before_secs),
-            came: proof.came.max(effective.came),
+            purge_before_secs: watermark.purge_before_secs.max(effective.purge_before_secs),
+            received_at: watermark.received_at.max(effective.received_at),
         };
         if merged.is_older_than(delay_secs, now) {
             let later =
@@ -102,13 +103,13 @@ impl RangeWatermarks {
 
 impl RepairWatermark {
     const fn is_older_than(self, seconds: u32, now: NowInSeconds) -> bool {
-        self.came.0.saturating_add(seconds) <= now.0
+        self.received_at.0.saturating_add(seconds) <= now.0
     }
 }
 
 impl RepairWatermarks {
     /// Creates an empty set in which watermarks take effect `delay_secs` after they are received.
-    pub const fn none(delay_secs: u32) -> Self {
+    pub const fn new(delay_secs: u32) -> Self {
         Self {
             delay_secs,
             tables: BTreeMap::new(),
@@ -141,8 +142,9 @@ impl RepairWatermarks {
             if piece.range.start() > covered {
                 break;
             }
-            let proof = of(&piece.watermarks);
-            lowest = Some(lowest.map_or(proof, |lowest: RepairWatermark| lowest.min(proof)));
+            let watermark = of(&piece.watermarks);
+            lowest =
+                Some(lowest.map_or(watermark, |lowest: RepairWatermark| lowest.min(watermark)));
             covered = piece.range.end().value();
             if covered >= range.end().value() {
                 return lowest.unwrap_or_default();
@@ -161,28 +163,30 @@ impl RepairWatermarks {
         now: NowInSeconds,
     ) -> bool {
         // Use half the delay: a write in progress when a watermark takes effect was admitted some time earlier.
-        let proof = self.lowest(table, TokenRange::only(token), |watermarks| {
+        let watermark = self.lowest(table, TokenRange::only(token), |watermarks| {
             watermarks.at(now, self.delay_secs / 2)
         });
-        proof != RepairWatermark::default() && proof.came <= now && read_at <= proof.came
+        watermark != RepairWatermark::default()
+            && watermark.received_at <= now
+            && read_at <= watermark.received_at
     }
 
     /// Records a watermark for a range.
-    pub fn note(
+    pub fn record(
         &mut self,
         table: TableId,
         range: TokenRange,
-        proof: RepairWatermark,
+        watermark: RepairWatermark,
         now: NowInSeconds,
     ) {
         let delay_secs = self.delay_secs;
         self.change(table, range, |watermarks| {
-            watermarks.with(proof, now, delay_secs)
+            watermarks.with(watermark, now, delay_secs)
         });
     }
 
     /// Removes the watermarks of these ranges.
-    pub fn forget(&mut self, table: TableId, ranges: &[TokenRange]) {
+    pub fn remove(&mut self, table: TableId, ranges: &[TokenRange]) {
         for range in ranges {
             self.change(table, *range, |_| RangeWatermarks::default());
         }
@@ -248,9 +252,9 @@ impl RepairWatermarks {
             for Piece { range, watermarks } in pieces.iter() {
                 out.extend_from_slice(&range.start().to_be_bytes());
                 out.extend_from_slice(&range.end().value().to_be_bytes());
-                for proof in [watermarks.effective, watermarks.pending] {
-                    out.extend_from_slice(&proof.purge_before_secs.to_be_bytes());
-                    out.extend_from_slice(&proof.came.0.to_be_bytes());
+                for watermark in [watermarks.effective, watermarks.pending] {
+                    out.extend_from_slice(&watermark.purge_before_secs.to_be_bytes());
+                    out.extend_from_slice(&watermark.received_at.0.to_be_bytes());
                 }
             }
         }
@@ -259,7 +263,7 @@ impl RepairWatermarks {
 
     /// Decodes the result of [`Self::encode`]. Returns `None` for invalid input.
     pub fn decode(delay_secs: u32, mut bytes: &[u8]) -> Option<Self> {
-        let mut proofs = Self::none(delay_secs);
+        let mut watermarks = Self::new(delay_secs);
         while !bytes.is_empty() {
             let (table, rest) = bytes.split_first_chunk()?;
             let (count, rest) = rest.split_first_chunk()?;
@@ -269,10 +273,10 @@ impl RepairWatermarks {
             let pieces = pieces.chunks_exact(PIECE_BYTES).map(Piece::decode);
             let pieces: Option<Arc<[Piece]>> = pieces.collect();
             let table = TableId(uuid::Uuid::from_bytes(*table));
-            proofs.tables.insert(table, pieces?);
+            watermarks.tables.insert(table, pieces?);
             bytes = rest;
         }
-        Some(proofs)
+        Some(watermarks)
     }
 }
 
@@ -286,18 +290,29 @@ impl Piece {
         )?;
         let (seconds, _) = rest.as_chunks::<4>();
         let second = |at: usize| seconds.get(at).copied().map(u32::from_be_bytes);
-        let proof = |at: usize| {
+        let watermark = |at: usize| {
             Some(RepairWatermark {
                 purge_before_secs: second(at)?,
-                came: NowInSeconds(second(at + 1)?),
+                received_at: NowInSeconds(second(at + 1)?),
             })
         };
         let watermarks = RangeWatermarks {
-            effective: proof(0)?,
-            pending: proof(2)?,
+            effective: watermark(0)?,
+            pending: watermark(2)?,
         };
         Some(Self { range, watermarks })
     }
+}
+
+/// Returns the minimum lifetime in seconds of a tombstone in a replicated table. It is at least the hint window, so
+/// that a late tombstone reaches all replicas before any of them purges it.
+pub fn replicated_grace_secs(
+    gc_grace_secs: u32,
+    hint_window: Duration,
+    purge_delay: Duration,
+) -> u32 {
+    let least = hint_window.max(purge_delay);
+    gc_grace_secs.max(u32::try_from(least.as_secs()).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]
@@ -313,92 +328,110 @@ mod tests {
         TokenRange::new(start, Token::new(end)).unwrap()
     }
 
-    const fn proof(purge_before_secs: u32, came: u32) -> RepairWatermark {
+    const fn watermark(purge_before_secs: u32, received_at: u32) -> RepairWatermark {
         RepairWatermark {
             purge_before_secs,
-            came: NowInSeconds(came),
+            received_at: NowInSeconds(received_at),
         }
     }
 
     #[test]
     fn watermark_takes_effect_after_delay_and_never_decreases() {
-        let mut proofs = RepairWatermarks::none(DELAY);
-        let at = |proofs: &RepairWatermarks, now| {
-            proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now))
+        let mut watermarks = RepairWatermarks::new(DELAY);
+        let at = |watermarks: &RepairWatermarks, now| {
+            watermarks.purge_before(TABLE, range(3, 4), NowInSeconds(now))
         };
-        proofs.note(TABLE, range(0, 10), proof(50, 100), NowInSeconds(100));
-        assert_eq!([at(&proofs, 109), at(&proofs, 110)], [0, 50], "PF1");
-        proofs.note(TABLE, range(0, 10), proof(40, 120), NowInSeconds(120));
-        proofs.note(TABLE, range(0, 10), proof(60, 121), NowInSeconds(121));
-        assert_eq!([at(&proofs, 129), at(&proofs, 130)], [50, 50]);
-        proofs.note(TABLE, range(0, 10), proof(70, 131), NowInSeconds(131));
-        proofs.note(TABLE, range(0, 10), proof(80, 140), NowInSeconds(140));
-        assert_eq!([at(&proofs, 140), at(&proofs, 141)], [50, 70]);
+        watermarks.record(TABLE, range(0, 10), watermark(50, 100), NowInSeconds(100));
+        assert_eq!([at(&watermarks, 109), at(&watermarks, 110)], [0, 50], "PF1");
+        watermarks.record(TABLE, range(0, 10), watermark(40, 120), NowInSeconds(120));
+        watermarks.record(TABLE, range(0, 10), watermark(60, 121), NowInSeconds(121));
+        assert_eq!([at(&watermarks, 129), at(&watermarks, 130)], [50, 50]);
+        watermarks.record(TABLE, range(0, 10), watermark(70, 131), NowInSeconds(131));
+        watermarks.record(TABLE, range(0, 10), watermark(80, 140), NowInSeconds(140));
+        assert_eq!([at(&watermarks, 140), at(&watermarks, 141)], [50, 70]);
         // Another node received this watermark long ago.
-        proofs.note(TABLE, range(0, 10), proof(75, 90), NowInSeconds(160));
-        assert_eq!(at(&proofs, 160), 75);
+        watermarks.record(TABLE, range(0, 10), watermark(75, 90), NowInSeconds(160));
+        assert_eq!(at(&watermarks, 160), 75);
     }
 
     #[test]
     fn clock_set_back_does_not_block_watermarks_or_read_repair() {
-        let mut proofs = RepairWatermarks::none(DELAY);
-        let at = |proofs: &RepairWatermarks, now| {
-            proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now))
+        let mut watermarks = RepairWatermarks::new(DELAY);
+        let at = |watermarks: &RepairWatermarks, now| {
+            watermarks.purge_before(TABLE, range(3, 4), NowInSeconds(now))
         };
-        proofs.note(TABLE, range(0, 10), proof(50, 9_000), NowInSeconds(9_000));
-        proofs.note(TABLE, range(0, 10), proof(60, 100), NowInSeconds(100));
-        assert_eq!(at(&proofs, 110), 60);
-        proofs.note(TABLE, range(0, 10), proof(70, 8_000), NowInSeconds(9_000));
+        watermarks.record(
+            TABLE,
+            range(0, 10),
+            watermark(50, 9_000),
+            NowInSeconds(9_000),
+        );
+        watermarks.record(TABLE, range(0, 10), watermark(60, 100), NowInSeconds(100));
+        assert_eq!(at(&watermarks, 110), 60);
+        watermarks.record(
+            TABLE,
+            range(0, 10),
+            watermark(70, 8_000),
+            NowInSeconds(9_000),
+        );
         let (token, read_at, now) = (Token::new(5), NowInSeconds(200), NowInSeconds(200));
-        assert!(!proofs.is_read_before_watermark(TABLE, token, read_at, now));
+        assert!(!watermarks.is_read_before_watermark(TABLE, token, read_at, now));
     }
 
     #[test]
     fn read_before_watermark_is_rejected_before_it_takes_effect() {
-        let mut proofs = RepairWatermarks::none(DELAY);
-        proofs.note(TABLE, range(0, 10), proof(50, 100), NowInSeconds(100));
+        let mut watermarks = RepairWatermarks::new(DELAY);
+        watermarks.record(TABLE, range(0, 10), watermark(50, 100), NowInSeconds(100));
         let is_read_before_watermark = |token, read_at, now| {
             let (read_at, now) = (NowInSeconds(read_at), NowInSeconds(now));
-            proofs.is_read_before_watermark(TABLE, Token::new(token), read_at, now)
+            watermarks.is_read_before_watermark(TABLE, Token::new(token), read_at, now)
         };
         assert!(!is_read_before_watermark(5, 100, 104));
         assert!(is_read_before_watermark(5, 100, 105));
         assert!(!is_read_before_watermark(5, 101, 105));
         assert!(
             !is_read_before_watermark(11, 0, 105),
-            "nothing was proved there"
+            "that token has no watermark"
         );
+    }
+
+    #[test]
+    fn replicated_tombstone_outlives_hints_and_the_purge_delay() {
+        let secs = Duration::from_secs;
+        assert_eq!(replicated_grace_secs(900, secs(300), secs(60)), 900);
+        assert_eq!(replicated_grace_secs(0, secs(300), secs(60)), 300);
+        assert_eq!(replicated_grace_secs(0, secs(0), secs(60)), 60);
     }
 
     proptest! {
         /// Compares against a model that stores one cutoff per token.
         #[test]
         fn watermark_ranges_split_and_merge_like_per_token_model(
-            notes in prop::collection::vec((-8_i64..8, 1_i64..8, 0_u32..9), 0..12),
+            records in prop::collection::vec((-8_i64..8, 1_i64..8, 0_u32..9), 0..12),
             asked in (-9_i64..9, 1_i64..6),
         ) {
             let now = NowInSeconds(1_000);
-            let mut proofs = RepairWatermarks::none(DELAY);
+            let mut watermarks = RepairWatermarks::new(DELAY);
             let mut expected: BTreeMap<i64, u32> = BTreeMap::new();
-            for (start, length, second) in notes {
-                let noted = range(start, start + length);
+            for (start, length, second) in records {
+                let recorded = range(start, start + length);
                 let tokens = start + 1..=start + length;
                 if second == 0 {
-                    proofs.forget(TABLE, &[noted]);
-                    expected.retain(|token, _| !noted.contains(Token::new(*token)));
+                    watermarks.remove(TABLE, &[recorded]);
+                    expected.retain(|token, _| !recorded.contains(Token::new(*token)));
                 } else {
-                    proofs.note(TABLE, noted, proof(second, 1), now);
+                    watermarks.record(TABLE, recorded, watermark(second, 1), now);
                     tokens.for_each(|token| {
-                        let watermarks = expected.entry(token).or_default();
-                        *watermarks = second.max(*watermarks);
+                        let cutoff = expected.entry(token).or_default();
+                        *cutoff = second.max(*cutoff);
                     });
                 }
             }
             let of = |token| expected.get(&token).copied().unwrap_or(0);
             let lowest = (asked.0 + 1..=asked.0 + asked.1).map(of).min().unwrap();
             let asked = range(asked.0, asked.0 + asked.1);
-            prop_assert_eq!(proofs.purge_before(TABLE, asked, now), lowest);
-            prop_assert_eq!(RepairWatermarks::decode(DELAY, &proofs.encode()), Some(proofs));
+            prop_assert_eq!(watermarks.purge_before(TABLE, asked, now), lowest);
+            prop_assert_eq!(RepairWatermarks::decode(DELAY, &watermarks.encode()), Some(watermarks));
         }
 
         #[test]

@@ -170,7 +170,7 @@ impl<W: World> MetricsReader<W> {
                 let stats = self.engine().table_stats(table.id);
                 bytes.put(name, stats.bytes_on_disk as f64, |sum, one| sum + one);
                 tombstones.put(name, stats.tombstones_read as f64, |sum, one| sum + one);
-                let equality = self.repairer().equality(table);
+                let equality = self.repairer().status(table);
                 let never = equality.unproved as f64;
                 unproved.put(name, never, |sum, one| sum + one);
                 if let Some(age) = equality.oldest_secs {

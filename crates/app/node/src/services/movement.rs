@@ -463,17 +463,15 @@ impl<W: World> MovementService<W> {
                         hosts.contains(&one.host_id) || metadata.is_declared_dead(one.host_id)
                     });
                     let may_skip = |host| is_complete && set.is_natural(host);
-                    let comparison = RepairSession {
-                        only_read: set.spared(&hosts, |host| self.is_full(host)),
+                    let session = RepairSession {
+                        read_only: set.spared(&hosts, |host| self.is_full(host)),
                         comparer: self.comparer(),
                         table: table.id,
                         epoch: metadata.epoch,
                         hosts,
-                        trigger: RepairTrigger::Settling,
+                        trigger: RepairTrigger::PostStreaming,
                     };
-                    let compared = comparison
-                        .repair_around_corruption(&mut left, may_skip)
-                        .await;
+                    let compared = session.repair_around_corruption(&mut left, may_skip).await;
                     compared.map_err(|failure| failure.message)
                 }
                 Err(why) => Err(why),

@@ -21,6 +21,7 @@ use crate::services::counters::CounterService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
+use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};
 use sources::Sources;
 use std::collections::BTreeMap;
@@ -241,14 +242,8 @@ impl<W: World> Recovery<W> {
         left: &mut Option<TokenRange>,
     ) -> Result<(), String> {
         while let Some(rest) = *left {
-            // The ring may have changed, so that the parts of the range have different replicas.
             let metadata = self.service.current_metadata();
-            let part = metadata
-                .ranges()
-                .into_iter()
-                .find_map(|part| part.intersection(rest));
-            let set = part.and_then(|part| metadata.replicas_in(table, part.end()));
-            let Some((part, set)) = part.zip(set) else {
+            let Some((part, set)) = first_part(&metadata, table, rest) else {
                 *left = None;
                 break;
             };
@@ -256,31 +251,25 @@ impl<W: World> Recovery<W> {
             let mut outcome = Ok(());
             if set.contains(self.service.me()) {
                 let hosts = Sources::of(&self.service, &set).choose()?;
-                let comparison = self.comparison(table, metadata.epoch, hosts);
-                watermark::adopt(&comparison, part).await?;
+                let session = self.session(table, metadata.epoch, hosts);
+                watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
-                let compared = comparison
+                let compared = session
                     .repair_around_corruption(&mut left_of_part, |host| host != self.service.me())
                     .await;
                 outcome = compared.map_err(|failure| failure.message);
             }
-            let done = left_of_part.map_or(part.end().value(), TokenRange::start);
-            *left = TokenRange::new(done, rest.end());
+            *left = remainder(rest, part, left_of_part);
             outcome?;
         }
         Ok(())
     }
 
-    /// Returns a comparison of this node, which comes first, with `others`.
-    fn comparison(
-        &self,
-        table: TableId,
-        epoch: Epoch,
-        others: Vec<HostId>,
-    ) -> RepairSession<'_, W> {
+    /// Returns a session that compares this node, which comes first, with `others`.
+    fn session(&self, table: TableId, epoch: Epoch, others: Vec<HostId>) -> RepairSession<'_, W> {
         let service = &self.service;
         RepairSession {
-            only_read: others
+            read_only: others
                 .iter()
                 .copied()
                 .filter(|host| service.is_full(*host))
@@ -302,9 +291,9 @@ impl<W: World> Recovery<W> {
                 return;
             };
             let others = Sources::of(&self.service, &set).healthy();
-            let mut comparison = self.comparison(table, metadata.epoch, others);
-            comparison.only_read.push(self.service.me());
-            if let Err(failure) = comparison.repair_readable_parts(range).await {
+            let mut session = self.session(table, metadata.epoch, others);
+            session.read_only.push(self.service.me());
+            if let Err(failure) = session.repair_readable_parts(range).await {
                 tracing::warn!(
                     error = failure.message,
                     "failed to copy the readable rows of a corrupt table"

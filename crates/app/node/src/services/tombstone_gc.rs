@@ -1,20 +1,16 @@
 //! Tombstone GC: scans (*sweeps*) each range that may contain purgeable data, and removes that data from disk.
+//! [`SweepSchedule`] decides when.
 
 use crate::World;
 use crate::context::NodeContext;
 use crate::membership::metadata_log::engine_tables;
 use crate::replica::LocalReplica;
 use quorate_cluster::{TableSchema, is_system_keyspace};
-use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport, WriteMark};
-use quorate_types::{Monotonic, TableId, Token, TokenRange};
-use std::collections::BTreeMap;
+use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport};
+use quorate_repair::SweepSchedule;
+use quorate_types::TokenRange;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A range is swept after this time even if its purge cutoff has not advanced, to remove overwritten and
-/// expired rows.
-const SWEEP_AGE_MAX: Duration = Duration::from_hours(24);
 
 /// The result of a manual compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -25,14 +21,6 @@ pub struct CompactReport {
     pub bytes_before: u64,
     /// The size of the table's files afterwards, in bytes.
     pub bytes_after: u64,
-}
-
-/// The time and purge cutoff of the last sweep of a range.
-struct Swept {
-    at: Monotonic,
-    purge_before_secs: u32,
-    /// The range's write position, and the time in seconds by which it had been reached.
-    written: (WriteMark, u32),
 }
 
 /// Schedules tombstone GC and runs manual compactions.
@@ -97,13 +85,13 @@ impl<W: World> TombstoneGc<W> {
 
     /// Persists the purge cutoffs before tombstones are purged. Otherwise a late write could resurrect their
     /// rows.
-    async fn write_down<'t>(
+    async fn persist_cutoffs<'t>(
         &self,
         tables: impl Iterator<Item = &'t Arc<TableSchema>>,
     ) -> Result<(), EngineError> {
         let (metadata, now) = (self.current_metadata(), self.expiry_time());
         let ages = tables.filter_map(|table| Some((table.id, metadata.purge_by_age(table, now)?)));
-        self.replica().note_ages(&ages.collect::<Vec<_>>());
+        self.replica().record_age_cutoffs(&ages.collect::<Vec<_>>());
         self.replica()
             .persist_watermarks()
             .await
@@ -120,7 +108,7 @@ impl<W: World> TombstoneGc<W> {
     ) -> Result<CompactReport, EngineError> {
         let mut ranges = self.sweepable(table);
         if self.purge_time().is_some() {
-            self.write_down(std::iter::once(table)).await?;
+            self.persist_cutoffs(std::iter::once(table)).await?;
         } else {
             tracing::warn!("compacting without tombstone GC: no peer confirms this node's clock");
             ranges.clear();
@@ -130,53 +118,42 @@ impl<W: World> TombstoneGc<W> {
             bytes_before: self.table_stats(table).bytes_on_disk,
             ..CompactReport::default()
         };
-        for (range, second) in ranges {
-            report.sweep += self.sweep_range(table, range, second).await?;
+        for (range, cutoff) in ranges {
+            report.sweep += self.sweep_range(table, range, cutoff).await?;
         }
         self.engine().compact(table.id).await?;
         report.bytes_after = self.table_stats(table).bytes_on_disk;
         Ok(report)
     }
 
-    /// Sweeps a range, or returns `None` if the last sweep could already purge all of its tombstones.
+    /// Sweeps a range, unless the last sweep could already purge all of its tombstones.
     async fn sweep_again(
         &self,
         table: &Arc<TableSchema>,
         range: TokenRange,
         purge_before_secs: u32,
-        last: Option<&Swept>,
-    ) -> Result<Option<Swept>, EngineError> {
+        schedule: &mut SweepSchedule,
+    ) -> Result<(), EngineError> {
         let mark = self.engine().write_mark(table.id, range).await?;
-        let written = match last.filter(|last| last.written.0 == mark) {
-            Some(last) if last.written.1 < last.purge_before_secs => return Ok(None),
-            Some(last) => last.written,
-            None => (mark, self.expiry_time().0),
-        };
-        self.sweep_range(table, range, purge_before_secs).await?;
-        Ok(Some(Swept {
-            at: self.now(),
-            purge_before_secs,
-            written,
-        }))
+        if let Some(last_write) = schedule.begin((table.id, range), mark, || self.expiry_time()) {
+            self.sweep_range(table, range, purge_before_secs).await?;
+            schedule.finish((table.id, range), last_write, purge_before_secs, self.now());
+        }
+        Ok(())
     }
 
     /// Sweeps the ranges that are due at each interval, until the node stops.
     pub(crate) async fn sweep_rounds(self) {
-        let mut swept: BTreeMap<(TableId, Token), Swept> = BTreeMap::new();
+        let mut schedule = SweepSchedule::default();
         loop {
             self.world().sleep(self.config().sweep_interval).await;
             let now = self.now();
             let mut due = Vec::new();
             for table in engine_tables(&self.current_metadata()) {
-                let step_secs = table.options.gc_grace_secs() / 10;
-                for (range, second) in self.sweepable(&table) {
-                    let last = swept.get(&(table.id, range.end()));
-                    let is_due = last.is_none_or(|last| {
-                        second > last.purge_before_secs.saturating_add(step_secs)
-                            || now.since(last.at) >= SWEEP_AGE_MAX
-                    });
-                    if is_due {
-                        due.push((table.clone(), range, second));
+                let gc_grace_secs = table.options.gc_grace_secs();
+                for (range, cutoff) in self.sweepable(&table) {
+                    if schedule.is_due((table.id, range), cutoff, gc_grace_secs, now) {
+                        due.push((table.clone(), range, cutoff));
                     }
                 }
             }
@@ -184,22 +161,16 @@ impl<W: World> TombstoneGc<W> {
             if self.purge_time().is_none() {
                 continue;
             }
-            let written = self.write_down(due.iter().map(|(table, ..)| table));
+            let written = self.persist_cutoffs(due.iter().map(|(table, ..)| table));
             if let Err(failure) = written.await {
                 tracing::error!(%failure, "skipping tombstone GC: failed to store the repair times that it depends on");
                 continue;
             }
-            swept.retain(|_, last| now.since(last.at) < SWEEP_AGE_MAX);
+            schedule.expire(now);
             for (table, range, purge_before_secs) in due {
-                let place = (table.id, range.end());
-                match self
-                    .sweep_again(&table, range, purge_before_secs, swept.get(&place))
-                    .await
-                {
-                    Ok(now) => swept.extend(now.map(|now| (place, now))),
-                    Err(failure) => {
-                        tracing::error!(table = table.full_name(), %failure, "tombstone GC failed; will retry");
-                    }
+                let swept = self.sweep_again(&table, range, purge_before_secs, &mut schedule);
+                if let Err(failure) = swept.await {
+                    tracing::error!(table = table.full_name(), %failure, "tombstone GC failed; will retry");
                 }
             }
         }

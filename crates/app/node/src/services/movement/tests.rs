@@ -67,16 +67,16 @@ fn a_write_does_not_count_when_a_movement_begins_while_it_is_made_durable() {
 fn post_streaming_repair_fails_if_a_replica_loses_power() {
     with_nodes(2, async |cluster| {
         let (table, node) = (cluster.create_table(2, DAY).id, cluster.node(1));
-        let comparison = RepairSession {
-            only_read: Vec::new(),
+        let session = RepairSession {
+            read_only: Vec::new(),
             comparer: node.comparer(),
             table,
             epoch: node.context().epoch(),
             hosts: vec![host(1), host(2)],
-            trigger: RepairTrigger::Settling,
+            trigger: RepairTrigger::PostStreaming,
         };
         let mut left = Some(TokenRange::FULL);
-        let mut compared = Box::pin(comparison.repair(&mut left, None));
+        let mut compared = Box::pin(session.repair(&mut left, None));
         assert!(compared.as_mut().now_or_never().is_none());
         cluster.sleep(RETRY_PAUSE).await;
         cluster.node(2).engine().lose_power(table);
@@ -109,15 +109,15 @@ fn paxos_state_is_repaired_when_a_page_ends_between_two_keys_of_one_token() {
             write_promise(&mut promised, None, ballot);
             node.replica().apply_here(promised.into()).await.unwrap();
         }
-        let comparison = RepairSession {
-            only_read: Vec::new(),
+        let session = RepairSession {
+            read_only: Vec::new(),
             comparer: node.comparer(),
             table,
             epoch: node.context().epoch(),
             hosts: vec![host(1), host(2)],
-            trigger: RepairTrigger::Settling,
+            trigger: RepairTrigger::PostStreaming,
         };
-        comparison
+        session
             .repair(&mut Some(TokenRange::FULL), None)
             .await
             .unwrap();

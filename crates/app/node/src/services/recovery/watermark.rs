@@ -2,11 +2,13 @@
 
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::replica::watermarks::to_message;
 use crate::services::repair::session::RepairSession;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_data::reconcile::normalize;
 use quorate_data::{CorruptFragment, Entry, EntryKind, Mutation, ReadTarget, Tombstone};
-use quorate_internode::{RangeCommand, WatermarkMessage};
+use quorate_internode::RangeCommand;
+use quorate_repair::WatermarkReport;
 use quorate_types::{HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
 
@@ -17,35 +19,35 @@ const WRITES_AT_ONCE: usize = 64;
 /// older writes to that replica, and the newer ones are sent to it first. Fails while a fenced source has not done
 /// the same.
 pub(super) async fn adopt<W: World>(
-    comparison: &RepairSession<'_, W>,
+    session: &RepairSession<'_, W>,
     range: TokenRange,
 ) -> Result<(), String> {
-    let comparer = comparison.comparer;
-    let states = comparison.ask_about(range, RangeCommand::Look).await;
+    let comparer = session.comparer;
+    let states = session.ask_about(range, RangeCommand::Look).await;
     let states = states.map_err(|failure| failure.message)?;
-    let watermarks = comparison
+    let watermarks = session
         .hosts
         .iter()
         .copied()
-        .zip(states.iter().map(|state| state.proof));
-    let watermarks: Vec<(HostId, WatermarkMessage)> = watermarks.collect();
+        .zip(states.iter().map(|state| state.watermark));
+    let watermarks: Vec<(HostId, WatermarkReport)> = watermarks.collect();
     let newest = watermarks
         .iter()
-        .max_by_key(|(host, proof)| (proof.purge_before_secs, !comparer.is_full(*host)));
+        .max_by_key(|(host, watermark)| (watermark.purge_before_secs, !comparer.is_full(*host)));
     let Some(&(keeper, newest)) = newest else {
         return Ok(());
     };
-    for (host, proof) in watermarks {
-        if proof.purge_before_secs >= newest.purge_before_secs {
+    for (host, watermark) in watermarks {
+        if watermark.purge_before_secs >= newest.purge_before_secs {
             continue;
         }
         if host == comparer.me() {
             let handed_over =
-                send_recent_writes(comparison, range, keeper, newest.purge_before_secs).await;
+                send_recent_writes(session, range, keeper, newest.purge_before_secs).await;
             match handed_over {
                 // The rest of a corrupt range is unreadable either way.
                 Err(failure) if !failure.is_corruption() => return Err(failure.message),
-                _ => clear(comparison, range, newest).await?,
+                _ => clear(session, range, newest).await?,
             }
         } else if comparer.is_fenced(host) {
             return Err(format!(
@@ -59,13 +61,13 @@ pub(super) async fn adopt<W: World>(
 
 /// Sends the writes that no purged tombstone can cover. They include those accepted since the restore.
 async fn send_recent_writes<W: World>(
-    comparison: &RepairSession<'_, W>,
+    session: &RepairSession<'_, W>,
     range: TokenRange,
     keeper: HostId,
     purge_before_secs: u32,
 ) -> Result<(), PeerFailure> {
-    let comparer = comparison.comparer;
-    let mut command = comparison.command(ReadTarget::Copy(range));
+    let comparer = session.comparer;
+    let mut command = session.command(ReadTarget::Copy(range));
     loop {
         let read_at = comparer.expiry_time();
         let page = comparer.replica().read_here(command.clone()).await?;
@@ -84,7 +86,7 @@ async fn send_recent_writes<W: World>(
         let sent = stream::iter(mutations).map(|mutation| {
             comparer
                 .replica()
-                .send_repair(keeper, mutation, read_at, comparison.deadline())
+                .send_repair(keeper, mutation, read_at, session.deadline())
         });
         let sent = sent
             .buffer_unordered(WRITES_AT_ONCE)
@@ -97,10 +99,7 @@ async fn send_recent_writes<W: World>(
         }
     }
     // The keeper's commit log may be in periodic mode.
-    comparison
-        .ask_about(range, RangeCommand::Look)
-        .await
-        .map(drop)
+    session.ask_about(range, RangeCommand::Look).await.map(drop)
 }
 
 /// Returns the part of an entry whose write timestamps are in or after a second.
@@ -130,25 +129,25 @@ fn written_since(entry: Entry, second: u32) -> Result<Option<Entry>, CorruptFrag
 }
 
 async fn clear<W: World>(
-    comparison: &RepairSession<'_, W>,
+    session: &RepairSession<'_, W>,
     range: TokenRange,
-    newest: WatermarkMessage,
+    newest: WatermarkReport,
 ) -> Result<(), String> {
-    let (node, table) = (comparison.comparer, comparison.table);
+    let (node, table) = (session.comparer, session.table);
     node.replica()
         .clear(BTreeMap::from([(table, vec![range])]))
         .await?;
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
     let now = node.now_in_seconds().0;
     let ahead_secs = now.saturating_sub(node.expiry_time().0);
-    let note = RangeCommand::Note(WatermarkMessage {
+    let note = RangeCommand::Note(to_message(WatermarkReport {
         age_secs: newest.age_secs.saturating_add(ahead_secs),
         clock_secs: now,
         ..newest
-    });
+    }));
     let noted = node
         .replica()
-        .state_of_range((table, comparison.epoch), range, note)
+        .state_of_range((table, session.epoch), range, note)
         .await;
     noted.map(drop).map_err(|failure| failure.message)
 }

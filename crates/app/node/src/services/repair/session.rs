@@ -6,8 +6,8 @@
 //!
 //! # Invariants
 //!
-//! * **CM1** A replica is sent a register (Paxos state) only when it has all rows to which the register may refer.
-//!   Registers are read before the rows of their partitions and written after them.
+//! * **CM1** A replica is sent a partition's Paxos state only when it has all rows to which that state may refer.
+//!   Paxos state is read before the rows of its partition and written after them.
 //! * **CM2** Post-streaming repair of a range succeeds only if the compared data is durable and no replica restarted
 //!   meanwhile. The losing replicas then delete the range, and a commit log with periodic sync may have lost streamed
 //!   data.
@@ -24,41 +24,19 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_data::read::merge_replies;
-use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget, RowDigest};
+use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
-use quorate_types::{Deadline, Epoch, HostId, NowInSeconds, TableId, Token, TokenRange};
-use std::collections::BTreeMap;
+use quorate_repair::{
+    PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, PaxosPage, PaxosPager, RowPager,
+    repaired_part, throttle_pause,
+};
+use quorate_types::{Deadline, Epoch, HostId, NowInSeconds, TableId, TokenRange};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The page sizes within a datacenter. They are small, so that no client request waits long for the CPU.
-const NEAR: Stride = Stride {
-    bytes: 256 << 10,
-    registers: 1_000,
-};
-/// The page sizes between datacenters. They are large, to amortize the round trips.
-const FAR: Stride = Stride {
-    bytes: 4 << 20,
-    registers: 50_000,
-};
-/// The page size in bytes at which differing replicas are read in full.
-const PAGE_BYTES_MIN: u32 = 128 << 10;
-/// The initial number of partitions whose registers are read. It is small, because each large partition needs
-/// a lookup.
-const REGISTERS_MIN: u32 = 500;
-/// The number of registers that are written concurrently.
-const REGISTERS_AT_ONCE: usize = 256;
-/// The timeout for one page from a replica.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The maximum page sizes.
-struct Stride {
-    /// The bytes of rows to compare.
-    bytes: u32,
-    /// The number of partitions whose registers are read.
-    registers: u32,
-}
+/// The number of partitions whose Paxos state is written concurrently.
+const PAXOS_WRITES_AT_ONCE: usize = 256;
 
 /// A repair of some replicas of one table.
 pub(crate) struct RepairSession<'c, W: World> {
@@ -69,7 +47,7 @@ pub(crate) struct RepairSession<'c, W: World> {
     pub(crate) hosts: Vec<HostId>,
     /// The hosts that are only read. They count as little as a replica that is down, but their data is
     /// preserved.
-    pub(crate) only_read: Vec<HostId>,
+    pub(crate) read_only: Vec<HostId>,
     pub(crate) trigger: RepairTrigger,
 }
 
@@ -77,28 +55,19 @@ pub(crate) struct RepairSession<'c, W: World> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RepairTrigger {
     /// Scheduled background repair, which yields to other work.
-    Routine,
+    Background,
     /// A repair that an operator or a recovery waits for.
     Requested,
     /// Post-streaming repair in a range movement.
-    Settling,
+    PostStreaming,
 }
-
-/// Background repair pauses after each page for this multiple of the local time spent on it. The time of
-/// other replicas is not used, because they may be distant or may be yielding to their clients.
-const THROTTLE_FACTOR: u32 = 9;
-
-/// The digest and end position of a replica's page.
-type PageDigest = (RowDigest, Option<Position>);
 
 /// The size and duration of the local read of a page.
 #[derive(Default)]
-struct OwnPage {
+struct LocalPage {
     bytes: usize,
     took: Duration,
 }
-
-type Registers = BTreeMap<Bytes, Vec<Option<Entry>>>;
 
 impl<W: World> RepairSession<'_, W> {
     /// Repairs the range in `left`, and returns the number of partitions sent to replicas. After a failure,
@@ -110,84 +79,79 @@ impl<W: World> RepairSession<'_, W> {
         gc_grace_secs: Option<u32>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
-        let participants = self.agree(range).await?;
-        let is_known = self.trigger == RepairTrigger::Routine && self.is_still_equal(&participants);
-        let compared = if is_known {
+        let baseline = self.exchange_watermarks(range).await?;
+        let is_unchanged =
+            self.trigger == RepairTrigger::Background && self.is_unchanged(&baseline);
+        let compared = if is_unchanged {
             *left = None;
             Ok(0)
         } else {
-            self.run(left).await
+            self.compare(left).await
         };
-        if self.trigger == RepairTrigger::Settling
-            && let Err(failure) = self.confirm(&participants, range, RangeCommand::Look).await
+        if self.trigger == RepairTrigger::PostStreaming
+            && let Err(failure) = self.confirm(&baseline, range, RangeCommand::Look).await
         {
             // CM2
             *left = Some(range);
             return Err(failure);
         }
-        let done = match left {
-            None => Some(range),
-            Some(left) if left.start() == range.start() => None,
-            Some(left) => TokenRange::new(range.start(), Token::new(left.start())),
-        };
+        let done = repaired_part(range, *left);
         if let Some((done, gc_grace_secs)) = done.zip(gc_grace_secs) {
-            let proved = self
-                .prove(participants, done, gc_grace_secs, !is_known)
+            let advanced = self
+                .advance_watermark(baseline, done, gc_grace_secs, !is_unchanged)
                 .await;
-            if let Err(PeerFailure { message, .. }) = proved {
+            if let Err(PeerFailure { message, .. }) = advanced {
                 tracing::info!(table = %self.table, error = message, "failed to record a completed repair; tombstones are kept until the next one");
             }
         }
         compared
     }
 
-    async fn run(&self, left: &mut Option<TokenRange>) -> Result<u64, PeerFailure> {
+    async fn compare(&self, left: &mut Option<TokenRange>) -> Result<u64, PeerFailure> {
         left.take_if(|_| self.hosts.len() < 2);
         let mut repaired = 0;
-        let mut count = REGISTERS_MIN;
+        let mut pager = PaxosPager::default();
         let mut after = None;
         while let Some(range) = *left {
             let (begun, read_at) = (self.comparer.now(), self.comparer.expiry_time());
             // CM1
-            let (registers, last) = match self.registers(range, after.clone(), count).await {
-                Ok(read) => read,
-                // The page may have been too large for the timeout.
-                Err(_) if count > 1 => {
-                    count = (count / 10).max(1);
-                    continue;
+            let read = self.read_paxos_state(range, after.clone(), pager.partitions());
+            let page = match read.await {
+                Ok(page) => page,
+                Err(failure) => {
+                    if pager.on_failure() {
+                        continue;
+                    }
+                    return Err(failure);
                 }
-                Err(failure) => return Err(failure),
             };
-            if self.comparer.now().since(begun) < PAGE_TIMEOUT / 20 {
-                count = (count * 2).min(self.stride().registers);
+            pager.on_success(self.comparer.now().since(begun), self.page_limits());
+            if let Some(part) = page.covered(range) {
+                repaired += self.repair_rows(part).await?;
             }
-            let end = last.as_ref().map_or(range.end(), |last| last.token);
-            if let Some(part) = TokenRange::new(range.start(), end) {
-                repaired += self.rows(part).await?;
-            }
-            repaired += self.repair_registers(registers, read_at).await?;
-            // Include the last token again, because more keys may have it.
-            let rest = TokenRange::new(end.value().saturating_sub(1), range.end());
-            *left = rest.filter(|_| last.is_some());
-            after = last;
+            repaired += self.repair_paxos_state(&page, read_at).await?;
+            *left = page.remaining(range);
+            after = page.last().cloned();
         }
         Ok(repaired)
     }
 
-    fn stride(&self) -> Stride {
-        let metadata = self.comparer.current_metadata();
-        let datacenter = |host| metadata.nodes.get(&host).map(|node| &node.datacenter);
-        let here = datacenter(self.comparer.me());
-        if self.hosts.iter().all(|host| datacenter(*host) == here) {
-            NEAR
-        } else {
-            FAR
-        }
+    fn page_limits(&self) -> PageLimits {
+        PageLimits::of(
+            &self.comparer.current_metadata(),
+            self.comparer.me(),
+            &self.hosts,
+        )
     }
 
     pub(crate) fn command(&self, target: ReadTarget) -> ReadCommand {
         let now = self.comparer.expiry_time();
-        ReadCommand::all_of((self.table, self.epoch), target, now, self.stride().bytes)
+        ReadCommand::all_of(
+            (self.table, self.epoch),
+            target,
+            now,
+            self.page_limits().bytes,
+        )
     }
 
     pub(crate) fn deadline(&self) -> Deadline {
@@ -240,8 +204,8 @@ impl<W: World> RepairSession<'_, W> {
             known.push(read(self.comparer.me()).await?);
         }
         let mut replies = Vec::new();
-        for (host, (told, _)) in self.hosts.iter().zip(digests) {
-            if let Some((_, same)) = known.iter().find(|(digest, _)| digest == told) {
+        for (host, (reported, _)) in self.hosts.iter().zip(digests) {
+            if let Some((_, same)) = known.iter().find(|(digest, _)| digest == reported) {
                 replies.push(same.clone());
             } else {
                 let (digest, reply) = read(*host).await?;
@@ -256,14 +220,14 @@ impl<W: World> RepairSession<'_, W> {
     async fn digests(
         &self,
         command: &ReadCommand,
-    ) -> Result<(Vec<PageDigest>, OwnPage), PeerFailure> {
+    ) -> Result<(Vec<PageDigest>, LocalPage), PeerFailure> {
         let asked = self.hosts.iter().map(async |host| {
             if *host == self.comparer.me() {
                 let begun = self.comparer.now();
                 let reply = self.read_one(*host, command).await?;
                 let (bytes, digest) = (reply.bytes(), reply.digest(command));
                 let took = self.comparer.now().since(begun);
-                return Ok((Some(OwnPage { bytes, took }), (digest, reply.stopped_at)));
+                return Ok((Some(LocalPage { bytes, took }), (digest, reply.stopped_at)));
             }
             match self
                 .ask(*host, PeerRequest::Compare(command.encode()))
@@ -283,38 +247,31 @@ impl<W: World> RepairSession<'_, W> {
         ))
     }
 
-    async fn rows(&self, range: TokenRange) -> Result<u64, PeerFailure> {
+    async fn repair_rows(&self, range: TokenRange) -> Result<u64, PeerFailure> {
         let mut command = self.command(ReadTarget::Range(range));
+        let mut pager = RowPager::new(command.limits.reply_bytes);
         let mut repaired = 0;
         loop {
             command.now = self.comparer.expiry_time();
+            command.limits.reply_bytes = pager.bytes();
             let (digests, own) = self.digests(&command).await?;
-            let told = self.comparer.now();
-            let is_equal = digests
-                .windows(2)
-                .all(|pair| matches!(pair, [a, b] if a == b));
-            let bytes = command.limits.reply_bytes;
-            let stopped_at = if is_equal {
-                command.limits.reply_bytes = (bytes * 2).min(self.stride().bytes);
-                digests
-                    .into_iter()
-                    .next()
-                    .and_then(|(_, stopped_at)| stopped_at)
-            } else if bytes > PAGE_BYTES_MIN {
-                command.limits.reply_bytes = (bytes / 8).max(PAGE_BYTES_MIN);
-                continue;
-            } else {
-                let (lacking, stopped_at) = self.repair_page(&command, &digests).await?;
-                repaired += lacking;
-                stopped_at
+            let compared_at = self.comparer.now();
+            let stopped_at = match pager.on_digests(&digests, self.page_limits()) {
+                PageAction::Advance(stopped_at) => stopped_at,
+                PageAction::Retry => continue,
+                PageAction::Merge => {
+                    let (lacking, stopped_at) = self.repair_page(&command, &digests).await?;
+                    repaired += lacking;
+                    stopped_at
+                }
             };
             match self.trigger {
-                RepairTrigger::Routine => {
-                    let pause = (own.took + self.comparer.now().since(told)) * THROTTLE_FACTOR;
+                RepairTrigger::Background => {
+                    let pause = throttle_pause(own.took + self.comparer.now().since(compared_at));
                     self.comparer.world().sleep(pause).await;
                 }
                 RepairTrigger::Requested => {}
-                RepairTrigger::Settling => {
+                RepairTrigger::PostStreaming => {
                     let page = [&command.after, &stopped_at];
                     self.comparer
                         .progress_tracker()
@@ -344,20 +301,22 @@ impl<W: World> RepairSession<'_, W> {
                 .into_iter()
                 .map(|(key, entries)| (*host, key, entries))
         });
-        let sent = repairs.map(|(host, key, entries)| self.give(host, (key, entries), command.now));
+        let sent =
+            repairs.map(|(host, key, entries)| self.send_repair(host, key, entries, command.now));
         let sent = join_all(sent).await;
         let repaired = sent.len() as u64;
         sent.into_iter().collect::<Result<(), _>>()?;
         Ok((repaired, merged.reply.stopped_at))
     }
 
-    async fn give(
+    async fn send_repair(
         &self,
         host: HostId,
-        (key, entries): (Bytes, Vec<Entry>),
+        key: Bytes,
+        entries: Vec<Entry>,
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
-        if self.only_read.contains(&host) {
+        if self.read_only.contains(&host) {
             return Ok(());
         }
         let repair = Mutation {
@@ -372,60 +331,29 @@ impl<W: World> RepairSession<'_, W> {
             .map_err(|failure| self.comparer.name_peer_in(host, failure))
     }
 
-    /// Reads the next registers of a range from all replicas. Also returns the last partition covered, or
-    /// `None` at the end of the range.
-    async fn registers(
+    /// Reads the Paxos state of the next partitions of a range from all replicas.
+    async fn read_paxos_state(
         &self,
         range: TokenRange,
         after: Option<Position>,
-        count: u32,
-    ) -> Result<(Registers, Option<Position>), PeerFailure> {
+        partitions: u32,
+    ) -> Result<PaxosPage, PeerFailure> {
         let mut command = self.command(ReadTarget::Registers(range));
         command.after = after;
-        command.limits.rows = count;
-        let replies = self.read(&command).await?;
-        let stops = replies.iter().filter_map(|reply| reply.stopped_at.as_ref());
-        let last = stops.min_by_key(|stop| (stop.token, &stop.key)).cloned();
-        let mut registers = Registers::new();
-        for (index, reply) in replies.into_iter().enumerate() {
-            for partition in reply.partitions {
-                let place = (Token::of_key(&partition.key), &partition.key);
-                if last
-                    .as_ref()
-                    .is_some_and(|last| place > (last.token, &last.key))
-                {
-                    break;
-                }
-                let known = registers.entry(partition.key);
-                let known = known.or_insert_with(|| vec![None; self.hosts.len()]);
-                if let Some(known) = known.get_mut(index) {
-                    *known = partition.entries.into_iter().next();
-                }
-            }
-        }
-        Ok((registers, last))
+        command.limits.rows = partitions;
+        self.read(&command).await.map(PaxosPage::new)
     }
 
-    async fn repair_registers(
+    async fn repair_paxos_state(
         &self,
-        registers: Registers,
+        page: &PaxosPage,
         read_at: NowInSeconds,
     ) -> Result<u64, PeerFailure> {
-        let mut gifts = Vec::new();
-        for (key, of_hosts) in registers {
-            let empty = Mutation::new(self.table, self.epoch, key.clone());
-            let each = of_hosts.iter().flatten().map(|entry| Mutation {
-                entries: vec![entry.clone()],
-                ..empty.clone()
-            });
-            let merged = each.fold(empty.clone(), Mutation::merge).entries;
-            let lacking = self.hosts.iter().zip(&of_hosts);
-            let lacking = lacking.filter(|(_, entry)| *entry != &merged.first().cloned());
-            gifts.extend(lacking.map(|(host, _)| (*host, (key.clone(), merged.clone()))));
-        }
-        let repaired = gifts.len() as u64;
-        let sent = stream::iter(gifts).map(|(host, register)| self.give(host, register, read_at));
-        sent.buffer_unordered(REGISTERS_AT_ONCE)
+        let repairs = page.repairs(self.table, self.epoch, &self.hosts);
+        let repaired = repairs.len() as u64;
+        let sent = stream::iter(repairs)
+            .map(|(host, key, entries)| self.send_repair(host, key, entries, read_at));
+        sent.buffer_unordered(PAXOS_WRITES_AT_ONCE)
             .try_collect::<()>()
             .await?;
         Ok(repaired)

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::Node;
-use crate::replica::watermarks::TRUST_MAX;
 use crate::testing::{TestCluster, TestWorld, with_nodes};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -10,10 +9,11 @@ use quorate_cluster::TableSchema;
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
 use quorate_internode::{RangeCommand, WatermarkMessage};
-use quorate_repair::RepairWatermark;
+use quorate_repair::{COMPARISON_AGE_MAX, RepairWatermark};
 use quorate_types::ConsistencyLevel::{All, Quorum};
-use quorate_types::Token;
+use quorate_types::{NowInSeconds, Token};
 use std::sync::Arc;
+use std::time::Duration;
 
 const HOUR: Duration = Duration::from_hours(1);
 const GRACE_SECS: u32 = 4 * 3_600;
@@ -24,10 +24,10 @@ async fn execute(cluster: &TestCluster, text: &str, level: quorate_types::Consis
     cluster.execute(1, text, level).await.unwrap();
 }
 
-async fn repair(cluster: &TestCluster, number: u32, table: &Arc<TableSchema>) -> Repaired {
-    let (count, told) = cluster.node(number).repair(std::slice::from_ref(table));
-    let told: Vec<Repaired> = told.collect().await;
-    let last = told.last().copied().unwrap();
+async fn repair(cluster: &TestCluster, number: u32, table: &Arc<TableSchema>) -> RepairTotals {
+    let (count, sums) = cluster.node(number).repair(std::slice::from_ref(table));
+    let sums: Vec<RepairTotals> = sums.collect().await;
+    let last = sums.last().copied().unwrap();
     assert_eq!(last.ranges, count);
     last
 }
@@ -68,16 +68,16 @@ fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
         cluster.sleep(48 * HOUR).await;
         let repaired = repair(cluster, 1, &table).await;
         assert!(repaired.incomplete > 0);
-        let known = cluster.node(1).equality(&table);
-        assert_eq!(known.unproved, known.ranges);
-        assert_eq!(known.why, ["10.0.0.3:7000 is down"]);
+        let status = cluster.node(1).equality(&table);
+        assert_eq!(status.unproved, status.ranges);
+        assert_eq!(status.why, ["10.0.0.3:7000 is down"]);
         assert_eq!(left_after_sweeps(cluster, &table).await, [1, 1, 1]);
         cluster.silence(3, false);
         cluster.set_up(3, true);
         repair(cluster, 2, &table).await;
         assert_eq!(left_after_sweeps(cluster, &table).await, [0, 0, 0]);
-        let known = cluster.node(1).equality(&table);
-        assert_eq!((known.unproved, known.oldest_secs), (0, Some(120)));
+        let status = cluster.node(1).equality(&table);
+        assert_eq!((status.unproved, status.oldest_secs), (0, Some(120)));
         // A late write is rejected on every path.
         let node = cluster.node(3);
         let (now, from) = (node.context().now_in_seconds(), cluster.node(1).me());
@@ -190,21 +190,21 @@ fn repair_skips_unchanged_ranges() {
         execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
         let token = Token::of_key(&KEY);
         let node = cluster.node(1);
-        let comparison = RepairSession {
-            only_read: Vec::new(),
+        let session = RepairSession {
+            read_only: Vec::new(),
             comparer: node.comparer(),
             table: table.id,
             epoch: node.context().epoch(),
             hosts: cluster.nodes().iter().map(Node::me).collect(),
-            trigger: RepairTrigger::Routine,
+            trigger: RepairTrigger::Background,
         };
         let range = TokenRange::only(token);
         let is_read = async || {
-            let participants = comparison.agree(range).await.unwrap();
-            let is_read = !comparison.is_still_equal(&participants);
+            let baseline = session.exchange_watermarks(range).await.unwrap();
+            let is_read = !session.is_unchanged(&baseline);
             let mut left = Some(range);
-            let proved = comparison.repair(&mut left, Some(GRACE_SECS));
-            proved.await.unwrap();
+            let repaired = session.repair(&mut left, Some(GRACE_SECS));
+            repaired.await.unwrap();
             is_read
         };
         assert!(is_read().await);
@@ -213,12 +213,12 @@ fn repair_skips_unchanged_ranges() {
         assert!(!is_read().await);
         assert!(
             node.replica().newest_watermark(table.id, range) > first,
-            "it is proved again even so"
+            "the watermark advances even so"
         );
         execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 2)", All).await;
         assert!(is_read().await);
-        cluster.sleep(TRUST_MAX).await;
-        assert!(is_read().await, "disks forget");
+        cluster.sleep(COMPARISON_AGE_MAX).await;
+        assert!(is_read().await, "disks can lose data");
     });
 }
 
@@ -243,25 +243,25 @@ fn gained_range_has_no_watermark() {
         let lost = ranges.filter(|(_, set)| !set.is_natural(node.me()));
         let lost: Vec<TokenRange> = lost.map(|(range, _)| range).collect();
         assert!(!lost.is_empty());
-        let is_proved = |range: &TokenRange| {
+        let has_watermark = |range: &TokenRange| {
             node.replica().newest_watermark(table.id, *range) != RepairWatermark::default()
         };
-        assert!(lost.iter().all(is_proved));
+        assert!(lost.iter().all(has_watermark));
         cluster.tell(&replicate(3));
-        assert!(!lost.iter().any(is_proved), "PF2");
+        assert!(!lost.iter().any(has_watermark), "PF2");
     });
 }
 
 #[test]
-fn nothing_is_proved_of_a_range_that_moves() {
+fn moving_range_gets_no_watermark() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(2, GRACE_SECS);
         cluster.tell(&cluster.changed(
             "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         ));
         assert_eq!(repair(cluster, 1, &table).await.failed, 0);
-        let known = cluster.node(1).equality(&table);
-        assert!(known.ranges > 0 && known.unproved == known.ranges, "PF2");
+        let status = cluster.node(1).equality(&table);
+        assert!(status.ranges > 0 && status.unproved == status.ranges, "PF2");
     });
 }
 
@@ -292,11 +292,11 @@ fn every_range_is_repaired_about_once_per_interval() {
         let interval = cluster.node(1).config().repair_interval.unwrap();
         cluster.sleep(interval + HOUR).await;
         for hour in 0..100 {
-            let known = cluster.node(1).equality(&table);
-            let oldest = Duration::from_secs(known.oldest_secs.unwrap().into());
+            let status = cluster.node(1).equality(&table);
+            let oldest = Duration::from_secs(status.oldest_secs.unwrap().into());
             assert!(
-                known.unproved == 0 && oldest < interval + 2 * HOUR,
-                "{hour}: {known:?}"
+                status.unproved == 0 && oldest < interval + 2 * HOUR,
+                "{hour}: {status:?}"
             );
             cluster.sleep(HOUR).await;
         }

@@ -5,10 +5,10 @@
 
 use super::ViewService;
 use crate::World;
-use crate::services::repair::Repaired;
 use futures_util::{Stream, stream};
 use quorate_cluster::TableSchema;
 use quorate_query::view::ViewMapping;
+use quorate_repair::RepairTotals;
 use quorate_types::{RequestError, TableId, TokenRange};
 use std::sync::Arc;
 
@@ -18,7 +18,10 @@ impl<W: World> ViewService<W> {
     pub(crate) fn repair_views(
         &self,
         tables: &[Arc<TableSchema>],
-    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+    ) -> (
+        u64,
+        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
+    ) {
         let metadata = self.current_metadata();
         let mut ranges = Vec::new();
         for (view, _) in metadata.views() {
@@ -34,9 +37,9 @@ impl<W: World> ViewService<W> {
         let start = (self.clone(), ranges.into_iter());
         let results = stream::unfold(start, async |(service, mut ranges)| {
             let (view, range) = ranges.next()?;
-            let mut result = Repaired {
+            let mut result = RepairTotals {
                 ranges: 1,
-                ..Repaired::default()
+                ..RepairTotals::default()
             };
             match service.repair_entries(view, range, false).await {
                 Ok(()) => {}

@@ -3,11 +3,9 @@
 use super::RepairSession;
 use crate::context::peer_calls::PeerFailure;
 use crate::{Condition, World};
-use quorate_types::{HostId, Token, TokenRange};
+use quorate_repair::Bisection;
+use quorate_types::{HostId, TokenRange};
 use std::collections::VecDeque;
-
-/// The number of comparisons that are spent on narrowing down the corrupt blocks of one range.
-const BISECTIONS_MAX: usize = 32;
 
 impl<W: World> RepairSession<'_, W> {
     /// Like [`RepairSession::repair`], but leaves a replica out where it cannot read its file, if `may_skip` allows
@@ -43,18 +41,20 @@ impl<W: World> RepairSession<'_, W> {
         &self,
         range: TokenRange,
     ) -> Result<VecDeque<TokenRange>, PeerFailure> {
-        let mut parts = VecDeque::from([range]);
-        for _ in 0..BISECTIONS_MAX {
-            let mut left = parts.pop_front();
+        let mut bisection = Bisection::new(range);
+        while let Some(part) = bisection.next_part() {
+            let mut left = Some(part);
             match self.repair(&mut left, None).await {
                 Ok(_) => {}
                 Err(failure) if failure.is_corruption() => {
-                    parts.extend(left.into_iter().flat_map(halves));
+                    if let Some(left) = left {
+                        bisection.on_corruption(left);
+                    }
                 }
                 Err(failure) => return Err(failure),
             }
         }
-        Ok(parts)
+        Ok(bisection.into_suspects())
     }
 
     fn without(&self, skipped: HostId) -> Self {
@@ -65,16 +65,8 @@ impl<W: World> RepairSession<'_, W> {
                 .copied()
                 .filter(|host| *host != skipped)
                 .collect(),
-            only_read: self.only_read.clone(),
+            read_only: self.read_only.clone(),
             ..*self
         }
     }
-}
-
-fn halves(range: TokenRange) -> impl Iterator<Item = TokenRange> {
-    let middle = range.start().midpoint(range.end().value());
-    let lower = TokenRange::new(range.start(), Token::new(middle));
-    lower
-        .into_iter()
-        .chain(TokenRange::new(middle, range.end()))
 }
