@@ -52,7 +52,11 @@ impl Metadata {
 
     /// Returns the best replacement for the metadata replica `absent`: the live, normal node that spreads the
     /// replicas most evenly.
-    pub fn substitute(&self, absent: HostId, is_up: impl Fn(HostId) -> bool) -> Option<HostId> {
+    pub(crate) fn substitute(
+        &self,
+        absent: HostId,
+        is_up: impl Fn(HostId) -> bool,
+    ) -> Option<HostId> {
         let mut without = self.clone();
         without.metadata_replicas.remove(&absent);
         let is_unfit = |node: &&Node| node.state != NodeState::Normal || !is_up(node.host_id);
@@ -66,7 +70,10 @@ impl Metadata {
 
     /// Returns a metadata replica and an eligible node whose exchange spreads the replicas more evenly over
     /// datacenters or, within that limit, over racks. Repeated exchanges reach a state where there is none.
-    pub fn better_spread(&self, is_eligible: impl Fn(HostId) -> bool) -> Option<(HostId, HostId)> {
+    pub(crate) fn better_spread(
+        &self,
+        is_eligible: impl Fn(HostId) -> bool,
+    ) -> Option<(HostId, HostId)> {
         let spread = self.spread();
         let replicas = self.metadata_replicas.iter();
         let replicas = replicas.filter_map(|host_id| self.nodes.get(host_id));

@@ -49,7 +49,7 @@ pub enum LayoutChange {
 }
 
 /// The log entry for a [`LayoutChange`], and its effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct PlannedChange {
     /// The entry that starts the movement.
     pub entry: Transformation,

@@ -48,8 +48,10 @@ fn host(number: u128) -> HostId {
 }
 
 /// Returns a cluster of `nodes` nodes with one table at replication factor `factor`.
-fn cluster(nodes: usize, factor: &str) -> Metadata {
-    let metadata = testing::cluster("plans", &vec![("dc1", "r1"); nodes]);
+fn cluster(nodes: u32, factor: &str) -> Metadata {
+    // The tokens are given, because allocating them is slow.
+    let node = |number| testing::node_at(number, "dc1", "r1", &[i64::from(number) << 59]);
+    let metadata = testing::cluster_of("plans", (1..=nodes).map(node).collect());
     let replication = [("class", "NetworkTopologyStrategy"), ("dc1", factor)];
     let metadata = applied(&metadata, &testing::create_keyspace("k", &replication)).unwrap();
     let table = testing::definition("t", "a int", "a", "");
@@ -287,7 +289,7 @@ fn first_live_member_takes_over_repair_but_not_streaming() {
 #[test]
 fn first_live_metadata_replica_replaces_one_that_stays_down() {
     let metadata = cluster(8, "1");
-    let replicas = Vec::from_iter(metadata.metadata_replicas.iter().copied());
+    let replicas: Vec<HostId> = metadata.metadata_replicas.iter().copied().collect();
     let exchange = |me, time| metadata.metadata_replica_exchange(me, &down(&replicas[..1], time));
     assert_eq!(exchange(replicas[1], SILENCE), None);
     assert_eq!(exchange(replicas[2], TIMEOUT), None);
