@@ -7,6 +7,7 @@
 pub(crate) mod acceptor;
 mod admission;
 pub(crate) mod cleanup;
+pub(crate) mod storage_error;
 pub(crate) mod watermarks;
 
 use crate::World;

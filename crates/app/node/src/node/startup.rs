@@ -320,7 +320,7 @@ impl<W: World> Node<W> {
             counters: Counters::open(&world).await.map_err(StartError::Disk)?,
             registers: Acceptor::open(&world).map_err(StartError::Disk)?,
             repair_state: RepairState::load(&world, config.purge_delay)
-                .map_err(StartError::Disk)?,
+                .map_err(|error| StartError::Disk(error.to_string()))?,
             peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
@@ -332,7 +332,7 @@ impl<W: World> Node<W> {
             .replica
             .clear_gained(&node.0.context.current_metadata())
             .await;
-        cleared.map_err(StartError::Disk)?;
+        cleared.map_err(|error| StartError::Disk(error.to_string()))?;
         Ok(node)
     }
 }

@@ -1,28 +1,33 @@
 //! Deletes the local data of ranges that this node gains or loses in a range movement.
 
 use super::LocalReplica;
+use super::storage_error::StorageError;
 use crate::World;
 use crate::membership::metadata_log::MetadataListener;
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use futures_util::future::{BoxFuture, try_join_all};
 use quorate_cluster::Metadata;
 use quorate_engine::{Engine, EngineError};
 use quorate_types::{Epoch, TableId, TokenRange};
 use std::collections::BTreeMap;
 
-/// The blob that stores [`Cleared`].
-const CLEARED_BLOB: &str = "movement";
+/// The blob that stores [`CleanupState`].
+const CLEANUP_BLOB: &str = "movement";
 
 /// The last movement whose gained ranges were cleared, and the last layout whose lost ranges were cleared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Cleared {
+pub(crate) struct CleanupState {
     pub(crate) gained_for: Epoch,
     pub(crate) lost_since: Epoch,
 }
 
-impl Cleared {
-    pub(crate) fn load<W: World>(world: &W) -> Result<Self, String> {
-        let bytes = world.load_blob(CLEARED_BLOB)?.unwrap_or_default();
+impl CleanupState {
+    pub(crate) fn load<W: World>(world: &W) -> Result<Self, StorageError> {
+        let bytes = world
+            .load_blob(CLEANUP_BLOB)
+            .map_err(StorageError::LoadBlob)?;
+        let bytes = bytes.unwrap_or_default();
         let (epochs, _) = bytes.as_chunks::<8>();
         let epoch = |at: usize| {
             let bytes = epochs.get(at).copied();
@@ -34,26 +39,28 @@ impl Cleared {
         })
     }
 
-    pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), String> {
+    pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), StorageError> {
         let epochs = [self.gained_for, self.lost_since];
         let bytes = epochs.map(|epoch| epoch.0.to_be_bytes()).concat();
-        world.persist_blob(CLEARED_BLOB, Bytes::from(bytes)).await
+        let persisted = world.persist_blob(CLEANUP_BLOB, Bytes::from(bytes)).await;
+        persisted.map_err(StorageError::PersistBlob)
     }
 }
 
 impl<W: World> LocalReplica<W> {
     /// Deletes this node's old data in the ranges that it gains. Called before `metadata` is published
     /// (**MO1**).
-    pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), String> {
+    pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), StorageError> {
         let known = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
-            self.inner().registers.ranges_have_moved(self).await?;
+            let persisted = self.inner().registers.ranges_have_moved(self).await;
+            persisted.map_err(StorageError::PersistBlob)?;
         }
         let Some(movement) = &metadata.movement else {
             return Ok(());
         };
-        let cleared = Cleared::load(self.world())?;
+        let cleared = CleanupState::load(self.world())?;
         if cleared.gained_for == movement.id {
             return Ok(());
         }
@@ -62,7 +69,7 @@ impl<W: World> LocalReplica<W> {
             self.clear(gained).await?;
             self.inner().counter_listener.ranges_cleared(self.world());
         }
-        let cleared = Cleared {
+        let cleared = CleanupState {
             gained_for: movement.id,
             ..cleared
         };
@@ -73,13 +80,13 @@ impl<W: World> LocalReplica<W> {
     pub(crate) async fn clear(
         &self,
         ranges: BTreeMap<TableId, Vec<TokenRange>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), StorageError> {
         self.remove_watermarks(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
             match self.engine().clear(table, ranges).await {
                 // The table was dropped, so there is nothing to delete.
                 Ok(()) | Err(EngineError::UnknownTable(_)) => Ok(()),
-                Err(failure) => Err(failure.to_string()),
+                Err(failure) => Err(StorageError::Engine(failure)),
             }
         });
         try_join_all(cleared).await.map(drop)
@@ -88,6 +95,9 @@ impl<W: World> LocalReplica<W> {
 
 impl<W: World> MetadataListener for LocalReplica<W> {
     fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(self.clear_gained(metadata))
+        Box::pin(
+            self.clear_gained(metadata)
+                .map_err(|error| error.to_string()),
+        )
     }
 }

@@ -4,6 +4,7 @@
 //! [`RepairWatermarks`] has the rules, and `services/repair/session.rs` compares the replicas.
 
 use super::LocalReplica;
+use super::storage_error::StorageError;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use arc_swap::ArcSwap;
@@ -35,9 +36,9 @@ pub(crate) struct RepairState {
 }
 
 impl RepairState {
-    pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, String> {
+    pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, StorageError> {
         let delay_secs = u32::try_from(delay.as_secs()).unwrap_or(u32::MAX);
-        let stored = world.load_blob(BLOB)?;
+        let stored = world.load_blob(BLOB).map_err(StorageError::LoadBlob)?;
         let watermarks = stored.and_then(|bytes| RepairWatermarks::decode(delay_secs, &bytes));
         Ok(Self {
             watermarks: ArcSwap::from_pointee(
@@ -105,13 +106,14 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Persists the watermarks, so that this node never accepts a late write whose tombstone it has purged.
-    pub(crate) async fn persist_watermarks(&self) -> Result<(), String> {
+    pub(crate) async fn persist_watermarks(&self) -> Result<(), StorageError> {
         let metadata = self.current_metadata();
         let repair_state = self.repair_state();
         repair_state
             .change(|watermarks| watermarks.retain(|table| metadata.table_by_id(table).is_some()));
         let bytes = repair_state.watermarks.load().encode();
-        self.world().persist_blob(BLOB, bytes.into()).await
+        let persisted = self.world().persist_blob(BLOB, bytes.into()).await;
+        persisted.map_err(StorageError::PersistBlob)
     }
 
     /// Like [`Self::persist_watermarks`], but after a delay that batches the changes. A node that lost its
@@ -129,7 +131,7 @@ impl<W: World> LocalReplica<W> {
             replica.world().sleep(replica.config().purge_delay / 2).await;
             replica.repair_state().is_persist_scheduled.store(false, Ordering::Relaxed);
             if let Err(why) = replica.persist_watermarks().await {
-                tracing::warn!(why, "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
+                tracing::warn!(why = why.to_string(), "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
             }
         });
     }
@@ -153,7 +155,7 @@ impl<W: World> LocalReplica<W> {
     pub(crate) async fn remove_watermarks(
         &self,
         ranges: &BTreeMap<TableId, Vec<TokenRange>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), StorageError> {
         self.repair_state().change(|watermarks| {
             for (table, ranges) in ranges {
                 watermarks.remove(*table, ranges);

@@ -7,6 +7,7 @@
 //!   be covered by tombstones that every replica has purged.
 //! * **MO2** Streaming is only an optimization: streamed data does not count until it has been repaired.
 
+mod error;
 mod guard;
 mod layout;
 mod liveness;
@@ -22,9 +23,11 @@ use crate::coordinator::hints::HintStore;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
-use crate::replica::cleanup::Cleared;
+use crate::replica::cleanup::CleanupState;
+use crate::replica::storage_error::StorageError;
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use error::MovementError;
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::{
@@ -152,18 +155,21 @@ impl<W: World> MovementService<W> {
                 let assignment =
                     takeovers.next_assignment(&metadata, self.me(), &liveness::view(&self));
                 let Some(assignment) = assignment else {
-                    let look_again = pin!(self.world().sleep(RETRY_PAUSE));
-                    select(moved, look_again).await;
+                    let retry = pin!(self.world().sleep(RETRY_PAUSE));
+                    select(moved, retry).await;
                     continue;
                 };
-                self.take_part(&metadata, movement, assignment).await
+                self.perform_step(&metadata, movement, assignment).await
             } else {
                 takeovers = Takeovers::default();
                 self.clean_up_lost_ranges().await
             };
             match done {
                 Err(why) => {
-                    tracing::warn!(why, "a step of the range movement failed; will retry");
+                    tracing::warn!(
+                        why = why.to_string(),
+                        "a step of the range movement failed; will retry"
+                    );
                     self.world().sleep(RETRY_PAUSE).await;
                 }
                 Ok(()) if metadata.movement.is_none() => moved.await,
@@ -211,15 +217,15 @@ impl<W: World> MovementService<W> {
     }
 
     /// Logs and gossips why a table's data cannot move, and pauses before the retry.
-    async fn report_failure(&self, table: &TableSchema, why: &str) {
-        let table = table.full_name();
+    async fn report_failure(&self, table: &TableSchema, error: &MovementError) {
+        let (table, why) = (table.full_name(), error.to_string());
         tracing::warn!(
             table,
             why,
             "failed to stream or repair a moving range; will retry"
         );
         self.progress_tracker()
-            .note_obstacle(&format!("{table}: {why}"));
+            .report_obstacle(&format!("{table}: {why}"));
         self.world().sleep(RETRY_PAUSE).await;
     }
 
@@ -268,12 +274,12 @@ impl<W: World> MovementService<W> {
     }
 
     /// Performs the part of `host` in the current step. If `yields` is set, stops when `host` comes up.
-    async fn take_part(
+    async fn perform_step(
         &self,
         metadata: &Metadata,
         movement: &Movement,
         Assignment { host, yields }: Assignment,
-    ) -> Result<(), String> {
+    ) -> Result<(), MovementError> {
         let (movement, step) = (movement.id, movement.step);
         tracing::info!(
             movement = movement.0,
@@ -282,7 +288,7 @@ impl<W: World> MovementService<W> {
         );
         let mut ranges = metadata.assigned_ranges(step, host);
         if step == MovementStep::Copying {
-            let done = self.progress_tracker().copied_before(movement);
+            let done = self.progress_tracker().streamed_ranges(movement);
             ranges.retain(|(table, range)| !done.contains(&(table.id, *range)));
         }
         self.progress_tracker()
@@ -290,10 +296,11 @@ impl<W: World> MovementService<W> {
         let parts = ranges.into_iter().map(|(table, range)| async move {
             match step {
                 MovementStep::Copying => {
-                    self.copy_range(movement, &table, range).await?;
+                    self.stream_range(movement, &table, range).await?;
                     self.progress_tracker()
-                        .range_is_copied(movement, (table.id, range))
-                        .await
+                        .record_streamed_range(movement, (table.id, range))
+                        .await?;
+                    Ok(())
                 }
                 MovementStep::Settling => self.repair_moved_range(movement, &table, range).await,
             }
@@ -302,7 +309,7 @@ impl<W: World> MovementService<W> {
         let done = stream::iter(parts)
             .buffer_unordered(RANGES_AT_ONCE)
             .try_collect::<()>();
-        let relieved = async {
+        let host_returned = async {
             if !yields {
                 pending::<()>().await;
             }
@@ -310,7 +317,7 @@ impl<W: World> MovementService<W> {
                 self.world().sleep(RETRY_PAUSE).await;
             }
         };
-        let done = match select(pin!(done), pin!(relieved)).await {
+        let done = match select(pin!(done), pin!(host_returned)).await {
             Either::Left((done, _)) => Some(done),
             Either::Right(_) => None,
         };
@@ -342,28 +349,27 @@ impl<W: World> MovementService<W> {
         (movement, step): (Epoch, MovementStep),
         table: &TableSchema,
         range: TokenRange,
-    ) -> Result<Option<(Arc<Metadata>, ReplicaSet)>, String> {
+    ) -> Result<Option<(Arc<Metadata>, ReplicaSet)>, MovementError> {
         let metadata = self.current_metadata();
         let present = metadata.movement.as_ref().map(|one| (one.id, one.step));
         if present != Some((movement, step)) {
-            return Err("the range movement has advanced or ended without this node".to_owned());
+            return Err(MovementError::StepEnded);
         }
         if metadata.table_by_id(table.id).is_none() {
             return Ok(None);
         }
-        let keyspace = metadata.keyspace(&table.keyspace);
-        let keyspace = keyspace.map_err(|missing| missing.to_string())?;
+        let keyspace = metadata.keyspace(&table.keyspace)?;
         let set = metadata.replicas(keyspace, range.end());
         Ok(Some((metadata, set)))
     }
 
     /// Streams a range from any of its replicas, retrying as often as necessary.
-    async fn copy_range(
+    async fn stream_range(
         &self,
         movement: Epoch,
         table: &TableSchema,
         range: TokenRange,
-    ) -> Result<(), String> {
+    ) -> Result<(), MovementError> {
         let mut after = None;
         let step = (movement, MovementStep::Copying);
         while let Some((metadata, set)) = self.moving(step, table, range)? {
@@ -379,10 +385,10 @@ impl<W: World> MovementService<W> {
                 // All replicas are dead, so there is no data to stream.
                 return Ok(());
             }
-            let place = (table.id, metadata.epoch);
-            match self.copy_page(&set, place, range, after.clone()).await {
+            let planned = (table.id, metadata.epoch);
+            match self.stream_page(&set, planned, range, after.clone()).await {
                 Ok(None) => return Ok(()),
-                Ok(place) => after = place,
+                Ok(position) => after = position,
                 Err(why) => self.report_failure(table, &why).await,
             }
         }
@@ -390,19 +396,19 @@ impl<W: World> MovementService<W> {
     }
 
     /// Streams the next page, and returns the position at which it ended.
-    async fn copy_page(
+    async fn stream_page(
         &self,
         set: &ReplicaSet,
         (table, epoch): (TableId, Epoch),
         range: TokenRange,
         after: Option<Position>,
-    ) -> Result<Option<Position>, String> {
+    ) -> Result<Option<Position>, MovementError> {
         let now = self.expiry_time();
         let command = ReadCommand {
             after,
             ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, PAGE_BYTES)
         };
-        let page = self.copied_page(&set.natural, &command).await?;
+        let page = self.read_page(&set.natural, &command).await?;
         let bytes = page.bytes();
         let pieces = |copied| self.split_mutation(Mutation::of_copy(table, epoch, copied));
         let pieces: Vec<Mutation> = page.partitions.into_iter().flat_map(pieces).collect();
@@ -412,19 +418,23 @@ impl<W: World> MovementService<W> {
         // Leave room in the commit log's queue for clients' writes.
         let written = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
         let written = written.try_collect::<()>().await;
-        written.map_err(|failure| failure.to_string())?;
-        self.progress_tracker()
-            .note_page(table, range, [&command.after, &page.stopped_at], bytes);
+        written.map_err(StorageError::Engine)?;
+        self.progress_tracker().record_page(
+            table,
+            range,
+            [&command.after, &page.stopped_at],
+            bytes,
+        );
         Ok(page.stopped_at)
     }
 
     /// Reads a page from the first replica that replies.
-    async fn copied_page(
+    async fn read_page(
         &self,
         sources: &[Arc<Replica>],
         command: &ReadCommand,
-    ) -> Result<DataReply, String> {
-        let mut failed = "no replica that holds the range is up".to_owned();
+    ) -> Result<DataReply, MovementError> {
+        let mut failed = MovementError::NoSource;
         let is_up = self.liveness_check();
         for source in sources.iter().filter(|source| is_up(source.host_id)) {
             let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
@@ -434,7 +444,9 @@ impl<W: World> MovementService<W> {
                 .await
             {
                 Ok(page) => return Ok(page),
-                Err(failure) => failed = self.name_peer_in(source.host_id, failure).message,
+                Err(failure) => {
+                    failed = MovementError::Replica(self.name_peer_in(source.host_id, failure));
+                }
             }
         }
         Err(failed)
@@ -446,7 +458,7 @@ impl<W: World> MovementService<W> {
         movement: Epoch,
         table: &TableSchema,
         range: TokenRange,
-    ) -> Result<(), String> {
+    ) -> Result<(), MovementError> {
         let step = (movement, MovementStep::Settling);
         let mut left = Some(range);
         while left.is_some()
@@ -472,7 +484,7 @@ impl<W: World> MovementService<W> {
                         trigger: RepairTrigger::PostStreaming,
                     };
                     let compared = session.repair_around_corruption(&mut left, may_skip).await;
-                    compared.map_err(|failure| failure.message)
+                    compared.map_err(MovementError::Replica)
                 }
                 Err(why) => Err(why),
             };
@@ -488,21 +500,19 @@ impl<W: World> MovementService<W> {
         &self,
         metadata: &Metadata,
         set: &ReplicaSet,
-    ) -> Result<Vec<HostId>, String> {
+    ) -> Result<Vec<HostId>, MovementError> {
         let hosts = metadata.repair_participants(set, &liveness::view(self), DOWN_NODE_TIMEOUT);
         hosts.map_err(|missing| match missing {
-            MissingParticipants::Majority(datacenter) => format!(
-                "waiting for a majority of the replicas in datacenter {datacenter} to be up"
-            ),
-            MissingParticipants::Node(host) => {
-                format!("waiting for node {} to be up", self.named(host))
-            }
+            MissingParticipants::Majority(datacenter) => MovementError::NoMajority { datacenter },
+            MissingParticipants::Node(host) => MovementError::NodeDown {
+                name: self.named(host),
+            },
         })
     }
 
     /// Deletes the data of ranges that this node no longer replicates, to free disk space.
-    async fn clean_up_lost_ranges(&self) -> Result<(), String> {
-        let cleared = Cleared::load(self.world())?;
+    async fn clean_up_lost_ranges(&self) -> Result<(), MovementError> {
+        let cleared = CleanupState::load(self.world())?;
         if cleared.lost_since == self.current_metadata().layout.changed {
             return Ok(());
         }
@@ -516,13 +526,13 @@ impl<W: World> MovementService<W> {
             }
             let lost = metadata.ranges_not_on(service.me());
             service.replica().clear(lost).await?;
-            let cleared = Cleared {
+            let cleared = CleanupState {
                 lost_since: metadata.layout.changed,
-                ..Cleared::load(service.world())?
+                ..CleanupState::load(service.world())?
             };
             cleared.persist(service.world()).await
         });
-        done.await.unwrap_or(Ok(()))
+        Ok(done.await.unwrap_or(Ok(()))?)
     }
 }
 

@@ -6,6 +6,7 @@
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::replica::storage_error::StorageError;
 use bytes::Bytes;
 use quorate_data::Position;
 use quorate_gossip::ApplicationState;
@@ -39,26 +40,23 @@ pub struct CopyProgress {
 
 /// The progress of each table in the current step.
 #[derive(Debug, Default)]
-pub(crate) struct Copied(Mutex<Tables>);
-
-#[derive(Debug, Default)]
-struct Tables {
+struct StepProgress {
     begun: Monotonic,
-    told: Monotonic,
-    kept: Monotonic,
+    gossiped_at: Monotonic,
+    persisted_at: Monotonic,
     done: BTreeSet<(TableId, TokenRange)>,
-    tables: BTreeMap<TableId, TableCopy>,
+    tables: BTreeMap<TableId, TableProgress>,
 }
 
 /// The fractions of the ring that are wanted and done, and the bytes processed.
 #[derive(Debug, Default)]
-struct TableCopy {
+struct TableProgress {
     wanted: f64,
     done: f64,
     bytes: u64,
 }
 
-impl Tables {
+impl StepProgress {
     fn progress(&self, now: Monotonic) -> CopyProgress {
         let begun = self.tables.values().filter(|table| table.done > 0.0);
         let total = begun.map(|table| table.bytes as f64 * (table.wanted / table.done).max(1.0));
@@ -101,7 +99,7 @@ pub(crate) struct ProgressTracker<W: World>(Arc<ProgressTrackerInner<W>>);
 
 struct ProgressTrackerInner<W: World> {
     context: NodeContext<W>,
-    copied: Copied,
+    step: Mutex<StepProgress>,
 }
 
 impl<W: World> Deref for ProgressTracker<W> {
@@ -116,7 +114,7 @@ impl<W: World> ProgressTracker<W> {
     pub(crate) fn new(context: &NodeContext<W>) -> Self {
         Self(Arc::new(ProgressTrackerInner {
             context: context.clone(),
-            copied: Copied::default(),
+            step: Mutex::default(),
         }))
     }
 
@@ -126,27 +124,27 @@ impl<W: World> ProgressTracker<W> {
 
     /// Starts tracking a step that streams or repairs these ranges.
     pub(super) fn begin_step(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
-        let mut copied = lock(&self.inner().copied.0);
-        *copied = Tables {
+        let mut step = lock(&self.inner().step);
+        *step = StepProgress {
             begun: self.now(),
-            told: self.now(),
-            kept: self.now(),
-            done: std::mem::take(&mut copied.done),
+            gossiped_at: self.now(),
+            persisted_at: self.now(),
+            done: std::mem::take(&mut step.done),
             tables: BTreeMap::new(),
         };
         for (table, range) in ranges {
-            copied.tables.entry(table).or_default().wanted += range.fraction();
+            step.tables.entry(table).or_default().wanted += range.fraction();
         }
     }
 
     /// Gossips a failure. It is shown until the next progress report.
-    pub(super) fn note_obstacle(&self, obstacle: &str) {
+    pub(super) fn report_obstacle(&self, obstacle: &str) {
         let progress = {
-            let mut copied = lock(&self.inner().copied.0);
-            copied.told = self.now();
+            let mut step = lock(&self.inner().step);
+            step.gossiped_at = self.now();
             CopyProgress {
                 obstacle: obstacle.chars().take(OBSTACLE_CHARS_MAX).collect(),
-                ..copied.progress(self.now())
+                ..step.progress(self.now())
             }
         };
         self.gossip()
@@ -154,7 +152,7 @@ impl<W: World> ProgressTracker<W> {
     }
 
     /// Records a finished page between two positions. `None` stands for the start or the end of the range.
-    pub(crate) fn note_page(
+    pub(crate) fn record_page(
         &self,
         table: TableId,
         range: TokenRange,
@@ -166,18 +164,18 @@ impl<W: World> ProgressTracker<W> {
             .map_or(range.start(), |from| from.token.value());
         let part = TokenRange::new(from, to.as_ref().map_or(range.end(), |to| to.token));
         let now = self.now();
-        let news = {
-            let mut copied = lock(&self.inner().copied.0);
-            let one = copied.tables.entry(table).or_default();
+        let due = {
+            let mut step = lock(&self.inner().step);
+            let one = step.tables.entry(table).or_default();
             one.done += part.map_or(0.0, TokenRange::fraction);
             one.bytes += bytes as u64;
-            let is_due = now.since(copied.told) >= REPORT_INTERVAL;
+            let is_due = now.since(step.gossiped_at) >= REPORT_INTERVAL;
             is_due.then(|| {
-                copied.told = now;
-                copied.progress(now)
+                step.gossiped_at = now;
+                step.progress(now)
             })
         };
-        if let Some(progress) = news {
+        if let Some(progress) = due {
             self.gossip()
                 .set(ApplicationState::Copying, progress.to_text());
         }
@@ -185,37 +183,38 @@ impl<W: World> ProgressTracker<W> {
 
     /// Returns the ranges that an earlier run or attempt has streamed for a movement. Their rows are durable
     /// in the commit log.
-    pub(super) fn copied_before(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
-        let kept = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
+    pub(super) fn streamed_ranges(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
+        let stored = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
             tracing::warn!(
                 why,
                 "failed to load the saved streaming progress; streaming restarts from the beginning"
             );
             None
         });
-        let done = kept.and_then(|bytes| decode(movement, &bytes));
+        let done = stored.and_then(|bytes| decode(movement, &bytes));
         let done = done.unwrap_or_default();
-        lock(&self.inner().copied.0).done.clone_from(&done);
+        lock(&self.inner().step).done.clone_from(&done);
         done
     }
 
     /// Records that a range has been streamed completely.
-    pub(super) async fn range_is_copied(
+    pub(super) async fn record_streamed_range(
         &self,
         movement: Epoch,
         range: (TableId, TokenRange),
-    ) -> Result<(), String> {
+    ) -> Result<(), StorageError> {
         let now = self.now();
         let bytes = {
-            let mut copied = lock(&self.inner().copied.0);
-            copied.done.insert(range);
-            if now.since(copied.kept) < REPORT_INTERVAL {
+            let mut step = lock(&self.inner().step);
+            step.done.insert(range);
+            if now.since(step.persisted_at) < REPORT_INTERVAL {
                 return Ok(());
             }
-            copied.kept = now;
-            encode(movement, &copied.done)
+            step.persisted_at = now;
+            encode(movement, &step.done)
         };
-        self.world().persist_blob(COPIED_BLOB, bytes).await
+        let persisted = self.world().persist_blob(COPIED_BLOB, bytes).await;
+        persisted.map_err(StorageError::PersistBlob)
     }
 
     /// Stops tracking a step that has finished or was abandoned.
@@ -266,7 +265,7 @@ mod tests {
 
     #[test]
     fn remaining_bytes_are_estimated_from_copied_bytes() {
-        let copy = |wanted, done, bytes| TableCopy {
+        let copy = |wanted, done, bytes| TableProgress {
             wanted,
             done,
             bytes,
@@ -277,9 +276,9 @@ mod tests {
             copy(0.5, 0.0, 0),
         ];
         let tables = (1..).map(|id| TableId(Uuid::from_u128(id))).zip(tables);
-        let tables = Tables {
+        let tables = StepProgress {
             tables: tables.collect(),
-            ..Tables::default()
+            ..StepProgress::default()
         };
         let progress = tables.progress(Monotonic::default().after(Duration::from_secs(10)));
         let expected = CopyProgress {

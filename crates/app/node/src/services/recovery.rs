@@ -8,6 +8,7 @@
 //!   writes after that watermark are kept. Older rows may have been deleted by tombstones that no longer exist.
 //! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges.
 
+mod error;
 mod sources;
 mod watermark;
 
@@ -17,14 +18,17 @@ use crate::context::fence::Cause;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::{MetadataService, VoteRecovery};
 use crate::replica::LocalReplica;
+use crate::replica::storage_error::StorageError;
 use crate::services::counters::CounterService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use error::RecoveryError;
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
 use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};
 use sources::Sources;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,7 +147,7 @@ impl<W: World> Recovery<W> {
             .recover_metadata_votes(&mut votes)
             .await
         {
-            self.wait(&reason).await;
+            self.wait(reason).await;
         }
         service.fence().restore_votes(attempt);
         let tables = service.tables("", "").into_iter().map(|table| table.id);
@@ -177,7 +181,7 @@ impl<W: World> Recovery<W> {
 
     async fn persist_fence(&mut self) {
         while let Err(reason) = self.service.fence().persist(self.service.world()).await {
-            self.wait(&reason).await;
+            self.wait(reason).await;
         }
     }
 
@@ -219,20 +223,19 @@ impl<W: World> Recovery<W> {
             }
             pending.retain(|_, ranges| !ranges.is_empty());
             match obstacle {
-                Some(reason) => self.wait(&reason).await,
+                Some(reason) => self.wait(reason).await,
                 None => return,
             }
         }
     }
 
-    async fn discard(&self, table: TableId) -> Result<(), String> {
+    async fn discard(&self, table: TableId) -> Result<(), RecoveryError> {
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
         self.service
             .replica()
             .remove_watermarks(&everything)
             .await?;
-        let discarded = self.service.engine().discard(table).await;
-        discarded.map_err(|error| error.to_string())
+        Ok(self.service.engine().discard(table).await?)
     }
 
     /// Repairs a range. After a failure, `left` holds the part that remains.
@@ -240,7 +243,7 @@ impl<W: World> Recovery<W> {
         &self,
         table: TableId,
         left: &mut Option<TokenRange>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecoveryError> {
         while let Some(rest) = *left {
             let metadata = self.service.current_metadata();
             let Some((part, set)) = first_part(&metadata, table, rest) else {
@@ -254,10 +257,9 @@ impl<W: World> Recovery<W> {
                 let session = self.session(table, metadata.epoch, hosts);
                 watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
-                let compared = session
+                outcome = session
                     .repair_around_corruption(&mut left_of_part, |host| host != self.service.me())
                     .await;
-                outcome = compared.map_err(|failure| failure.message);
             }
             *left = remainder(rest, part, left_of_part);
             outcome?;
@@ -305,27 +307,8 @@ impl<W: World> Recovery<W> {
     /// Makes the repair durable, invalidates what depended on the lost writes, and lifts the fence.
     async fn finish(&mut self, attempt: u64) {
         let service = self.service.clone();
-        let persist = async || {
-            service
-                .engine()
-                .flush(None)
-                .await
-                .map_err(|error| error.to_string())?;
-            service
-                .replica()
-                .registers()
-                .assume_lost_promises(service.replica())
-                .await?;
-            let generation = service
-                .generation_of(service.me())
-                .unwrap_or(Generation::NONE);
-            service
-                .fence()
-                .persist_recovery(service.world(), generation, attempt)
-                .await
-        };
-        while let Err(reason) = persist().await {
-            self.wait(&reason).await;
+        while let Err(reason) = self.persist_recovery(attempt).await {
+            self.wait(reason).await;
         }
         service
             .counter_service()
@@ -333,6 +316,20 @@ impl<W: World> Recovery<W> {
             .assume_lost_writes(service.world());
         service.fence().lift(attempt);
         service.gossiper().publish_conditions();
+    }
+
+    async fn persist_recovery(&self, attempt: u64) -> Result<(), StorageError> {
+        let (service, replica) = (&self.service, self.service.replica());
+        service.engine().flush(None).await?;
+        let promised = replica.registers().assume_lost_promises(replica).await;
+        promised.map_err(StorageError::PersistBlob)?;
+        let generation = service
+            .generation_of(service.me())
+            .unwrap_or(Generation::NONE);
+        let recorded = service
+            .fence()
+            .persist_recovery(service.world(), generation, attempt);
+        recorded.await.map_err(StorageError::PersistBlob)
     }
 
     fn ranges_of(&self, table: TableId) -> Vec<TokenRange> {
@@ -357,7 +354,7 @@ impl<W: World> Recovery<W> {
         })
     }
 
-    async fn wait(&mut self, reason: &str) {
+    async fn wait(&mut self, reason: impl Display) {
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
         self.service.log_wait(&mut self.last_logged, message);
         self.service.world().sleep(RETRY_PAUSE).await;

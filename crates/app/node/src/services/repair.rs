@@ -6,7 +6,7 @@
 pub(crate) mod session;
 mod status;
 
-pub use status::RepairStatus;
+pub(crate) use status::RepairStatus;
 
 use crate::World;
 use crate::context::NodeContext;

@@ -95,7 +95,7 @@ impl<W: World> TombstoneGc<W> {
         self.replica()
             .persist_watermarks()
             .await
-            .map_err(EngineError::Io)
+            .map_err(|error| EngineError::Io(error.to_string()))
     }
 
     /// Runs tombstone GC on a table on this node, and then compacts the table.

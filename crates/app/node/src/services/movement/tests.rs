@@ -145,7 +145,7 @@ fn no_node_takes_over_for_a_node_that_is_up_again() {
         cluster.set_up(2, false);
         // No repair can finish.
         cluster.silence(3, true);
-        let mut part = Box::pin(node.movements().take_part(
+        let mut part = Box::pin(node.movements().perform_step(
             &metadata,
             &settling,
             Assignment {

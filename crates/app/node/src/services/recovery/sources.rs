@@ -1,5 +1,6 @@
 //! Chooses the replicas that a range is repaired from.
 
+use super::error::RecoveryError;
 use crate::context::NodeContext;
 use crate::context::sources::{is_reachable, source_of};
 use crate::{Condition, World};
@@ -19,7 +20,7 @@ impl<'a, W: World> Sources<'a, W> {
     }
 
     /// Returns the replicas to compare with, or the reason to wait. Fenced ones are used only if necessary.
-    pub(super) fn choose(&self) -> Result<Vec<HostId>, String> {
+    pub(super) fn choose(&self) -> Result<Vec<HostId>, RecoveryError> {
         let classify = |host| source_of(self.context, host);
         let sources: Vec<(HostId, Source)> =
             self.others().map(|host| (host, classify(host))).collect();
@@ -40,9 +41,10 @@ impl<'a, W: World> Sources<'a, W> {
                 having(Source::Incomplete).filter(|host| is_reachable(self.context, *host));
             Ok(having(Source::Healthy).chain(fenced).collect())
         } else {
-            Err(self
+            let message = self
                 .context
-                .waiting_for_sources(having(Source::Unreachable)))
+                .waiting_for_sources(having(Source::Unreachable));
+            Err(RecoveryError::SourcesUnreachable(message))
         }
     }
 

@@ -1,5 +1,6 @@
 //! Removes the rows of a restored replica whose tombstones the other replicas may have purged (**RC2**).
 
+use super::error::RecoveryError;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::watermarks::to_message;
@@ -21,10 +22,9 @@ const WRITES_AT_ONCE: usize = 64;
 pub(super) async fn adopt<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
-) -> Result<(), String> {
+) -> Result<(), RecoveryError> {
     let comparer = session.comparer;
-    let states = session.ask_about(range, RangeCommand::Look).await;
-    let states = states.map_err(|failure| failure.message)?;
+    let states = session.ask_about(range, RangeCommand::Look).await?;
     let watermarks = session
         .hosts
         .iter()
@@ -46,14 +46,12 @@ pub(super) async fn adopt<W: World>(
                 send_recent_writes(session, range, keeper, newest.purge_before_secs).await;
             match handed_over {
                 // The rest of a corrupt range is unreadable either way.
-                Err(failure) if !failure.is_corruption() => return Err(failure.message),
+                Err(failure) if !failure.is_corruption() => return Err(failure.into()),
                 _ => clear(session, range, newest).await?,
             }
         } else if comparer.is_fenced(host) {
-            return Err(format!(
-                "waiting for {} to discard outdated rows",
-                comparer.named(host)
-            ));
+            let name = comparer.named(host);
+            return Err(RecoveryError::SourceOutdated { name });
         }
     }
     Ok(())
@@ -132,7 +130,7 @@ async fn clear<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
     newest: WatermarkReport,
-) -> Result<(), String> {
+) -> Result<(), RecoveryError> {
     let (node, table) = (session.comparer, session.table);
     node.replica()
         .clear(BTreeMap::from([(table, vec![range])]))
@@ -149,5 +147,5 @@ async fn clear<W: World>(
         .replica()
         .state_of_range((table, session.epoch), range, note)
         .await;
-    noted.map(drop).map_err(|failure| failure.message)
+    noted.map(drop).map_err(RecoveryError::Replica)
 }

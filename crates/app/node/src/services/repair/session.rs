@@ -275,7 +275,7 @@ impl<W: World> RepairSession<'_, W> {
                     let page = [&command.after, &stopped_at];
                     self.comparer
                         .progress_tracker()
-                        .note_page(self.table, range, page, own.bytes);
+                        .record_page(self.table, range, page, own.bytes);
                     self.comparer.wait_while_paused().await;
                 }
             }

@@ -1,0 +1,25 @@
+//! The failures of this node's part in a range movement. All of them are logged and retried.
+
+use crate::context::peer_calls::PeerFailure;
+use crate::replica::storage_error::StorageError;
+use quorate_cluster::Missing;
+use std::sync::Arc;
+
+/// The reason why streaming, post-streaming repair or cleanup cannot proceed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum MovementError {
+    #[error("the range movement has advanced or ended without this node")]
+    StepEnded,
+    #[error("no replica that holds the range is up")]
+    NoSource,
+    #[error("waiting for a majority of the replicas in datacenter {datacenter} to be up")]
+    NoMajority { datacenter: Arc<str> },
+    #[error("waiting for node {name} to be up")]
+    NodeDown { name: String },
+    #[error("{}", .0.message)]
+    Replica(PeerFailure),
+    #[error(transparent)]
+    Schema(#[from] Missing),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}

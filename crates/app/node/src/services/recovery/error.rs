@@ -1,0 +1,28 @@
+//! The reasons why a fenced node cannot repair itself yet. All of them are logged and retried.
+
+use crate::context::peer_calls::PeerFailure;
+use crate::replica::storage_error::StorageError;
+use quorate_engine::EngineError;
+
+/// The failure of a step of recovery.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RecoveryError {
+    /// Too few replicas are reachable (**RC1**). The text is that of `NodeContext::waiting_for_sources`.
+    #[error("{0}")]
+    SourcesUnreachable(String),
+    /// A fenced source still has rows whose tombstones may have been purged (**RC2**).
+    #[error("waiting for {name} to discard outdated rows")]
+    SourceOutdated { name: String },
+    #[error("{}", .0.message)]
+    Replica(PeerFailure),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl From<PeerFailure> for RecoveryError {
+    fn from(failure: PeerFailure) -> Self {
+        Self::Replica(failure)
+    }
+}
