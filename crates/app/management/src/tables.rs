@@ -137,7 +137,7 @@ impl<W: World> AdminApi<W> {
     ) -> Result<proto::RepairStatusResponse, AdminError> {
         let tables = self.tables(&request.keyspace, &request.table)?;
         let tables = tables.iter().map(|table| {
-            let known = self.node.equality(table);
+            let known = self.node.repair_status(table);
             proto::repair_status_response::Table {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),

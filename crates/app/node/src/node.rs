@@ -19,8 +19,8 @@ use crate::metrics::samples::Samples;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
 use crate::services::counters::Counters;
-use crate::services::movement::layout::{LayoutChange, MovementPlan};
-use crate::services::repair::{Equality, Repaired};
+use crate::services::movement::{LayoutChange, MovementPlan};
+use crate::services::repair::RepairStatus;
 use crate::services::tombstone_gc::CompactReport;
 use crate::{NodeConfig, World};
 use assembly::Services;
@@ -31,6 +31,7 @@ use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
     Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
+use quorate_repair::RepairTotals;
 use quorate_request::{
     Batch, Connected, Execute, Frontend, Login, Options, PreparedStatement, Response,
 };
@@ -195,7 +196,10 @@ impl<W: World> Node<W> {
     pub fn repair(
         &self,
         tables: &[Arc<TableSchema>],
-    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+    ) -> (
+        u64,
+        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
+    ) {
         self.0.data.repairer.repair(tables)
     }
 
@@ -203,13 +207,16 @@ impl<W: World> Node<W> {
     pub fn repair_with_views(
         &self,
         tables: &[Arc<TableSchema>],
-    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+    ) -> (
+        u64,
+        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
+    ) {
         self.0.data.repairer.repair_with_views(tables)
     }
 
     /// Returns the repair status of the ranges of a table that this node shares with other replicas.
-    pub fn equality(&self, table: &TableSchema) -> Equality {
-        self.0.data.repairer.equality(table)
+    pub fn repair_status(&self, table: &TableSchema) -> RepairStatus {
+        self.0.data.repairer.status(table)
     }
 
     /// Runs tombstone GC on a table on this node, and then compacts the table.

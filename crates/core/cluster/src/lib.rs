@@ -4,7 +4,8 @@
 //! and tables, the replicas of each token, and the permissions of each role. The state is a fold:
 //! [`Metadata::apply`] takes one [`Transformation`] and returns the next immutable [`Metadata`], or the reason for
 //! refusing it ([`Refused`]). The same transformations produce the same bytes on every node. Consensus, storage,
-//! transport, rows and liveness are handled elsewhere; the crate uses no clock or randomness.
+//! transport, rows and failure detection are handled elsewhere; the crate uses no clock or randomness.
+//! The [`Planner`] turns an operator's request into the transformation that starts a range movement.
 //!
 //! Start with [`Metadata`], then [`Transformation`], then [`TableSchema`] and [`ReplicaSet`].
 
@@ -23,7 +24,6 @@ mod node;
 mod options;
 mod placement;
 mod purge;
-mod replication;
 mod ring;
 mod role;
 mod routine;
@@ -35,7 +35,6 @@ mod transformation;
 mod user_types;
 mod view;
 mod warnings;
-mod watermarks;
 
 pub use allocation::{allocate_tokens, rebalanced};
 pub use authorization::Denied;
@@ -49,11 +48,14 @@ pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
 pub use metadata::{Metadata, Missing};
-pub use movement::{Access, LayoutEpochs, Movement, MovementStep, Place, Waiting};
+pub use movement::{
+    Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,
+    MovementPlan, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange,
+    Planner, SILENCE, Takeovers,
+};
 pub use node::{Node, NodeState};
 pub use options::{Property, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableOptions};
-pub use placement::Topology;
-pub use replication::ReplicationStrategy;
+pub use quorate_ring::ReplicationStrategy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};
 pub use role::{Login, Resource, Role, SaltedHash};
 pub use routine::{Routine, RoutineBody, RoutineKind, RoutineName, Routines};
@@ -68,4 +70,3 @@ pub use transformation::{
 };
 pub use user_types::UserTypes;
 pub use view::{View, ViewChange, ViewCondition, ViewDefinition, ViewTest};
-pub use watermarks::{RepairWatermark, RepairWatermarks};

@@ -14,11 +14,32 @@
 //! The pending layout is the ring without the leaving nodes, with the joining nodes and any new racks or tokens,
 //! together with the keyspaces' new replication strategies.
 //!
+//! The submodules hold the decisions that depend on liveness, which each node makes from its own [`LivenessView`]:
+//! whether a change may start ([`Planner`]), which replicas it needs, and who takes over for a node that is down
+//! ([`Takeovers`]).
+//!
 //! # Invariants
 //!
 //! * **MV1** Until the last step is over, every acknowledged write satisfies its level over the current replicas,
 //!   so a movement can be aborted at any moment.
 //! * **MV2** A node that knows that a step has begun serves no request that was planned before that step.
+
+mod estimate;
+mod liveness;
+mod participants;
+mod plan_error;
+mod planner;
+mod ranges;
+mod takeover;
+#[cfg(test)]
+mod tests;
+
+pub use estimate::{MovementPlan, NodePlan};
+pub use liveness::{LivenessView, SILENCE};
+pub use participants::MissingParticipants;
+pub use plan_error::PlanError;
+pub use planner::{LayoutChange, PlannedChange, Planner};
+pub use takeover::{Assignment, Takeovers};
 
 use crate::{
     Keyspace, Metadata, Node, NodeState, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy,
@@ -37,7 +58,7 @@ pub struct Movement {
     /// The pending strategy of each keyspace whose replication changes.
     pub replication: BTreeMap<String, ReplicationStrategy>,
     /// The pending rack and tokens of each existing node that moves.
-    pub places: BTreeMap<HostId, Place>,
+    pub positions: BTreeMap<HostId, NodePosition>,
     /// Nodes that will never return. Data that only they had is lost.
     pub dead: BTreeSet<HostId>,
     /// The nodes that have work in this step and have not reported its completion.
@@ -68,7 +89,7 @@ impl MovementStep {
 
 /// A node's position in its datacenter: its rack and tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct NodePosition {
     /// Its rack.
     pub rack: String,
     /// The ends of the ranges it owns.
@@ -77,7 +98,7 @@ pub struct Place {
 
 /// A node that is waiting to join with the next movement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
+pub struct PendingJoin {
     /// How many tokens it gets, unless it brings some.
     pub num_tokens: u32,
     /// The dead node whose tokens it gets.
@@ -202,20 +223,23 @@ impl Metadata {
                 NodeState::Joining | NodeState::Normal | NodeState::Left => {}
             }
         }
-        let places = self.movement.iter().flat_map(|movement| &movement.places);
-        for (host_id, place) in places {
+        let positions = self
+            .movement
+            .iter()
+            .flat_map(|movement| &movement.positions);
+        for (host_id, position) in positions {
             if let Some(node) = nodes.get_mut(host_id) {
-                node.rack.clone_from(&place.rack);
-                node.tokens.clone_from(&place.tokens);
+                node.rack.clone_from(&position.rack);
+                node.tokens.clone_from(&position.tokens);
             }
         }
         nodes
     }
 
     /// Returns whether the node is in this datacenter and rack, or will be when the current movement completes.
-    pub fn stands_in(&self, host_id: HostId, datacenter: &str, rack: &str) -> bool {
-        let place = |movement: &Movement| Some(movement.places.get(&host_id)?.rack == rack);
-        let will_be_in_rack = self.movement.as_ref().and_then(place);
+    pub fn is_in_rack(&self, host_id: HostId, datacenter: &str, rack: &str) -> bool {
+        let position = |movement: &Movement| Some(movement.positions.get(&host_id)?.rack == rack);
+        let will_be_in_rack = self.movement.as_ref().and_then(position);
         let node = self.nodes.get(&host_id);
         node.is_some_and(|node| {
             node.datacenter == datacenter && (node.rack == rack || will_be_in_rack == Some(true))

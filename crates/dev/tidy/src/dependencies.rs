@@ -17,9 +17,15 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-types", &[]),
     ("quorate-value", &[]),
     ("quorate-data", &["quorate-types", "quorate-value"]),
+    ("quorate-ring", &[]),
     (
         "quorate-cluster",
-        &["quorate-types", "quorate-value", "quorate-data"],
+        &[
+            "quorate-types",
+            "quorate-value",
+            "quorate-data",
+            "quorate-ring",
+        ],
     ),
     (
         "quorate-system",
@@ -43,6 +49,15 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-data",
             "quorate-cluster",
             "quorate-paxos",
+        ],
+    ),
+    (
+        "quorate-repair",
+        &[
+            "quorate-types",
+            "quorate-data",
+            "quorate-cluster",
+            "quorate-engine",
         ],
     ),
     ("quorate-cql", &["quorate-types"]),
@@ -99,7 +114,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "quorate-types",
             "quorate-value",
-            "quorate-cluster",
+            "quorate-ring",
             "quorate-proto",
             "quorate-net",
             "quorate-mock",

@@ -1,31 +1,31 @@
 //! Deletes the local data of ranges that this node gains or loses in a range movement.
 
 use super::LocalReplica;
+use super::storage_error::StorageError;
 use crate::World;
 use crate::membership::metadata_log::MetadataListener;
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use futures_util::future::{BoxFuture, try_join_all};
-use quorate_cluster::{Metadata, ReplicaSet};
+use quorate_cluster::Metadata;
 use quorate_engine::{Engine, EngineError};
-use quorate_types::{Epoch, HostId, TableId, TokenRange};
+use quorate_types::{Epoch, TableId, TokenRange};
 use std::collections::BTreeMap;
 
-/// The blob that stores [`Cleared`].
-const CLEARED_BLOB: &str = "movement";
+/// The blob that stores [`CleanupState`].
+const CLEANUP_BLOB: &str = "movement";
 
 /// The last movement whose gained ranges were cleared, and the last layout whose lost ranges were cleared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Cleared {
+pub(crate) struct CleanupState {
     pub(crate) gained_for: Epoch,
     pub(crate) lost_since: Epoch,
 }
 
-impl Cleared {
-    pub(crate) fn load<W: World>(world: &W) -> Result<Self, String> {
-        let bytes = world
-            .load_blob(CLEARED_BLOB)
-            .map_err(|error| error.to_string())?
-            .unwrap_or_default();
+impl CleanupState {
+    pub(crate) fn load<W: World>(world: &W) -> Result<Self, StorageError> {
+        let bytes = world.load_blob(CLEANUP_BLOB)?;
+        let bytes = bytes.unwrap_or_default();
         let (epochs, _) = bytes.as_chunks::<8>();
         let epoch = |at: usize| {
             let bytes = epochs.get(at).copied();
@@ -37,53 +37,17 @@ impl Cleared {
         })
     }
 
-    pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), String> {
+    pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), StorageError> {
         let epochs = [self.gained_for, self.lost_since];
         let bytes = epochs.map(|epoch| epoch.0.to_be_bytes()).concat();
-        world
-            .persist_blob(CLEARED_BLOB, Bytes::from(bytes))
-            .await
-            .map_err(|error| error.to_string())
+        Ok(world.persist_blob(CLEANUP_BLOB, Bytes::from(bytes)).await?)
     }
-}
-
-/// Returns, for each table, the ranges whose replica set satisfies `is_wanted`.
-pub(crate) fn ranges_of(
-    metadata: &Metadata,
-    is_wanted: impl Fn(&ReplicaSet) -> bool,
-) -> BTreeMap<TableId, Vec<TokenRange>> {
-    let keyspaces = metadata.keyspaces.values();
-    let of_keyspace = keyspaces.filter(|keyspace| !keyspace.tables.is_empty());
-    let mut ranges = BTreeMap::new();
-    for keyspace in of_keyspace {
-        let mut wanted: Vec<TokenRange> = Vec::new();
-        for (range, replicas) in metadata.replica_ranges(keyspace) {
-            if !is_wanted(&replicas) {
-                continue;
-            }
-            match wanted.last_mut() {
-                Some(last) if last.end().value() == range.start() => {
-                    *last = TokenRange::new(last.start(), range.end()).unwrap_or(range);
-                }
-                _ => wanted.push(range),
-            }
-        }
-        if !wanted.is_empty() {
-            let tables = keyspace.tables.values();
-            ranges.extend(tables.map(|table| (table.id, wanted.clone())));
-        }
-    }
-    ranges
-}
-
-fn gained_by(host: HostId, metadata: &Metadata) -> BTreeMap<TableId, Vec<TokenRange>> {
-    ranges_of(metadata, |set| set.gaining().any(|one| one.host_id == host))
 }
 
 impl<W: World> LocalReplica<W> {
     /// Deletes this node's old data in the ranges that it gains. Called before `metadata` is published
     /// (**MO1**).
-    pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), String> {
+    pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), StorageError> {
         let known = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
@@ -92,16 +56,16 @@ impl<W: World> LocalReplica<W> {
         let Some(movement) = &metadata.movement else {
             return Ok(());
         };
-        let cleared = Cleared::load(self.world())?;
+        let cleared = CleanupState::load(self.world())?;
         if cleared.gained_for == movement.id {
             return Ok(());
         }
-        let gained = gained_by(self.me(), metadata);
+        let gained = metadata.ranges_gained_by(self.me());
         if !gained.is_empty() {
             self.clear(gained).await?;
             self.inner().counter_listener.ranges_cleared(self.world());
         }
-        let cleared = Cleared {
+        let cleared = CleanupState {
             gained_for: movement.id,
             ..cleared
         };
@@ -112,13 +76,13 @@ impl<W: World> LocalReplica<W> {
     pub(crate) async fn clear(
         &self,
         ranges: BTreeMap<TableId, Vec<TokenRange>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), StorageError> {
         self.remove_watermarks(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
             match self.engine().clear(table, ranges).await {
                 // The table was dropped, so there is nothing to delete.
                 Ok(()) | Err(EngineError::UnknownTable(_)) => Ok(()),
-                Err(failure) => Err(failure.to_string()),
+                Err(failure) => Err(StorageError::Engine(failure)),
             }
         });
         try_join_all(cleared).await.map(drop)
@@ -127,6 +91,9 @@ impl<W: World> LocalReplica<W> {
 
 impl<W: World> MetadataListener for LocalReplica<W> {
     fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(self.clear_gained(metadata))
+        Box::pin(
+            self.clear_gained(metadata)
+                .map_err(|error| error.to_string()),
+        )
     }
 }

@@ -8,6 +8,7 @@
 //!   writes after that watermark are kept. Older rows may have been deleted by tombstones that no longer exist.
 //! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges.
 
+mod error;
 mod sources;
 mod watermark;
 
@@ -17,13 +18,17 @@ use crate::context::fence::Cause;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::{MetadataService, VoteRecovery};
 use crate::replica::LocalReplica;
+use crate::replica::storage_error::StorageError;
 use crate::services::counters::CounterService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use error::RecoveryError;
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
+use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};
 use sources::Sources;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,7 +147,7 @@ impl<W: World> Recovery<W> {
             .recover_metadata_votes(&mut votes)
             .await
         {
-            self.wait(&reason.to_string()).await;
+            self.wait(reason).await;
         }
         service.fence().restore_votes(attempt);
         let tables = service.tables("", "").into_iter().map(|table| table.id);
@@ -176,7 +181,7 @@ impl<W: World> Recovery<W> {
 
     async fn persist_fence(&mut self) {
         while let Err(reason) = self.service.fence().persist(self.service.world()).await {
-            self.wait(&reason.to_string()).await;
+            self.wait(reason).await;
         }
     }
 
@@ -218,20 +223,19 @@ impl<W: World> Recovery<W> {
             }
             pending.retain(|_, ranges| !ranges.is_empty());
             match obstacle {
-                Some(reason) => self.wait(&reason).await,
+                Some(reason) => self.wait(reason).await,
                 None => return,
             }
         }
     }
 
-    async fn discard(&self, table: TableId) -> Result<(), String> {
+    async fn discard(&self, table: TableId) -> Result<(), RecoveryError> {
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
         self.service
             .replica()
             .remove_watermarks(&everything)
             .await?;
-        let discarded = self.service.engine().discard(table).await;
-        discarded.map_err(|error| error.to_string())
+        Ok(self.service.engine().discard(table).await?)
     }
 
     /// Repairs a range. After a failure, `left` holds the part that remains.
@@ -239,16 +243,10 @@ impl<W: World> Recovery<W> {
         &self,
         table: TableId,
         left: &mut Option<TokenRange>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecoveryError> {
         while let Some(rest) = *left {
-            // The ring may have changed, so that the parts of the range have different replicas.
             let metadata = self.service.current_metadata();
-            let part = metadata
-                .ranges()
-                .into_iter()
-                .find_map(|part| part.intersection(rest));
-            let set = part.and_then(|part| metadata.replicas_in(table, part.end()));
-            let Some((part, set)) = part.zip(set) else {
+            let Some((part, set)) = first_part(&metadata, table, rest) else {
                 *left = None;
                 break;
             };
@@ -256,31 +254,24 @@ impl<W: World> Recovery<W> {
             let mut outcome = Ok(());
             if set.contains(self.service.me()) {
                 let hosts = Sources::of(&self.service, &set).choose()?;
-                let comparison = self.comparison(table, metadata.epoch, hosts);
-                watermark::adopt(&comparison, part).await?;
+                let session = self.session(table, metadata.epoch, hosts);
+                watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
-                let compared = comparison
+                outcome = session
                     .repair_around_corruption(&mut left_of_part, |host| host != self.service.me())
                     .await;
-                outcome = compared.map_err(|failure| failure.message);
             }
-            let done = left_of_part.map_or(part.end().value(), TokenRange::start);
-            *left = TokenRange::new(done, rest.end());
+            *left = remainder(rest, part, left_of_part);
             outcome?;
         }
         Ok(())
     }
 
-    /// Returns a comparison of this node, which comes first, with `others`.
-    fn comparison(
-        &self,
-        table: TableId,
-        epoch: Epoch,
-        others: Vec<HostId>,
-    ) -> RepairSession<'_, W> {
+    /// Returns a session that compares this node, which comes first, with `others`.
+    fn session(&self, table: TableId, epoch: Epoch, others: Vec<HostId>) -> RepairSession<'_, W> {
         let service = &self.service;
         RepairSession {
-            only_read: others
+            read_only: others
                 .iter()
                 .copied()
                 .filter(|host| service.is_full(*host))
@@ -302,9 +293,9 @@ impl<W: World> Recovery<W> {
                 return;
             };
             let others = Sources::of(&self.service, &set).healthy();
-            let mut comparison = self.comparison(table, metadata.epoch, others);
-            comparison.only_read.push(self.service.me());
-            if let Err(failure) = comparison.repair_readable_parts(range).await {
+            let mut session = self.session(table, metadata.epoch, others);
+            session.read_only.push(self.service.me());
+            if let Err(failure) = session.repair_readable_parts(range).await {
                 tracing::warn!(
                     error = failure.message,
                     "failed to copy the readable rows of a corrupt table"
@@ -316,28 +307,8 @@ impl<W: World> Recovery<W> {
     /// Makes the repair durable, invalidates what depended on the lost writes, and lifts the fence.
     async fn finish(&mut self, attempt: u64) {
         let service = self.service.clone();
-        let persist = async || {
-            service
-                .engine()
-                .flush(None)
-                .await
-                .map_err(|error| error.to_string())?;
-            service
-                .replica()
-                .registers()
-                .assume_lost_promises(service.replica())
-                .await?;
-            let generation = service
-                .generation_of(service.me())
-                .unwrap_or(Generation::NONE);
-            service
-                .fence()
-                .persist_recovery(service.world(), generation, attempt)
-                .await
-                .map_err(|error| error.to_string())
-        };
-        while let Err(reason) = persist().await {
-            self.wait(&reason).await;
+        while let Err(reason) = self.persist_recovery(attempt).await {
+            self.wait(reason).await;
         }
         service
             .counter_service()
@@ -345,6 +316,19 @@ impl<W: World> Recovery<W> {
             .assume_lost_writes(service.world());
         service.fence().lift(attempt);
         service.gossiper().publish_conditions();
+    }
+
+    async fn persist_recovery(&self, attempt: u64) -> Result<(), StorageError> {
+        let (service, replica) = (&self.service, self.service.replica());
+        service.engine().flush(None).await?;
+        replica.registers().assume_lost_promises(replica).await?;
+        let generation = service
+            .generation_of(service.me())
+            .unwrap_or(Generation::NONE);
+        let recorded = service
+            .fence()
+            .persist_recovery(service.world(), generation, attempt);
+        Ok(recorded.await?)
     }
 
     fn ranges_of(&self, table: TableId) -> Vec<TokenRange> {
@@ -369,7 +353,7 @@ impl<W: World> Recovery<W> {
         })
     }
 
-    async fn wait(&mut self, reason: &str) {
+    async fn wait(&mut self, reason: impl Display) {
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
         self.service.log_wait(&mut self.last_logged, message);
         self.service.world().sleep(RETRY_PAUSE).await;

@@ -67,16 +67,16 @@ fn a_write_does_not_count_when_a_movement_begins_while_it_is_made_durable() {
 fn post_streaming_repair_fails_if_a_replica_loses_power() {
     with_nodes(2, async |cluster| {
         let (table, node) = (cluster.create_table(2, DAY).id, cluster.node(1));
-        let comparison = RepairSession {
-            only_read: Vec::new(),
+        let session = RepairSession {
+            read_only: Vec::new(),
             comparer: node.comparer(),
             table,
             epoch: node.context().epoch(),
             hosts: vec![host(1), host(2)],
-            trigger: RepairTrigger::Settling,
+            trigger: RepairTrigger::PostStreaming,
         };
         let mut left = Some(TokenRange::FULL);
-        let mut compared = Box::pin(comparison.repair(&mut left, None));
+        let mut compared = Box::pin(session.repair(&mut left, None));
         assert!(compared.as_mut().now_or_never().is_none());
         cluster.sleep(RETRY_PAUSE).await;
         cluster.node(2).engine().lose_power(table);
@@ -109,15 +109,15 @@ fn paxos_state_is_repaired_when_a_page_ends_between_two_keys_of_one_token() {
             write_promise(&mut promised, None, ballot);
             node.replica().apply_here(promised.into()).await.unwrap();
         }
-        let comparison = RepairSession {
-            only_read: Vec::new(),
+        let session = RepairSession {
+            read_only: Vec::new(),
             comparer: node.comparer(),
             table,
             epoch: node.context().epoch(),
             hosts: vec![host(1), host(2)],
-            trigger: RepairTrigger::Settling,
+            trigger: RepairTrigger::PostStreaming,
         };
-        comparison
+        session
             .repair(&mut Some(TokenRange::FULL), None)
             .await
             .unwrap();
@@ -145,10 +145,14 @@ fn no_node_takes_over_for_a_node_that_is_up_again() {
         cluster.set_up(2, false);
         // No repair can finish.
         cluster.silence(3, true);
-        let mut part = Box::pin(
-            node.movements()
-                .take_part(&metadata, &settling, host(2), true),
-        );
+        let mut part = Box::pin(node.movements().perform_step(
+            &metadata,
+            &settling,
+            Assignment {
+                host: host(2),
+                yields: true,
+            },
+        ));
         assert!(part.as_mut().now_or_never().is_none());
         cluster.set_up(2, true);
         cluster.sleep(2 * RETRY_PAUSE).await;
@@ -191,40 +195,5 @@ fn truncate_does_not_bypass_a_datacenter() {
         cluster.set_up(4, false);
         let refused = cluster.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
         assert_eq!(refused.await.unwrap_err().name(), "Unavailable");
-    });
-}
-
-#[test]
-fn full_replicas_are_spared_if_the_gaining_one_preserves_majorities() {
-    with_nodes(3, async |cluster| {
-        let table = cluster.create_table(2, DAY).id;
-        let set = with_replicas(cluster, 3)
-            .replicas_in(table, Token::MAX)
-            .unwrap();
-        let all: Vec<HostId> = set.all().map(|one| one.host_id).collect();
-        let [first, second, gaining] = all[..] else {
-            panic!("{all:?}")
-        };
-        assert_eq!(spared(&set, &all, |host| host == first), [first]);
-        assert_eq!(spared(&set, &all, |host| host == gaining), []);
-        assert_eq!(spared(&set, &all, |host| host != gaining), [first, second]);
-    });
-}
-
-#[test]
-fn full_replicas_are_not_spared_if_a_quorum_write_could_end_up_on_a_minority() {
-    with_nodes(5, async |cluster| {
-        let table = cluster.create_table(5, DAY).id;
-        let set = with_replicas(cluster, 3)
-            .replicas_in(table, Token::MAX)
-            .unwrap();
-        let all: Vec<HostId> = set.all().map(|one| one.host_id).collect();
-        let mut spared_hosts: Vec<HostId> = set.losing().map(|one| one.host_id).collect();
-        assert_eq!(spared(&set, &all, |_| true), spared_hosts);
-
-        let staying = all[0];
-        spared_hosts = spared(&set, &all, |host| host == staying);
-        assert_eq!(spared_hosts, [staying], "the two others are a majority");
-        assert_eq!(spared(&set, &all[..2], |host| host == staying), []);
     });
 }

@@ -1,0 +1,23 @@
+//! The error of the operations that maintain a replica's watermarks and delete its ranges.
+
+use super::acceptor::CeilingError;
+use crate::context::fence::FenceError;
+use crate::context::world::BlobError;
+use quorate_engine::EngineError;
+
+/// A failure to read or change the local state of a range.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StorageError {
+    /// A small file could not be read or replaced.
+    #[error(transparent)]
+    Blob(#[from] BlobError),
+    /// The end of a recovery could not be recorded.
+    #[error(transparent)]
+    Fence(#[from] FenceError),
+    /// The upper bound on promised ballots could not be raised.
+    #[error(transparent)]
+    Ceiling(#[from] CeilingError),
+    /// The storage engine failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
