@@ -1,7 +1,7 @@
 //! Converts internode requests and replies to and from protobuf. Messages from peers are validated
 //! here, once.
 
-use crate::message::{PeerReply, PeerRequest, RangeCommand, RangeState, WatermarkMessage};
+use crate::message::{PeerReply, PeerRequest, RangeCommand, RangeState};
 use crate::proto;
 use bytes::Bytes;
 use proto::gossip::Message as GossipKind;
@@ -20,6 +20,7 @@ use quorate_gossip::{
     Progress, ProgressExchange, VersionedValue,
 };
 use quorate_paxos::{PrepareReply, ProposeReply, Reply, Request};
+use quorate_repair::WatermarkReport;
 use quorate_types::{
     Ballot, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token,
     TokenRange,
@@ -234,7 +235,7 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
     })
 }
 
-const fn proof_to_proto(proof: WatermarkMessage) -> proto::RangeProof {
+const fn proof_to_proto(proof: WatermarkReport) -> proto::RangeProof {
     proto::RangeProof {
         purge_before_secs: proof.purge_before_secs,
         age_secs: proof.age_secs,
@@ -242,8 +243,8 @@ const fn proof_to_proto(proof: WatermarkMessage) -> proto::RangeProof {
     }
 }
 
-const fn proof_from_proto(proof: proto::RangeProof) -> WatermarkMessage {
-    WatermarkMessage {
+const fn proof_from_proto(proof: proto::RangeProof) -> WatermarkReport {
+    WatermarkReport {
         purge_before_secs: proof.purge_before_secs,
         age_secs: proof.age_secs,
         clock_secs: proof.clock_secs,

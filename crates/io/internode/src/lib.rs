@@ -33,7 +33,7 @@ mod tests;
 pub use error::CallError;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
-    RangeCommand, RangeState, WatermarkMessage,
+    RangeCommand, RangeState,
 };
 pub use peers::{PAYLOAD_BYTES_MAX, Peers, PeersConfig, Suspicion, Wanted, thread_number};
 pub use quorate_net::Certificate;

@@ -5,6 +5,7 @@ use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
 use quorate_engine::WriteMark;
 use quorate_net::Certificate;
+use quorate_repair::WatermarkReport;
 use quorate_types::{
     ClusterId, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId,
     TokenRange, WriteTimestamp,
@@ -132,26 +133,14 @@ pub enum RangeCommand {
     /// Flushes the range's data to files, so that commit log corruption cannot lose it.
     Keep,
     /// Records a repair watermark.
-    Note(WatermarkMessage),
-}
-
-/// A repair watermark (`quorate_repair::RepairWatermark`) in a form that tolerates clock
-/// differences between nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct WatermarkMessage {
-    /// Tombstones created before this second may be purged.
-    pub purge_before_secs: u32,
-    /// The watermark's age.
-    pub age_secs: u32,
-    /// The sender's current time.
-    pub clock_secs: u32,
+    Note(WatermarkReport),
 }
 
 /// A replica's repair state for a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeState {
     /// The newest repair watermark that covers the whole range.
-    pub proof: WatermarkMessage,
+    pub proof: WatermarkReport,
     /// Marks the writes that the replica has received for the range.
     pub mark: WriteMark,
 }

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use quorate_cluster::{Access, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
-use quorate_internode::{RangeCommand, RangeState, WatermarkMessage};
+use quorate_internode::{RangeCommand, RangeState};
 use quorate_repair::{
     ComparisonHistory, RepairWatermark, RepairWatermarks, WatermarkError, WatermarkReport,
     replicated_grace_secs,
@@ -193,7 +193,7 @@ impl<W: World> LocalReplica<W> {
             RangeCommand::Look => {}
             RangeCommand::Keep => self.engine().flush(Some(table)).await?,
             RangeCommand::Note(message) => {
-                let watermark = to_report(message).accept(now)?;
+                let watermark = message.accept(now)?;
                 self.repair_state()
                     .change(|watermarks| watermarks.record(table, range, watermark, now));
                 self.persist_watermarks_soon();
@@ -206,7 +206,7 @@ impl<W: World> LocalReplica<W> {
         }
         let newest = WatermarkReport::of(self.newest_watermark(table, range), now);
         Ok(RangeState {
-            proof: to_message(newest),
+            proof: newest,
             mark,
         })
     }
@@ -219,24 +219,6 @@ impl<W: World> LocalReplica<W> {
             .retain(|(table, _), _| exists(*table));
         let now = self.now();
         self.repair_state().history().expire(now);
-    }
-}
-
-/// Converts a watermark to its form in internode messages.
-pub(crate) const fn to_message(report: WatermarkReport) -> WatermarkMessage {
-    WatermarkMessage {
-        purge_before_secs: report.purge_before_secs,
-        age_secs: report.age_secs,
-        clock_secs: report.clock_secs,
-    }
-}
-
-/// The inverse of [`to_message`].
-pub(crate) const fn to_report(message: WatermarkMessage) -> WatermarkReport {
-    WatermarkReport {
-        purge_before_secs: message.purge_before_secs,
-        age_secs: message.age_secs,
-        clock_secs: message.clock_secs,
     }
 }
 

@@ -5,8 +5,9 @@ use crate::world::SimWorld;
 use bytes::Bytes;
 use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
 use quorate_gossip::Message;
-use quorate_internode::{PeerRequest, RangeCommand, WatermarkMessage};
+use quorate_internode::{PeerRequest, RangeCommand};
 use quorate_node::{Node, World};
+use quorate_repair::WatermarkReport;
 use quorate_types::NowInSeconds;
 use std::time::Duration;
 
@@ -89,7 +90,7 @@ pub(super) fn forge(
         }
         (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
             (PlantedBug::ProveWithoutAll, errand @ RangeCommand::Look) => {
-                *errand = RangeCommand::Note(WatermarkMessage {
+                *errand = RangeCommand::Note(WatermarkReport {
                     purge_before_secs: now_secs - grace_secs,
                     age_secs: 0,
                     clock_secs: now_secs,

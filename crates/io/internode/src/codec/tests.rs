@@ -3,7 +3,7 @@
 use super::*;
 use prost::Message as _;
 
-const PROOF: WatermarkMessage = WatermarkMessage {
+const PROOF: WatermarkReport = WatermarkReport {
     purge_before_secs: 5,
     age_secs: 6,
     clock_secs: 7,

@@ -3,7 +3,6 @@
 use super::error::RecoveryError;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::watermarks::to_message;
 use crate::services::repair::session::RepairSession;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_data::reconcile::normalize;
@@ -138,11 +137,11 @@ async fn clear<W: World>(
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
     let now = node.now_in_seconds().0;
     let ahead_secs = now.saturating_sub(node.expiry_time().0);
-    let note = RangeCommand::Note(to_message(WatermarkReport {
+    let note = RangeCommand::Note(WatermarkReport {
         age_secs: newest.age_secs.saturating_add(ahead_secs),
         clock_secs: now,
         ..newest
-    }));
+    });
     let noted = node
         .replica()
         .state_of_range((table, session.epoch), range, note)

@@ -8,8 +8,8 @@ use futures_util::StreamExt;
 use quorate_cluster::TableSchema;
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_internode::{RangeCommand, WatermarkMessage};
-use quorate_repair::{COMPARISON_AGE_MAX, RepairWatermark};
+use quorate_internode::RangeCommand;
+use quorate_repair::{COMPARISON_AGE_MAX, RepairWatermark, WatermarkReport};
 use quorate_types::ConsistencyLevel::{All, Quorum};
 use quorate_types::{NowInSeconds, Token};
 use std::sync::Arc;
@@ -110,7 +110,7 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
         // The range was compared just before the tombstone reached this replica.
         let node = cluster.node(3);
         for other in cluster.nodes() {
-            let message = WatermarkMessage {
+            let message = WatermarkReport {
                 purge_before_secs: other.context().now_in_seconds().0
                     - other.replica().grace_secs(&table),
                 age_secs: 0,
@@ -148,7 +148,7 @@ fn watermark_from_a_skewed_clock_is_rejected() {
         let table = cluster.create_table(2, 0);
         let node = cluster.node(1);
         let now = node.context().now_in_seconds().0;
-        let message = WatermarkMessage {
+        let message = WatermarkReport {
             purge_before_secs: now + 5_000,
             age_secs: 500,
             clock_secs: now + 9_000,

@@ -4,7 +4,6 @@
 use super::{RepairSession, RepairTrigger};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::watermarks::{to_message, to_report};
 use futures_util::future::join_all;
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand, RangeState};
 use quorate_repair::{Baseline, ReplicaState, watermark_to_distribute};
@@ -47,7 +46,7 @@ impl<W: World> RepairSession<'_, W> {
         // Do not stop at the first failure, so that the other replicas still get the command.
         let states = join_all(asked).await.into_iter();
         let to_state = |RangeState { proof, mark }| ReplicaState {
-            watermark: to_report(proof),
+            watermark: proof,
             mark,
         };
         states.map(|state| state.map(to_state)).collect()
@@ -62,8 +61,7 @@ impl<W: World> RepairSession<'_, W> {
         let states = self.ask_about(range, RangeCommand::Look).await?;
         let now = self.comparer.now_in_seconds();
         if let Some(newest) = watermark_to_distribute(&states, begun_secs, now) {
-            self.ask_about(range, RangeCommand::Note(to_message(newest)))
-                .await?;
+            self.ask_about(range, RangeCommand::Note(newest)).await?;
         }
         let layout = self.comparer.peek().layout.changed;
         Ok(Baseline::new(
@@ -121,7 +119,7 @@ impl<W: World> RepairSession<'_, W> {
         let Some(watermark) = baseline.next_watermark(&flushed, gc_grace_secs, delay, now) else {
             return Ok(());
         };
-        self.ask_about(repaired, RangeCommand::Note(to_message(watermark)))
+        self.ask_about(repaired, RangeCommand::Note(watermark))
             .await?;
         if was_read && self.trigger == RepairTrigger::Background {
             let mut history = self.comparer.replica().repair_state().history();
