@@ -10,7 +10,6 @@
 mod batch;
 mod block_for;
 mod clock;
-pub mod conditional;
 mod hint;
 mod latency;
 mod nearest;

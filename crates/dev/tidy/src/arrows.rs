@@ -37,13 +37,17 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-paxos", &["quorate-types"]),
     ("quorate-gossip", &["quorate-types"]),
     (
-        "quorate-coordinator",
+        "quorate-lwt",
         &[
             "quorate-types",
             "quorate-data",
             "quorate-cluster",
             "quorate-paxos",
         ],
+    ),
+    (
+        "quorate-coordinator",
+        &["quorate-types", "quorate-data", "quorate-cluster"],
     ),
     ("quorate-cql", &["quorate-types"]),
     (

@@ -12,7 +12,6 @@
 //!   dropped.
 
 mod ceiling;
-mod outcomes;
 
 use super::LocalReplica;
 use crate::World;
@@ -22,12 +21,12 @@ use crate::context::detach_on_drop::DetachOnDrop;
 use crate::replica::admission::Admitted;
 use bytes::Bytes;
 use ceiling::Ceiling;
-use outcomes::OutcomeCache;
 use quorate_cluster::Access;
 use quorate_data::key::paxos_state_suffix;
 use quorate_data::register::{LwtOutcome, LwtOutcomes, Place, Register, RequestId, write_promise};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
+use quorate_lwt::OutcomeCache;
 use quorate_paxos::register::{Outbid, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{

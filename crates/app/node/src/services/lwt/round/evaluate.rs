@@ -2,12 +2,12 @@
 
 use super::{Item, RoundContext, RoundError, RoundReply, Rounds};
 use crate::World;
-use quorate_coordinator::conditional::{Known, Promises};
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
 use quorate_data::read::MergedRead;
 use quorate_data::register::{Answer, LwtOutcome, LwtOutcomes, Wish};
 use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
+use quorate_lwt::{Known, Promises};
 use quorate_types::{RequestError, WriteTimestamp};
 
 /// The evaluation of a round's requests in order. Each request sees the writes of those before it.

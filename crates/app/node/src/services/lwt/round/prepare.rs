@@ -7,13 +7,13 @@ use crate::services::lwt::leader::Waiting;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_coordinator::conditional::{Known, Promised, Promises};
 use quorate_data::read::{MergedRead, merge_replies};
 use quorate_data::register::{
     Accepted, LwtOutcomes, Message, Place, Promise, Proposal, Register, Reply, RequestId,
 };
 use quorate_data::{DataReply, Mutation, ReadCommand};
 use quorate_internode::{PeerReply, PeerRequest};
+use quorate_lwt::{Known, Promised, Promises};
 use quorate_types::{Ballot, Deadline, Epoch, FailureReason, HostId};
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::testing::{Faults, host, with_nodes};
-use quorate_coordinator::conditional::Promised;
 use quorate_data::register::{Accepted, LwtOutcome, Register};
+use quorate_lwt::Promised;
 use uuid::Uuid;
 
 /// Otherwise no round would finish while the nearest replica cannot write.

@@ -11,13 +11,14 @@ const COUNT_MAX: usize = 262_144;
 
 /// The outcomes of the requests decided on this node, ordered by request id and therefore by age.
 #[derive(Debug, Default)]
-pub(super) struct OutcomeCache {
+pub struct OutcomeCache {
     fates: BTreeMap<RequestId, LwtOutcome>,
     remembers_since: u64,
 }
 
 impl OutcomeCache {
-    pub(super) fn note(&mut self, fates: LwtOutcomes, now_micros: u64) {
+    /// Records outcomes, and evicts the oldest ones if they have expired or the cache is full.
+    pub fn note(&mut self, fates: LwtOutcomes, now_micros: u64) {
         self.fates.extend(fates);
         let kept = u64::try_from(KEPT.as_micros()).unwrap_or(u64::MAX);
         let oldest = now_micros.saturating_sub(kept);
@@ -32,12 +33,13 @@ impl OutcomeCache {
         }
     }
 
-    pub(super) fn of(&self, request: RequestId) -> Option<LwtOutcome> {
+    /// Returns the outcome of a request, if it is still cached.
+    pub fn of(&self, request: RequestId) -> Option<LwtOutcome> {
         self.fates.get(&request).copied()
     }
 
     /// Returns the time, in microseconds, of the newest request id that was evicted in this run.
-    pub(super) const fn remembers_since(&self) -> u64 {
+    pub const fn remembers_since(&self) -> u64 {
         self.remembers_since
     }
 }
