@@ -1,7 +1,44 @@
 //! The decisions of the Paxos rounds that execute lightweight transactions (LWTs).
+//!
+//! The leader of a partition decides a batch of requests under one ballot. This crate holds the state machines of
+//! such a round. Replies, clock readings and random numbers are inputs, and decisions are returned to the caller
+//! (`LwtService` in `quorate-node`), which sends the messages, waits and writes. The crate does no I/O and does not
+//! know CQL. The rules of the acceptors are in `quorate_paxos::register`.
+//!
+//! | Step | Decision | Module |
+//! |---|---|---|
+//! | | Which requests share a round, and what it reads | [`batch`] |
+//! | | The ballot, the order of the replicas, and the reaction to a failed round | [`leader`] |
+//! | C4 | Which replicas to ask for a promise, and when to ask more | [`prepare`] |
+//! | C5 | The outcome of each request | [`evaluate`] |
+//! | C5 | Which earlier changes the proposal carries | [`carry`] |
+//! | C6, C7 | Which replicas apply the proposal at once, and when it is chosen | [`accept`] |
+//! | C8 | The answer to a request, however its rounds end | [`RequestState`] |
 
+pub mod accept;
+pub mod batch;
+pub mod carry;
+mod electors;
+mod error;
+pub mod evaluate;
+pub mod leader;
 mod outcomes;
+pub mod prepare;
 mod promises;
+mod request;
+#[cfg(test)]
+mod test_support;
 
+pub use electors::Electors;
+pub use error::RoundError;
 pub use outcomes::OutcomeCache;
 pub use promises::{Known, Promised, Promises};
+pub use request::RequestState;
+
+/// The largest time that a ballot may have, in microseconds.
+const MICROS_MAX: u64 = i64::MAX as u64 - (1 << 32);
+
+/// Converts a number of replicas to the type in which it is reported.
+fn replica_count(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}

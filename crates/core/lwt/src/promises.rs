@@ -1,12 +1,14 @@
 //! Interprets a majority of Paxos promises for one partition: which earlier changes are or may be chosen, the rows,
 //! and the outcomes of earlier requests (step C5). `quorate_paxos::register` defines the rules.
 
+use crate::RoundError;
+use bytes::Bytes;
 use quorate_data::reconcile::newest_timestamp;
-use quorate_data::register::{Accepted, LwtOutcome, Register, RequestId};
+use quorate_data::register::{Accepted, LwtOutcome, Place, Promise, Register, RequestId};
 use quorate_data::{CorruptFragment, DataReply, Entry};
 use quorate_paxos::electorate::Electorate;
 use quorate_paxos::register::{CarriedChanges, Entry as PaxosEntry};
-use quorate_types::HostId;
+use quorate_types::{Ballot, HostId};
 
 /// A replica's reply to a successful prepare.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +25,45 @@ pub struct Promised {
     pub fates: Vec<Option<LwtOutcome>>,
     /// The replica may have discarded the outcomes of requests with IDs at or before this time, in microseconds.
     pub remembers_since: u64,
+}
+
+impl Promised {
+    /// Decodes the promise of a remote replica.
+    pub fn decode(host: HostId, promise: Promise, place: &Place) -> Result<Self, RoundError> {
+        let rows = promise.rows.into_iter().map(DataReply::decode);
+        let rows = rows.collect::<Result<_, _>>();
+        let rows = rows.map_err(|corruption| RoundError::Failed(corruption.to_string()))?;
+        Ok(Self {
+            host,
+            register: Self::read_state(promise.register.as_ref(), place)?,
+            last: promise.last,
+            rows,
+            fates: promise.fates,
+            remembers_since: promise.remembers_since,
+        })
+    }
+
+    /// Decodes the Paxos state in a promise. `None` means that the replica has stored none.
+    pub fn read_state(
+        fragment: Option<&Bytes>,
+        place: &Place,
+    ) -> Result<Register, CorruptFragment> {
+        fragment.map_or(Ok(Register::NEW), |fragment| {
+            Register::read(fragment, place.datacenter.as_ref())
+        })
+    }
+
+    /// Returns whether the replica's Paxos state holds the change `last` as decided.
+    pub(crate) fn has_decided(&self, last: &Accepted) -> bool {
+        let accepted = self.register.accepted.as_ref();
+        accepted.is_some_and(|one| one.is_decided && one.ballot == last.ballot)
+    }
+
+    /// Returns the ballot of the replica's last change if that is decided, or else `Ballot::NONE`.
+    pub fn decided_ballot(&self) -> Ballot {
+        let decided = self.register.accepted.as_ref().filter(|one| one.is_decided);
+        decided.map_or(Ballot::NONE, |one| one.ballot)
+    }
 }
 
 /// The status of a request according to a majority of promises.
@@ -64,6 +105,13 @@ impl<'p> Promises<'p> {
         let entries: Vec<_> = entries.iter().map(Option::as_ref).collect();
         let CarriedChanges { undecided, lacking } = CarriedChanges::of(&entries);
         (undecided.copied(), lacking.copied())
+    }
+
+    /// Returns the rows of the decided change `last` that came with a promise, or `None` if the leader `me` must
+    /// read them from its own store.
+    pub fn entries_of(self, last: &Accepted, me: HostId) -> Option<&'p [Entry]> {
+        let holder = self.0.iter().find(|one| one.has_decided(last))?;
+        (holder.host != me).then_some(holder.last.as_slice())
     }
 
     /// Returns the status of `request`, which was queried at position `index`.
@@ -109,44 +157,8 @@ impl<'p> Promises<'p> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_types::Ballot;
+    use crate::test_support::{accepted, host, id, promised};
     use std::collections::BTreeSet;
-    use uuid::Uuid;
-
-    fn host(number: u128) -> HostId {
-        HostId(Uuid::from_u128(number))
-    }
-
-    fn id(micros: u64) -> RequestId {
-        RequestId {
-            micros,
-            unique: Uuid::nil(),
-        }
-    }
-
-    fn promised(number: u128, accepted: Option<(u64, bool, u64)>) -> Promised {
-        let accepted = accepted.map(|(micros, is_decided, request)| Accepted {
-            ballot: Ballot {
-                micros,
-                proposer: host(1),
-            },
-            is_decided,
-            judged: vec![(id(request), LwtOutcome::Applied)],
-            carried: Vec::new(),
-            entries: Vec::new(),
-        });
-        Promised {
-            host: host(number),
-            register: Register {
-                accepted,
-                promised: Ballot::NONE,
-            },
-            last: Vec::new(),
-            rows: Vec::new(),
-            fates: vec![None],
-            remembers_since: 0,
-        }
-    }
 
     #[test]
     fn request_is_new_only_if_majority_retains_its_time() {
@@ -154,8 +166,8 @@ mod tests {
         let fate =
             |promises: &[Promised], request| Promises(promises).fate(0, id(request), &electorate);
         let (mut one, two) = (
-            promised(1, Some((50, false, 40))),
-            promised(2, Some((30, true, 20))),
+            promised(1, Some(accepted(50, false, 40))),
+            promised(2, Some(accepted(30, true, 20))),
         );
         let both = [one.clone(), two.clone()];
         assert_eq!(fate(&both, 20), Known::LwtOutcome(LwtOutcome::Applied));
@@ -174,8 +186,8 @@ mod tests {
     #[test]
     fn undecided_change_older_than_decided_one_is_ignored() {
         let promises = [
-            promised(1, Some((30, false, 20))),
-            promised(2, Some((50, true, 40))),
+            promised(1, Some(accepted(30, false, 20))),
+            promised(2, Some(accepted(50, true, 40))),
         ];
         let (undecided, lacking) = Promises(&promises).open_changes();
         assert_eq!(

@@ -2,166 +2,30 @@
 //! Paxos round takes a batch from it.
 
 use super::LwtService;
+use super::request::Waiting;
+use super::round::Rounds;
 use crate::World;
 use crate::replica::acceptor::{NAMED_AHEAD_MAX_MICROS, unix_micros};
-use crate::services::lwt::round::Rounds;
 use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
 use quorate_cluster::Metadata;
 use quorate_data::register::{Answer, Ask, Given, Place, Statement, Told, Wish};
+use quorate_lwt::RequestState;
+use quorate_lwt::batch::batch_len;
 use quorate_query::BoundValue;
 use quorate_types::sync::lock;
 use quorate_types::{Monotonic, RequestError};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// The maximum number of requests queued for one partition.
 const WAITING_MAX: usize = 1_024;
-/// The maximum number of requests in one round.
-const ROUND_MAX: usize = 64;
-/// The maximum number of restarts of a read that was cut short, and so would not be one snapshot.
-const CUTS_MAX: u32 = 8;
-/// How long a proposed request is pursued after its client was told that the outcome is unknown.
-const AFTERWARDS: Duration = Duration::from_secs(10);
 
 /// The queue of each partition that has requests.
 #[derive(Default)]
 pub(crate) struct LeaderQueues(Mutex<BTreeMap<Place, VecDeque<Arc<Waiting>>>>);
-
-/// A request on its leader.
-pub(super) struct Waiting {
-    pub(super) ask: Ask,
-    pub(super) statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
-    pub(super) begun: Monotonic,
-    until: Monotonic,
-    state: Mutex<State>,
-}
-
-struct State {
-    stage: Stage,
-    /// The progress to report to the client.
-    told: Told,
-    /// The reason why the request can never be applied, once known.
-    mistake: Option<String>,
-    /// The number of times that the read was cut short.
-    cuts: u32,
-    tell: Option<oneshot::Sender<Answer>>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// No replica has accepted the request.
-    Waiting,
-    /// A replica may have accepted it.
-    Proposed,
-    /// A majority has accepted it.
-    Decided,
-    /// The request is finished.
-    Over,
-}
-
-impl Waiting {
-    /// Locks the state. A panic cannot leave it inconsistent.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
-    }
-
-    /// Returns whether the request still needs a round.
-    pub(super) fn is_open(&self, now: Monotonic) -> bool {
-        let mut state = self.lock();
-        match state.stage {
-            Stage::Waiting => {
-                if state.tell.as_ref().is_none_or(oneshot::Sender::is_closed) {
-                    // The coordinator has gone, and will try another leader.
-                    state.stage = Stage::Over;
-                }
-                state.stage == Stage::Waiting
-            }
-            Stage::Proposed => now < self.until.after(AFTERWARDS),
-            Stage::Decided | Stage::Over => false,
-        }
-    }
-
-    /// Marks the request as proposed. Returns `false` if its client was already told that it will not be
-    /// applied.
-    pub(super) fn propose(&self) -> bool {
-        let mut state = self.lock();
-        if state.stage == Stage::Over {
-            return false;
-        }
-        state.stage = Stage::Proposed;
-        true
-    }
-
-    pub(super) fn was_proposed(&self) -> bool {
-        self.lock().stage == Stage::Proposed
-    }
-
-    pub(super) fn decided(&self) {
-        self.lock().stage = Stage::Decided;
-    }
-
-    /// Records that the request can never be applied. The next round rejects it permanently.
-    pub(super) fn forbid(&self, mistake: String) {
-        self.lock().mistake = Some(mistake);
-    }
-
-    pub(super) fn mistake(&self) -> Option<String> {
-        self.lock().mistake.clone()
-    }
-
-    /// Counts a read that was cut short, and returns whether it may be restarted.
-    pub(super) fn may_be_cut_again(&self) -> bool {
-        let mut state = self.lock();
-        state.cuts += 1;
-        state.cuts <= CUTS_MAX
-    }
-
-    /// Updates the request's progress.
-    pub(super) fn note(&self, note: impl FnOnce(&mut Told)) {
-        note(&mut self.lock().told);
-    }
-
-    /// Sends the answer, with the request's progress.
-    pub(super) fn answer(&self, answer: impl FnOnce(Told) -> Answer) {
-        let mut state = self.lock();
-        state.stage = Stage::Over;
-        let told = std::mem::take(&mut state.told);
-        if let Some(tell) = state.tell.take() {
-            // The caller may have been dropped.
-            let _ = tell.send(answer(told));
-        }
-    }
-
-    /// Rejects the request, or reports an unknown outcome if it may have been accepted.
-    pub(super) fn refuse(&self, answer: Answer) {
-        let is_invalid = matches!(answer, Answer::Invalid(_));
-        // Another leader may have accepted the request while it was still valid.
-        if self.was_proposed() || self.ask.was_sent && is_invalid {
-            self.answer(Answer::Unknown);
-        } else {
-            self.answer(|_| answer);
-        }
-    }
-
-    /// Returns the answer for a request that has timed out, or `None` if it has been answered.
-    fn give_up(&self) -> Option<Answer> {
-        let mut state = self.lock();
-        let told = state.told.clone();
-        match state.stage {
-            Stage::Waiting => {
-                state.stage = Stage::Over; // CD2
-                Some(Answer::Nothing(told))
-            }
-            Stage::Proposed => Some(Answer::Unknown(told)),
-            Stage::Decided => Some(Answer::AppliedLate(told)),
-            Stage::Over => None,
-        }
-    }
-}
 
 impl LeaderQueues {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, VecDeque<Arc<Waiting>>>> {
@@ -175,17 +39,7 @@ impl LeaderQueues {
             return Vec::new();
         };
         queue.retain(|one| one.is_open(now));
-        let (mut level, mut names) = (None, BTreeSet::new());
-        let fits = |one: &&Arc<Waiting>| {
-            let ask = &one.ask;
-            let own = (ask.level, ask.datacenter.clone());
-            // The writes of one round must have the same consistency level.
-            let goes_along = !matches!(ask.wish, Wish::Write { .. })
-                || *level.get_or_insert_with(|| own.clone()) == own;
-            // The second copy of a request must see the outcome of the first.
-            goes_along && names.insert(ask.id)
-        };
-        let count = queue.iter().take(ROUND_MAX).take_while(fits).count();
+        let count = batch_len(queue.iter().map(|one| &one.ask));
         let requests: Vec<_> = queue.drain(..count).collect();
         if requests.is_empty() {
             queues.remove(place);
@@ -228,21 +82,8 @@ impl<W: World> LwtService<W> {
             };
         }
         let patience = Duration::from_micros(ask.patience);
-        let (tell, mut told) = oneshot::channel();
-        let (place, begun) = (ask.place.clone(), self.now());
-        let waiting = Arc::new(Waiting {
-            ask,
-            statements,
-            begun,
-            until: begun.after(patience),
-            state: Mutex::new(State {
-                stage: Stage::Waiting,
-                told: Told::default(),
-                mistake: None,
-                cuts: 0,
-                tell: Some(tell),
-            }),
-        });
+        let place = ask.place.clone();
+        let (waiting, mut answer_rx) = Waiting::new(ask, statements, self.now());
         let is_first = {
             let mut queues = self.inner().leader_queues.lock();
             let is_first = !queues.contains_key(&place);
@@ -257,10 +98,11 @@ impl<W: World> LwtService<W> {
             self.world().spawn(serve_queue(self.clone(), place));
         }
         let late = pin!(self.world().sleep(patience));
-        if let Either::Left((Ok(answer), _)) = select(&mut told, late).await {
+        if let Either::Left((Ok(answer), _)) = select(&mut answer_rx, late).await {
             return answer;
         }
-        let answer = waiting.give_up().or_else(|| told.try_recv().ok());
+        let answer = waiting.with_state(RequestState::on_timeout);
+        let answer = answer.or_else(|| answer_rx.try_recv().ok());
         answer.unwrap_or_else(|| {
             Answer::Failed("internal error: the LWT ended without a result".to_owned())
         })

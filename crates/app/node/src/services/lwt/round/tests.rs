@@ -2,8 +2,10 @@
 
 use super::*;
 use crate::testing::{Faults, host, with_nodes};
+use bytes::Bytes;
 use quorate_data::register::{Accepted, LwtOutcome, Register};
 use quorate_lwt::Promised;
+use quorate_types::Ballot;
 use uuid::Uuid;
 
 /// Otherwise no round would finish while the nearest replica cannot write.
@@ -66,7 +68,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 panic!("its disk is full: {carried:?}")
             };
             assert_eq!(hosts, [host(laggard)]);
-            rounds.behind = hosts.into_iter().collect();
+            rounds.state.on_error(RoundError::Behind(hosts), 1);
             let asked = rounds.round_context().unwrap().others;
             assert_eq!(asked.last(), Some(&host(laggard)));
             set_full(false);

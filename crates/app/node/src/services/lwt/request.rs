@@ -1,0 +1,78 @@
+//! A request on its leader. The client's task and the task that runs the partition's rounds share it.
+
+use crate::services::prepared::CachedStatement;
+use quorate_data::register::{Answer, Ask};
+use quorate_lwt::RequestState;
+use quorate_query::BoundValue;
+use quorate_types::Monotonic;
+use quorate_types::sync::lock;
+use std::sync::{Arc, Mutex};
+use tokio::sync::oneshot;
+
+/// A request on its leader, with the plans of its statements and the channel for its answer.
+pub(super) struct Waiting {
+    pub(super) ask: Ask,
+    pub(super) statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
+    /// A panic cannot leave this inconsistent.
+    shared: Mutex<Shared>,
+}
+
+struct Shared {
+    state: RequestState,
+    answer_tx: Option<oneshot::Sender<Answer>>,
+}
+
+impl Waiting {
+    /// Returns a request that arrives at `now`, and the receiver of its answer.
+    pub(super) fn new(
+        ask: Ask,
+        statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
+        now: Monotonic,
+    ) -> (Arc<Self>, oneshot::Receiver<Answer>) {
+        let (answer_tx, answer_rx) = oneshot::channel();
+        let shared = Mutex::new(Shared {
+            state: RequestState::new(&ask, now),
+            answer_tx: Some(answer_tx),
+        });
+        (
+            Arc::new(Self {
+                ask,
+                statements,
+                shared,
+            }),
+            answer_rx,
+        )
+    }
+
+    /// Returns whether the request still needs a round.
+    pub(super) fn is_open(&self, now: Monotonic) -> bool {
+        let mut shared = lock(&self.shared);
+        let has_caller = shared.answer_tx.as_ref().is_some_and(|tx| !tx.is_closed());
+        shared.state.is_open(now, has_caller)
+    }
+
+    /// Calls `act` with the request's state machine.
+    pub(super) fn with_state<T>(&self, act: impl FnOnce(&mut RequestState) -> T) -> T {
+        act(&mut lock(&self.shared).state)
+    }
+
+    /// Calls `decide` with the request's state machine, and sends the answer that it returns, if any. The answer is
+    /// sent under the lock, so a caller that finds the request finished also finds its answer.
+    pub(super) fn answer<A: Into<Option<Answer>>>(
+        &self,
+        decide: impl FnOnce(&mut RequestState) -> A,
+    ) {
+        let mut shared = lock(&self.shared);
+        if let Some(answer) = decide(&mut shared.state).into()
+            && let Some(answer_tx) = shared.answer_tx.take()
+        {
+            // The caller may have been dropped.
+            let _ = answer_tx.send(answer);
+        }
+    }
+
+    /// Rejects the request, or reports an unknown outcome if it may have been accepted.
+    pub(super) fn refuse(&self, answer: Answer) {
+        self.answer(|state| state.refuse(answer));
+    }
+}

@@ -1,0 +1,105 @@
+//! Binds the statements of a round's requests to their values, and collects the reads that they need.
+
+use super::{Item, Rounds};
+use crate::World;
+use crate::services::lwt::request::Waiting;
+use quorate_data::ReadCommand;
+use quorate_data::register::{Answer, Wish};
+use quorate_lwt::batch::ReadSet;
+use quorate_query::{Conditional, Context, Plan, TimestampLimits};
+use quorate_types::{Epoch, NowInSeconds, RequestError, WriteTimestamp};
+use std::sync::Arc;
+
+impl<W: World> Rounds<W> {
+    /// Binds as many requests as fit into a round, and rejects invalid ones. Also returns the round's reads.
+    pub(super) fn bind<'r>(
+        &self,
+        requests: &'r [Arc<Waiting>],
+        epoch: Epoch,
+    ) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
+        let (mut items, mut read_set) = (Vec::new(), ReadSet::default());
+        let now = self.lwt.now();
+        let open = requests.iter().filter(|one| one.is_open(now));
+        for waiting in open.take(self.state.judged_max()) {
+            if read_set.is_full() {
+                break;
+            }
+            let bound = match &waiting.ask.wish {
+                Wish::Settle => Ok((None, Vec::new())),
+                Wish::Read(command) => read_set
+                    .add_serial_read(command.clone())
+                    .map(|reads| (None, reads)),
+                Wish::Write { .. } => self
+                    .bind_write(waiting)
+                    .map(|(conditional, reads)| (Some(conditional), read_set.add(reads))),
+            };
+            match bound {
+                Ok((conditional, reads)) => items.push(Item {
+                    waiting,
+                    conditional,
+                    reads,
+                }),
+                Err(error) => waiting.refuse(Answer::Invalid(error.to_string())),
+            }
+        }
+        (items, read_set.into_commands(epoch))
+    }
+
+    /// Binds the statements of a write, and returns the reads that they need.
+    fn bind_write<'r>(
+        &self,
+        waiting: &'r Waiting,
+    ) -> Result<(Conditional<'r>, Vec<ReadCommand>), RequestError> {
+        let is_batch = matches!(waiting.ask.wish, Wish::Write { is_batch: true, .. });
+        let statements = waiting.statements.iter().map(|(plan, values)| {
+            let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &plan.prepared.plan else {
+                return Err(RequestError::Invalid(
+                    "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
+                ));
+            };
+            Ok((rows, values.as_slice(), None))
+        });
+        let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        self.with_context(waiting, WriteTimestamp::MIN, |context| {
+            let conditional = Conditional::bind(&statements, is_batch, context)?;
+            let conditional = conditional.of_partition(self.place.key.clone());
+            let reads = conditional.reads(context);
+            Ok((conditional, reads))
+        })
+    }
+
+    /// Calls `act` with a binding context that has the coordinator's time for the request, and id generators.
+    pub(super) fn with_context<T>(
+        &self,
+        waiting: &Waiting,
+        timestamp: WriteTimestamp,
+        act: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        let (now, now_millis) = match waiting.ask.wish {
+            Wish::Write {
+                now, now_millis, ..
+            } => (now, now_millis),
+            Wish::Read(_) | Wish::Settle => (NowInSeconds(0), 0),
+        };
+        let world = self.lwt.world();
+        let mut uuids = || {
+            let bytes = crate::context::world::random_bytes(world);
+            uuid::Builder::from_random_bytes(bytes).into_uuid()
+        };
+        // These order list elements, and must be later than any from the replicas that promised.
+        let mut time_uuids = || self.lwt.time_uuid();
+        act(&mut Context {
+            values: &[],
+            names: None,
+            actor: None,
+            now,
+            timestamp,
+            timestamps: TimestampLimits::NONE,
+            uuids: &mut uuids,
+            time_uuids: &mut time_uuids,
+            now_millis,
+            page_bytes_max: usize::MAX,
+            result_bytes_max: usize::MAX,
+        })
+    }
+}

@@ -1,0 +1,190 @@
+//! The accept phase (steps C6 and C7). The leader accepts its proposal first and then sends it to the other replicas.
+//!
+//! An acceptor that completes a quorum by accepting knows that the proposal is chosen, and so applies it at once.
+//! With three replicas, this saves the round trip for the commit.
+
+use crate::{Electors, RoundError};
+use quorate_data::register::{Ask, Proposal, Reply, RequestId};
+use quorate_paxos::ProposeReply;
+use quorate_paxos::electorate::{Electorate, Verdict, Votes};
+use quorate_types::{Ballot, ConsistencyLevel, HostId};
+use std::collections::BTreeSet;
+
+/// Determines which acceptors receive the proposal in its decided form, which applies its rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AcceptPlan {
+    /// Whether the leader alone is a quorum.
+    pub leader_applies: bool,
+    /// Whether each other replica forms a quorum with the leader.
+    pub others_apply: bool,
+}
+
+impl AcceptPlan {
+    /// Returns the plan of the leader `me`.
+    pub fn new(electors: &Electors, me: HostId) -> Self {
+        let is_quorum_with = |other| {
+            electors
+                .electorate
+                .is_enough(|host| host == me || host == other)
+        };
+        let hosts = electors.replicas.iter().map(|one| one.host_id);
+        Self {
+            leader_applies: is_quorum_with(me),
+            others_apply: hosts.filter(|host| *host != me).all(is_quorum_with),
+        }
+    }
+}
+
+/// Returns the requests whose outcomes a proposal fixes. They must be marked as proposed before it is accepted
+/// (**CD2**).
+pub fn proposed_requests(proposal: &Proposal) -> BTreeSet<RequestId> {
+    let fates = proposal.judged.iter().chain(&proposal.carried);
+    fates.map(|(id, _)| *id).collect()
+}
+
+/// Returns the consistency level of a round's commit. `write` is its first write; all have the same level.
+pub fn commit_level(write: Option<&Ask>) -> ConsistencyLevel {
+    write.map_or(ConsistencyLevel::One, |write| write.level)
+}
+
+/// Returns the consistency level for a round's view entries. The client's datacenter may not be the leader's.
+pub fn view_entry_level(write: Option<&Ask>, leader_datacenter: &str) -> ConsistencyLevel {
+    let is_remote = write.is_some_and(|write| write.datacenter != leader_datacenter.as_bytes());
+    match commit_level(write) {
+        ConsistencyLevel::LocalQuorum if is_remote => ConsistencyLevel::EachQuorum,
+        level => level,
+    }
+}
+
+/// Returns the vote in a replica's reply to a proposal, if it contains one.
+pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
+    match reply {
+        Reply::Accepted => Some(ProposeReply::Accept),
+        Reply::Outbid(promised) => Some(ProposeReply::Reject {
+            promised: *promised,
+            accepted: Ballot::NONE,
+        }),
+        Reply::Answer(_) | Reply::Promise(_) => None,
+    }
+}
+
+/// The state machine that counts the votes on a proposal.
+#[derive(Debug)]
+pub struct AcceptPhase<'r> {
+    electorate: &'r Electorate,
+    ballot: Ballot,
+    votes: Votes,
+    /// The highest ballot with which a replica has rejected the proposal.
+    outbid: Option<Ballot>,
+}
+
+impl<'r> AcceptPhase<'r> {
+    /// Starts the count for a proposal that its proposer has accepted.
+    pub fn new(electorate: &'r Electorate, ballot: Ballot) -> Self {
+        let mut votes = Votes::default();
+        votes.count(ballot.proposer, ballot, ProposeReply::Accept);
+        Self {
+            electorate,
+            ballot,
+            votes,
+            outbid: None,
+        }
+    }
+
+    /// Returns whether a quorum has accepted.
+    ///
+    /// # Errors
+    /// Fails if a quorum is no longer possible.
+    pub fn is_chosen(&self) -> Result<bool, RoundError> {
+        match self.votes.verdict(self.electorate) {
+            Verdict::Chosen => Ok(true),
+            Verdict::Open => Ok(false),
+            Verdict::Nothing | Verdict::Uncertain => Err(self.failure()),
+        }
+    }
+
+    /// Counts a replica's vote, and returns whether the replica has accepted. `None` means that it did not reply.
+    /// It may then have accepted, so it counts for neither side.
+    pub fn on_vote(&mut self, host: HostId, vote: Option<ProposeReply>) -> bool {
+        let Some(vote) = vote else { return false };
+        self.votes.count(host, self.ballot, vote);
+        if let ProposeReply::Reject { promised, .. } = vote {
+            self.outbid = self.outbid.max(Some(promised));
+            return false;
+        }
+        true
+    }
+
+    /// Returns the error for a proposal that is not chosen and can get no more votes.
+    pub fn failure(&self) -> RoundError {
+        let failed = || {
+            RoundError::Failed(
+                "a majority of the replicas did not accept the Paxos proposal".to_owned(),
+            )
+        };
+        self.outbid.map_or_else(failed, RoundError::Outbid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{ballot, electors, host, write};
+
+    #[test]
+    fn only_an_acceptor_that_completes_a_quorum_applies_at_once() {
+        let plan = |electors: &Electors| {
+            let plan = AcceptPlan::new(electors, host(1));
+            (plan.leader_applies, plan.others_apply)
+        };
+        assert_eq!(
+            [1, 3, 5].map(|count| plan(&electors(count))),
+            [(true, true), (false, true), (false, false)]
+        );
+        let electorate = electors(3).electorate.and([1, 3, 4].map(host).into());
+        assert_eq!(
+            plan(&Electors {
+                electorate,
+                ..electors(4)
+            }),
+            (false, false)
+        );
+    }
+
+    #[test]
+    fn proposal_is_chosen_despite_a_rejecting_minority() {
+        let electorate = electors(3).electorate;
+        let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
+        assert!(!phase.on_vote(host(2), vote_in(&Reply::Outbid(ballot(20, 2)))));
+        assert_eq!(phase.is_chosen(), Ok(false));
+        assert!(phase.on_vote(host(3), vote_in(&Reply::Accepted)));
+        assert_eq!(phase.is_chosen(), Ok(true));
+    }
+
+    #[test]
+    fn rejecting_majority_reports_the_highest_ballot() {
+        let electorate = electors(3).electorate;
+        let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
+        assert!(!phase.on_vote(host(2), None));
+        assert!(matches!(phase.failure(), RoundError::Failed(_)));
+        phase.on_vote(host(2), vote_in(&Reply::Outbid(ballot(30, 2))));
+        phase.on_vote(host(3), vote_in(&Reply::Outbid(ballot(20, 3))));
+        assert_eq!(phase.is_chosen(), Err(RoundError::Outbid(ballot(30, 2))));
+    }
+
+    #[test]
+    fn view_entries_reach_a_quorum_in_the_datacenter_of_a_remote_client() {
+        let write = Ask {
+            level: ConsistencyLevel::LocalQuorum,
+            ..write(1)
+        };
+        assert_eq!(
+            view_entry_level(Some(&write), "dc1"),
+            ConsistencyLevel::LocalQuorum
+        );
+        assert_eq!(
+            view_entry_level(Some(&write), "dc2"),
+            ConsistencyLevel::EachQuorum
+        );
+    }
+}

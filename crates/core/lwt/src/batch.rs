@@ -1,0 +1,120 @@
+//! Selects the requests that share a Paxos round, and collects the reads that they need.
+
+use bytes::Bytes;
+use quorate_data::ReadCommand;
+use quorate_data::register::{Ask, Wish};
+use quorate_types::{Epoch, RequestError};
+use std::collections::BTreeSet;
+
+/// The maximum number of requests in one round.
+const ROUND_MAX: usize = 64;
+/// A read of more rows than this counts as long.
+const SHORT_ROWS_MAX: u32 = 100;
+/// The maximum number of long reads in one round, because a replica returns all of them in one message.
+const LONG_READS_MAX: usize = 8;
+
+/// Returns the number of requests at the head of a partition's queue that can share a round.
+pub fn batch_len<'a>(queue: impl Iterator<Item = &'a Ask>) -> usize {
+    let (mut level, mut ids) = (None, BTreeSet::new());
+    let fits = |request: &&'a Ask| {
+        let request = *request;
+        let own = (request.level, &request.datacenter);
+        // The writes of one round must have the same consistency level.
+        let has_same_level =
+            !matches!(request.wish, Wish::Write { .. }) || *level.get_or_insert(own) == own;
+        // The second copy of a request must see the outcome of the first.
+        has_same_level && ids.insert(request.id)
+    };
+    queue.take(ROUND_MAX).take_while(fits).count()
+}
+
+/// The reads of one round. Requests that need the same read share it.
+#[derive(Debug, Default)]
+pub struct ReadSet {
+    commands: Vec<ReadCommand>,
+    long_reads: usize,
+}
+
+impl ReadSet {
+    /// Returns whether further requests must wait for the next round.
+    pub const fn is_full(&self) -> bool {
+        self.long_reads == LONG_READS_MAX
+    }
+
+    /// Adds the reads of a request, and returns their indexes among those of the round.
+    pub fn add(&mut self, reads: Vec<ReadCommand>) -> Vec<usize> {
+        let indexes = reads.into_iter().map(|command| {
+            let known = self.commands.iter().position(|known| *known == command);
+            known.unwrap_or_else(|| {
+                self.commands.push(command);
+                self.commands.len() - 1
+            })
+        });
+        indexes.collect()
+    }
+
+    /// Like [`Self::add`], for the encoded command of a serial read.
+    pub fn add_serial_read(&mut self, command: Bytes) -> Result<Vec<usize>, RequestError> {
+        let command = ReadCommand::decode(command)
+            .map_err(|corruption| RequestError::Protocol(corruption.to_string()))?;
+        self.long_reads += usize::from(command.limits.rows > SHORT_ROWS_MAX);
+        Ok(self.add(vec![command]))
+    }
+
+    /// Returns the commands, with the epoch under which the round is planned.
+    pub fn into_commands(mut self, epoch: Epoch) -> Vec<ReadCommand> {
+        for command in &mut self.commands {
+            command.epoch = epoch;
+        }
+        self.commands
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{read_command, serial_read, write};
+    use quorate_types::ConsistencyLevel;
+
+    #[test]
+    fn batch_ends_before_another_write_level_or_a_repeated_id() {
+        let at_all = |request| Ask {
+            level: ConsistencyLevel::All,
+            ..request
+        };
+        let queue = [
+            write(1),
+            at_all(serial_read(2)),
+            write(3),
+            at_all(write(4)),
+            write(5),
+        ];
+        assert_eq!(batch_len(queue.iter()), 3);
+        assert_eq!(batch_len([write(1), write(2), write(1)].iter()), 2);
+        let long: Vec<_> = (0..100).map(write).collect();
+        assert_eq!(batch_len(long.iter()), ROUND_MAX);
+    }
+
+    #[test]
+    fn equal_reads_are_shared_and_long_reads_are_limited() {
+        let mut reads = ReadSet::default();
+        assert_eq!(reads.add(vec![read_command(1), read_command(2)]), [0, 1]);
+        assert_eq!(
+            reads.add_serial_read(read_command(2).encode()).unwrap(),
+            [1]
+        );
+        for _ in 0..LONG_READS_MAX {
+            assert!(!reads.is_full());
+            reads
+                .add_serial_read(read_command(SHORT_ROWS_MAX + 1).encode())
+                .unwrap();
+        }
+        assert!(reads.is_full());
+        let epochs: Vec<_> = reads
+            .into_commands(Epoch(7))
+            .iter()
+            .map(|one| one.epoch)
+            .collect();
+        assert_eq!(epochs, [Epoch(7); 3]);
+    }
+}

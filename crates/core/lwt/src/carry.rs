@@ -1,0 +1,129 @@
+//! Collects the earlier changes that a proposal must carry: an undecided one that may have been chosen, and the last
+//! decided one if a replica lacks it.
+
+use quorate_data::register::{Accepted, LwtOutcome, LwtOutcomes, Place, Proposal, RequestId};
+use quorate_data::{Entry, Mutation};
+use quorate_types::{Ballot, Epoch};
+use std::collections::BTreeMap;
+
+/// The maximum number of earlier outcomes that a proposal carries.
+const FATES_MAX: usize = 4_096;
+
+/// The rows and outcomes of the earlier changes that a proposal carries.
+#[derive(Debug)]
+pub struct Carried<'r> {
+    place: &'r Place,
+    rows: Mutation,
+    fates: BTreeMap<RequestId, LwtOutcome>,
+}
+
+/// A decided change that is too large to carry. It must be sent to the replicas that lack it, and then the round is
+/// retried.
+#[derive(Debug)]
+pub struct CatchUp(pub Mutation);
+
+impl<'r> Carried<'r> {
+    /// Starts with the undecided change, if there is one.
+    pub fn new(place: &'r Place, epoch: Epoch, undecided: Option<&Accepted>) -> Self {
+        let mut rows = Mutation::new(place.table, epoch, place.key.clone());
+        let mut fates = BTreeMap::new();
+        if let Some(undecided) = undecided {
+            rows.entries.clone_from(&undecided.entries);
+            fates.extend(undecided.judged.iter().chain(&undecided.carried).copied());
+        }
+        Self { place, rows, fates }
+    }
+
+    /// Adds the last decided change. `entries` are its rows as they are stored now.
+    ///
+    /// # Errors
+    /// Fails if the carried rows would exceed half the maximum size of a mutation, or there are too many outcomes.
+    pub fn with_decided(
+        mut self,
+        last: &Accepted,
+        entries: Vec<Entry>,
+        mutation_bytes_max: usize,
+    ) -> Result<Self, CatchUp> {
+        let all = self.rows.entries.iter().chain(&entries);
+        let bytes: usize = all
+            .map(|entry| entry.suffix.len() + entry.fragment.len())
+            .sum();
+        self.fates
+            .extend(last.judged.iter().chain(&last.carried).copied());
+        let rows = Mutation {
+            entries,
+            key: self.rows.key.clone(),
+            ..self.rows
+        };
+        if bytes > mutation_bytes_max / 2 || self.fates.len() > FATES_MAX {
+            let proposal = Proposal {
+                ballot: last.ballot,
+                datacenter: self.place.datacenter.clone(),
+                judged: last.judged.clone(),
+                carried: last.carried.clone(),
+                rows,
+            };
+            return Err(CatchUp(proposal.decided()));
+        }
+        self.rows = self.rows.merge(rows);
+        Ok(self)
+    }
+
+    /// Returns the proposal of a round, from its own outcomes and rows and the carried ones.
+    pub fn into_proposal(self, ballot: Ballot, judged: LwtOutcomes, rows: Mutation) -> Proposal {
+        Proposal {
+            ballot,
+            datacenter: self.place.datacenter.clone(),
+            judged,
+            carried: self.fates.into_iter().collect(),
+            rows: rows.merge(self.rows),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{accepted, ballot, id, place, row};
+    use quorate_data::register::outcomes_in;
+
+    #[test]
+    fn proposal_carries_the_undecided_and_the_missing_change() {
+        let place = place();
+        let undecided = Accepted {
+            entries: row(2, 60).entries,
+            ..accepted(60, false, 55)
+        };
+        let carried = Carried::new(&place, Epoch::NONE, Some(&undecided));
+        let carried = carried
+            .with_decided(&accepted(50, true, 40), row(1, 50).entries, 1 << 20)
+            .unwrap();
+        let proposal = carried.into_proposal(ballot(70, 1), Vec::new(), row(3, 70));
+        assert_eq!(
+            proposal.carried,
+            [40, 55].map(|micros| (id(micros), LwtOutcome::Applied))
+        );
+        assert_eq!(
+            proposal.rows,
+            row(1, 50).merge(row(2, 60)).merge(row(3, 70))
+        );
+    }
+
+    #[test]
+    fn change_with_too_many_bytes_or_outcomes_is_sent_separately() {
+        let place = place();
+        let catch_up = |last: &Accepted, bytes_max| {
+            let carried = Carried::new(&place, Epoch::NONE, None);
+            let CatchUp(mutation) = carried
+                .with_decided(last, row(1, 50).entries, bytes_max)
+                .unwrap_err();
+            assert_eq!(outcomes_in(&mutation), last.judged);
+        };
+        let mut last = accepted(50, true, 40);
+        catch_up(&last, 4);
+        last.judged = (0..=FATES_MAX as u64)
+            .map(|micros| (id(micros), LwtOutcome::Applied))
+            .collect();
+        catch_up(&last, 1 << 20);
+    }
+}

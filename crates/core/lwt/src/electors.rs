@@ -1,0 +1,112 @@
+//! The replicas that vote on a partition, and the decisions that depend only on them.
+
+use crate::replica_count;
+use quorate_cluster::{Metadata, Replica};
+use quorate_data::register::{Answer, Place};
+use quorate_paxos::electorate::Electorate;
+use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The replicas that vote on a partition.
+#[derive(Debug)]
+pub struct Electors {
+    /// In ring order, with pending replicas after current ones.
+    pub replicas: Vec<Arc<Replica>>,
+    /// The quorums of these replicas.
+    pub electorate: Electorate,
+}
+
+impl Electors {
+    /// Returns the replicas that vote in a Paxos instance.
+    ///
+    /// # Errors
+    /// Fails if the table has been dropped.
+    pub fn of(metadata: &Metadata, place: &Place) -> Result<Self, RequestError> {
+        let dropped = || RequestError::Invalid("the table has been dropped".to_owned());
+        let table = metadata.table_by_id(place.table).ok_or_else(dropped)?;
+        let keyspace = metadata.keyspace(&table.keyspace).map_err(|_| dropped())?;
+        let set = metadata.replicas(keyspace, Token::of_key(&place.key));
+        let votes = |replica: &Arc<Replica>| {
+            let own = place.datacenter.as_deref();
+            own.is_none_or(|own| own == replica.datacenter.as_bytes())
+        };
+        let side = |replicas: &[Arc<Replica>]| -> BTreeSet<HostId> {
+            let side = replicas.iter().filter(|one| votes(one));
+            side.map(|one| one.host_id).collect()
+        };
+        let natural = Electorate::new(side(&set.natural));
+        let next = set.next.as_ref().map(|next| side(&next.replicas));
+        Ok(Self {
+            replicas: set.all().filter(|one| votes(one)).cloned().collect(),
+            // If a datacenter is losing all its replicas, the current ones vote until the movement ends.
+            electorate: match next.filter(|next| !next.is_empty()) {
+                Some(next) => natural.and(next),
+                None => natural,
+            },
+        })
+    }
+
+    /// Returns the size of the smallest quorum.
+    pub fn needed(&self) -> u32 {
+        replica_count(self.electorate.needed())
+    }
+
+    /// Returns whether the leader `me` hands its requests over to a competing leader. It does so if the competitor
+    /// precedes it in ring order and is healthy, so two leaders never hand over to each other.
+    pub fn should_hand_over(
+        &self,
+        me: HostId,
+        competitor: HostId,
+        is_healthy: impl FnOnce(HostId) -> bool,
+    ) -> bool {
+        let rank = |host| self.replicas.iter().position(|one| one.host_id == host);
+        rank(competitor).is_some_and(|other| Some(other) < rank(me)) && is_healthy(competitor)
+    }
+
+    /// Returns the answer `Unavailable` if the leader `me` and the other live replicas do not form a quorum.
+    pub fn unavailable(&self, place: &Place, me: HostId, others: &[HostId]) -> Option<Answer> {
+        let is_alive = |host| host == me || others.contains(&host);
+        (!self.electorate.is_enough(is_alive)).then(|| Answer::Unavailable {
+            level: match place.datacenter {
+                Some(_) => ConsistencyLevel::LocalSerial,
+                None => ConsistencyLevel::Serial,
+            },
+            required: self.needed(),
+            alive: replica_count(others.len() + 1),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{electors, host, place};
+
+    #[test]
+    fn hand_over_goes_only_to_a_healthy_earlier_replica() {
+        let electors = electors(3);
+        assert!(electors.should_hand_over(host(2), host(1), |_| true));
+        assert!(!electors.should_hand_over(host(1), host(2), |_| true));
+        assert!(!electors.should_hand_over(host(2), host(1), |_| false));
+        assert!(!electors.should_hand_over(host(2), host(9), |_| true));
+    }
+
+    #[test]
+    fn minority_is_unavailable_at_the_serial_level() {
+        let electors = electors(5);
+        assert_eq!(
+            electors.unavailable(&place(), host(1), &[host(2), host(3)]),
+            None
+        );
+        let expected = Answer::Unavailable {
+            level: ConsistencyLevel::Serial,
+            required: 3,
+            alive: 2,
+        };
+        assert_eq!(
+            electors.unavailable(&place(), host(1), &[host(2)]),
+            Some(expected)
+        );
+    }
+}

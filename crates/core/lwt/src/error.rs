@@ -1,0 +1,31 @@
+//! The reasons why a Paxos round ends before it has answered its requests.
+
+use quorate_data::CorruptFragment;
+use quorate_types::{Ballot, HostId};
+
+/// The reason why a round did not finish. [`crate::leader::LeaderState::on_error`] decides what follows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RoundError {
+    /// Another proposer has a higher ballot.
+    Outbid(Ballot),
+    /// The partition has timestamps that the ballot does not exceed.
+    Newer(u64),
+    /// The partition has a timestamp that no ballot can exceed.
+    EndOfTime,
+    /// The inputs of the round have changed: a client has given up, or replicas have received missing data.
+    Changed,
+    /// These replicas failed to store the data that they lack.
+    Behind(Vec<HostId>),
+    /// This replica has newer metadata that invalidates the round's plan.
+    Outdated(HostId),
+    /// The requested rows cannot be read.
+    Unreadable(String),
+    /// Any other failure. The text is only logged.
+    Failed(String),
+}
+
+impl From<CorruptFragment> for RoundError {
+    fn from(corruption: CorruptFragment) -> Self {
+        Self::Failed(corruption.to_string())
+    }
+}

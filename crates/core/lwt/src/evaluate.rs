@@ -1,0 +1,300 @@
+//! Determines the outcome of each request of a round from the promises and the rows that were read (step C5).
+//!
+//! The caller passes the requests in order to [`Evaluation::begin`]. If an outcome depends on a request's CQL
+//! conditions, the caller evaluates them and passes the result to [`Evaluation::on_checked`]. Finally,
+//! [`Evaluation::finish`] returns the change to propose, if there is one.
+
+use crate::{Known, Promises, RoundError};
+use bytes::Bytes;
+use quorate_data::key::header_suffix;
+use quorate_data::memory::MemoryTable;
+use quorate_data::read::MergedRead;
+use quorate_data::register::{Answer, Ask, LwtOutcome, LwtOutcomes, RequestId, Wish};
+use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
+use quorate_paxos::electorate::Electorate;
+use quorate_types::{RequestError, WriteTimestamp};
+
+/// A request to evaluate, with its history on this leader.
+#[derive(Debug)]
+pub struct Candidate<'r> {
+    /// The request.
+    pub request: &'r Ask,
+    /// The indexes of its reads among those of the round.
+    pub reads: &'r [usize],
+    /// Whether an earlier round has proposed it.
+    pub was_proposed: bool,
+    /// The reason why it can never be applied, if an earlier round has found one.
+    pub rejection: Option<String>,
+    /// Whether a read that was cut short may be restarted once more.
+    pub may_restart: bool,
+}
+
+/// The reply to a request if the round succeeds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RoundReply {
+    /// The write is applied.
+    Applied,
+    /// Nothing is written. Holds the encoded rows that were read.
+    Shown(Bytes),
+    /// The request is invalid for the current rows.
+    Invalid(String),
+    /// No reply yet: the request is retried in the next round.
+    Nothing,
+}
+
+/// The result of evaluating one request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Evaluated {
+    /// Send this reply if the round succeeds.
+    Reply(RoundReply),
+    /// Send this answer now. It does not depend on the rest of the round.
+    Answer(Answer),
+    /// The read was cut short. Count a restart, and retry it in the next round.
+    Restart,
+}
+
+/// The next step in the evaluation of a request.
+#[derive(Debug)]
+pub enum EvaluationStep {
+    /// The request is evaluated.
+    Done(Evaluated),
+    /// The request is a write whose conditions the caller must evaluate.
+    Check(ConditionCheck),
+}
+
+/// The inputs for evaluating the conditions of a write.
+#[derive(Debug)]
+pub struct ConditionCheck {
+    /// The rows that the conditions test.
+    pub tested: DataReply,
+    /// The replies to all reads of the request.
+    pub rows: Vec<DataReply>,
+    /// The timestamp of the write.
+    pub timestamp: WriteTimestamp,
+    id: RequestId,
+    was_sent: bool,
+    status: Known,
+}
+
+/// The results of the prepare phase that an evaluation uses.
+#[derive(Debug, Clone, Copy)]
+pub struct Snapshot<'r> {
+    /// The quorums of the partition's replicas.
+    pub electorate: &'r Electorate,
+    /// The promises.
+    pub promises: Promises<'r>,
+    /// The reads of the round.
+    pub commands: &'r [ReadCommand],
+    /// The merged reply to each read.
+    pub merged: &'r [MergedRead],
+}
+
+/// The evaluation of a round's requests in order. Each request sees the writes of those before it.
+#[derive(Debug)]
+pub struct Evaluation<'r> {
+    snapshot: Snapshot<'r>,
+    /// The time that the timestamps of the requests follow, one microsecond apart.
+    before: u64,
+    /// Whether an earlier proposal is undecided and may have been chosen.
+    has_undecided: bool,
+    /// The rows as the next request sees them.
+    table: MemoryTable,
+    judged: LwtOutcomes,
+    /// The writes of the applied requests.
+    rows: Mutation,
+}
+
+impl<'r> Evaluation<'r> {
+    /// Starts an evaluation. `empty` is a mutation of the partition without entries, and `write_reads` are the
+    /// indexes of the reads of the round's writes.
+    pub fn new(
+        snapshot: Snapshot<'r>,
+        before: u64,
+        empty: Mutation,
+        write_reads: impl Iterator<Item = usize>,
+    ) -> Self {
+        let (undecided, _) = snapshot.promises.open_changes();
+        let mut evaluation = Self {
+            snapshot,
+            before,
+            has_undecided: undecided.is_some(),
+            table: MemoryTable::default(),
+            judged: Vec::new(),
+            rows: empty,
+        };
+        for merged in write_reads.filter_map(|read| snapshot.merged.get(read)) {
+            let partitions = merged.reply.partitions.iter();
+            let entries = partitions.flat_map(|partition| &partition.entries);
+            let is_row =
+                |entry: &&Entry| EntryKind::of_suffix(&entry.suffix) != Some(EntryKind::Register);
+            evaluation.load(entries.filter(is_row).cloned().collect());
+        }
+        if let Some(undecided) = undecided {
+            evaluation.load(undecided.entries.clone());
+        }
+        evaluation
+    }
+
+    /// Makes entries visible to the conditions.
+    fn load(&mut self, entries: Vec<Entry>) {
+        let mut loaded = Mutation {
+            entries,
+            key: self.rows.key.clone(),
+            ..self.rows
+        };
+        let is_range =
+            |entry: &Entry| EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::RangeTombstone);
+        if loaded.entries.iter().any(is_range) {
+            // Replies omit the marker that readers need to find range tombstones.
+            let mark = Row {
+                has_range_tombstones: true,
+                ..Row::default()
+            };
+            loaded.insert(header_suffix(), &mark);
+        }
+        self.table.apply(&loaded);
+    }
+
+    /// Begins to evaluate the request at position `index` of the round.
+    pub fn begin(
+        &mut self,
+        index: usize,
+        candidate: Candidate<'_>,
+    ) -> Result<EvaluationStep, RoundError> {
+        let request = candidate.request;
+        if matches!(request.wish, Wish::Read(_)) {
+            return Ok(EvaluationStep::Done(self.serial_read(&candidate)));
+        }
+        let status = self
+            .snapshot
+            .promises
+            .fate(index, request.id, self.snapshot.electorate);
+        let evaluated = match (status, &request.wish, candidate.rejection) {
+            (Known::LwtOutcome(LwtOutcome::Applied) | Known::Carried(LwtOutcome::Applied), ..) => {
+                Evaluated::Reply(RoundReply::Applied)
+            }
+            (Known::Forgotten, ..) if request.was_sent || candidate.was_proposed => {
+                Evaluated::Answer(Answer::Forgotten)
+            }
+            (Known::Forgotten, ..) => Evaluated::Answer(Answer::RetryWithNewId),
+            // `SETTLE` records the rejection, so that delayed copies of the request find it.
+            (_, Wish::Settle, _) => {
+                self.record_refusal(request.id, status);
+                Evaluated::Reply(RoundReply::Shown(DataReply::default().encode()))
+            }
+            (.., Some(reason)) => {
+                self.record_refusal(request.id, status);
+                Evaluated::Reply(RoundReply::Invalid(reason))
+            }
+            (.., None) => {
+                let check = self.condition_check(index, request, candidate.reads, status)?;
+                return Ok(EvaluationStep::Check(check));
+            }
+        };
+        Ok(EvaluationStep::Done(evaluated))
+    }
+
+    fn serial_read(&self, candidate: &Candidate<'_>) -> Evaluated {
+        let read = candidate.reads.first();
+        let merged = read.and_then(|read| self.snapshot.merged.get(*read));
+        let command = read.and_then(|read| self.snapshot.commands.get(*read));
+        // Do not return rows to which an undecided proposal may still be applied.
+        let Some(merged) = merged.filter(|_| !self.has_undecided) else {
+            return Evaluated::Reply(RoundReply::Nothing);
+        };
+        if candidate.may_restart && command.is_some_and(|command| is_cut_short(command, merged)) {
+            return Evaluated::Restart;
+        }
+        Evaluated::Reply(RoundReply::Shown(merged.reply.encode()))
+    }
+
+    fn condition_check(
+        &self,
+        index: usize,
+        request: &Ask,
+        reads: &[usize],
+        status: Known,
+    ) -> Result<ConditionCheck, RoundError> {
+        let commands = reads
+            .iter()
+            .filter_map(|read| self.snapshot.commands.get(*read));
+        let rows: Vec<DataReply> = commands
+            .map(|command| partition::read(&self.table, command))
+            .collect::<Result<_, _>>()
+            .map_err(|error| RoundError::Failed(error.to_string()))?;
+        let micros = self.before + 1 + index as u64;
+        Ok(ConditionCheck {
+            tested: rows.first().cloned().unwrap_or_default(),
+            rows,
+            timestamp: WriteTimestamp::saturating(i64::try_from(micros).unwrap_or(i64::MAX)),
+            id: request.id,
+            was_sent: request.was_sent,
+            status,
+        })
+    }
+
+    /// Completes the evaluation of a write. `written` is its mutation, or `None` if a condition does not hold.
+    pub fn on_checked(
+        &mut self,
+        check: &ConditionCheck,
+        written: Result<Option<Mutation>, RequestError>,
+    ) -> Evaluated {
+        let reply = match written {
+            Ok(Some(mutation)) => return self.on_conditions_hold(check, mutation),
+            Ok(None) => RoundReply::Shown(check.tested.encode()),
+            Err(error) => RoundReply::Invalid(error.to_string()),
+        };
+        if check.was_sent {
+            // Another leader may still hold a copy of the request, which must find the rejection.
+            self.record_refusal(check.id, check.status);
+        }
+        Evaluated::Reply(reply)
+    }
+
+    fn on_conditions_hold(&mut self, check: &ConditionCheck, mutation: Mutation) -> Evaluated {
+        match check.status {
+            Known::New => {
+                self.table.apply(&mutation);
+                let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key.clone());
+                self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
+                self.judged.push((check.id, LwtOutcome::Applied));
+                Evaluated::Reply(RoundReply::Applied)
+            }
+            // The request was rejected earlier, but its conditions hold now.
+            Known::LwtOutcome(_) => Evaluated::Answer(Answer::RetryWithNewId),
+            // While that rejection is only carried, another proposal may still be chosen.
+            Known::Carried(_) | Known::Forgotten => Evaluated::Reply(RoundReply::Nothing),
+        }
+    }
+
+    /// Adds the rejection of a request to the proposal, unless an earlier proposal contains it.
+    fn record_refusal(&mut self, id: RequestId, status: Known) {
+        if status == Known::New {
+            self.judged.push((id, LwtOutcome::Refused));
+        }
+    }
+
+    /// Returns the outcomes and rows to propose, or `None` if the `replies`, one for each request, may be sent
+    /// without a proposal.
+    pub fn finish(self, replies: &[RoundReply]) -> Option<(LwtOutcomes, Mutation)> {
+        let (_, lacking) = self.snapshot.promises.open_changes();
+        // A change that is reported as applied must be on a majority. Other requests have read, and so repaired,
+        // the rows that they need.
+        let carries_decided = replies.contains(&RoundReply::Applied) || replies.is_empty();
+        let must_carry = self.has_undecided || lacking.is_some() && carries_decided;
+        (must_carry || !self.judged.is_empty()).then_some((self.judged, self.rows))
+    }
+}
+
+/// Returns whether a read stopped below its limits because the replicas differed. They are usually repaired by now, so
+/// the next round returns one snapshot.
+fn is_cut_short(command: &ReadCommand, merged: &MergedRead) -> bool {
+    let limits = command.limits;
+    merged.reply.stopped_at.is_some()
+        && merged.live_rows < limits.rows
+        && merged.reply.bytes() <= limits.reply_bytes as usize / 2
+        && merged.repairs.iter().any(|lacking| !lacking.is_empty())
+}
+
+#[cfg(test)]
+mod tests;

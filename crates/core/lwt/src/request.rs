@@ -1,0 +1,343 @@
+//! The state of one request on its leader, from its arrival to its answer.
+//!
+//! ```text
+//!   Waiting ──▶ Proposed ──▶ Decided ──▶ Over      an answer ends the request at any stage
+//! ```
+//!
+//! The stage determines which answers are truthful. Once a replica may have accepted the request, its client must
+//! not be told that nothing was written (**CD2**).
+
+use crate::evaluate::{Candidate, RoundReply};
+use crate::{Promised, replica_count};
+use quorate_data::register::{Answer, Ask, Told};
+use quorate_types::{Ballot, HostId, Monotonic, RequestError};
+use std::time::Duration;
+
+/// The maximum number of restarts of a read that was cut short, and so would not be one snapshot.
+const CUTS_MAX: u32 = 8;
+/// How long a proposed request is pursued after its client was told that the outcome is unknown.
+const AFTERWARDS: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// No replica has accepted the request.
+    Waiting,
+    /// A replica may have accepted it.
+    Proposed,
+    /// A majority has accepted it.
+    Decided,
+    /// The request is finished.
+    Over,
+}
+
+/// The state machine of a request. A method that returns an [`Answer`] ends the request, and the caller must send
+/// that answer.
+#[derive(Debug)]
+pub struct RequestState {
+    stage: Stage,
+    was_sent: bool,
+    may_move: bool,
+    begun: Monotonic,
+    until: Monotonic,
+    /// The progress to report to the client.
+    told: Told,
+    /// The reason why the request can never be applied, once known.
+    rejection: Option<String>,
+    /// The number of times that the read was cut short.
+    cuts: u32,
+}
+
+impl RequestState {
+    /// Returns the state of a request that arrives at `now`.
+    pub fn new(request: &Ask, now: Monotonic) -> Self {
+        Self {
+            stage: Stage::Waiting,
+            was_sent: request.was_sent,
+            may_move: request.may_move,
+            begun: now,
+            until: now.after(Duration::from_micros(request.patience)),
+            told: Told::default(),
+            rejection: None,
+            cuts: 0,
+        }
+    }
+
+    /// Returns whether the request still needs a round. `has_caller` is whether its coordinator still waits.
+    pub fn is_open(&mut self, now: Monotonic, has_caller: bool) -> bool {
+        match self.stage {
+            Stage::Waiting => {
+                if !has_caller {
+                    // The coordinator has gone, and will try another leader.
+                    self.stage = Stage::Over;
+                }
+                has_caller
+            }
+            Stage::Proposed => now < self.until.after(AFTERWARDS),
+            Stage::Decided | Stage::Over => false,
+        }
+    }
+
+    /// Marks the request as proposed. Returns `false` if its client was already told that it will not be applied.
+    pub fn propose(&mut self) -> bool {
+        if self.stage == Stage::Over {
+            return false;
+        }
+        self.stage = Stage::Proposed;
+        true
+    }
+
+    fn was_proposed(&self) -> bool {
+        self.stage == Stage::Proposed
+    }
+
+    /// Returns the inputs for the request's evaluation. `reads` are the indexes of its reads in the round.
+    pub fn candidate<'r>(&self, request: &'r Ask, reads: &'r [usize]) -> Candidate<'r> {
+        Candidate {
+            request,
+            reads,
+            was_proposed: self.was_proposed(),
+            rejection: self.rejection.clone(),
+            may_restart: self.cuts < CUTS_MAX,
+        }
+    }
+
+    /// Records that the request can never be applied. The next round rejects it permanently.
+    pub fn forbid(&mut self, reason: String) {
+        self.rejection = Some(reason);
+    }
+
+    /// Counts a restart of a read that was cut short.
+    pub const fn on_restart(&mut self) {
+        self.cuts += 1;
+    }
+
+    /// Counts a round that another proposer has preempted.
+    pub const fn on_contention(&mut self) {
+        self.told.contentions += 1;
+    }
+
+    /// Records a completed prepare phase, and discards the step times of earlier rounds.
+    pub fn on_prepared(&mut self, ballot: Ballot, promises: &[Promised], needed: u32) {
+        self.told.ballot = Some(ballot);
+        self.told.steps.clear();
+        self.told.round_trips += u32::from(promises.len() > 1);
+        self.told.hosts = promises.iter().map(|one| one.host).collect();
+        self.told.received = replica_count(promises.len());
+        self.told.block_for = needed;
+    }
+
+    /// Records the time at which a step finished.
+    pub fn on_step_done(&mut self, now: Monotonic) {
+        let micros = now.since(self.begun).as_micros();
+        self.told
+            .steps
+            .push(u64::try_from(micros).unwrap_or(u64::MAX));
+    }
+
+    /// Records that the leader has accepted the proposal and waits for the votes of `voters` replicas.
+    pub fn on_vote_started(&mut self, leader: HostId, voters: usize) {
+        self.told.round_trips += u32::from(voters > 0);
+        self.told.received = 1;
+        self.told.hosts = vec![leader];
+    }
+
+    /// Records a replica's vote for the proposal.
+    pub fn on_accepted(&mut self, host: HostId) {
+        self.told.received += 1;
+        self.told.hosts.push(host);
+    }
+
+    /// Records that the round's proposal was chosen. `reply` is the result of the request's evaluation.
+    pub fn on_chosen(&mut self, reply: &RoundReply) {
+        if *reply == RoundReply::Applied {
+            self.stage = Stage::Decided;
+        }
+    }
+
+    /// Ends the request with an answer that may include its progress.
+    pub fn finish(&mut self, answer: impl FnOnce(Told) -> Answer) -> Answer {
+        self.stage = Stage::Over;
+        answer(std::mem::take(&mut self.told))
+    }
+
+    /// Ends the request with the reply of a successful round, unless it needs another round.
+    pub fn on_round_done(&mut self, reply: RoundReply) -> Option<Answer> {
+        match reply {
+            RoundReply::Applied => Some(self.finish(Answer::Applied)),
+            RoundReply::Shown(rows) => Some(self.finish(|told| Answer::Shown(rows, told))),
+            RoundReply::Invalid(message) => Some(self.finish(|_| Answer::Invalid(message))),
+            RoundReply::Nothing => None,
+        }
+    }
+
+    /// Ends an applied request after its commit. `holders` have the write, and `is_level_met` is whether they
+    /// satisfy its consistency level, which requires `block_for` replicas.
+    pub fn on_committed(
+        &mut self,
+        now: Monotonic,
+        holders: &[HostId],
+        block_for: u32,
+        is_level_met: bool,
+    ) -> Answer {
+        self.on_step_done(now);
+        let more = holders
+            .iter()
+            .filter(|host| !self.told.hosts.contains(host));
+        let more: Vec<HostId> = more.copied().collect();
+        self.told.hosts.extend(more);
+        self.told.received = replica_count(self.told.hosts.len());
+        self.told.block_for = block_for;
+        self.finish(if is_level_met {
+            Answer::Applied
+        } else {
+            Answer::AppliedLate
+        })
+    }
+
+    /// Rejects the request, or reports an unknown outcome if it may have been accepted.
+    pub fn refuse(&mut self, answer: Answer) -> Answer {
+        // Another leader may have accepted the request while it was still valid.
+        if self.was_proposed() || self.was_sent && matches!(answer, Answer::Invalid(_)) {
+            self.finish(Answer::Unknown)
+        } else {
+            self.finish(|_| answer)
+        }
+    }
+
+    /// Rejects the request unless it may have been accepted, in which case later rounds pursue it.
+    pub fn refuse_unless_proposed(&mut self, answer: Answer) -> Option<Answer> {
+        (!self.was_proposed()).then(|| self.finish(|_| answer))
+    }
+
+    /// Handles a write whose commit cannot be planned at its consistency level.
+    pub fn on_commit_impossible(&mut self, error: &RequestError) -> Option<Answer> {
+        match *error {
+            RequestError::Unavailable {
+                level,
+                required,
+                alive,
+                ..
+            } => self.refuse_unless_proposed(Answer::Unavailable {
+                level,
+                required,
+                alive,
+            }),
+            _ => Some(self.refuse(Answer::Invalid(error.to_string()))),
+        }
+    }
+
+    /// Redirects the request to another leader, if it may move and is not yet proposed.
+    pub fn hand_over(&mut self, leader: HostId) -> Option<Answer> {
+        if !self.may_move {
+            return None;
+        }
+        self.refuse_unless_proposed(Answer::NotLeader(leader))
+    }
+
+    /// Returns the answer for a request that has timed out, or `None` if it has been answered. Unlike the other
+    /// answers, this one does not end a request that may have been accepted.
+    pub fn on_timeout(&mut self) -> Option<Answer> {
+        let told = self.told.clone();
+        match self.stage {
+            Stage::Waiting => {
+                self.stage = Stage::Over; // CD2
+                Some(Answer::Nothing(told))
+            }
+            Stage::Proposed => Some(Answer::Unknown(told)),
+            Stage::Decided => Some(Answer::AppliedLate(told)),
+            Stage::Over => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{ballot, host, promised, serial_read, write};
+
+    fn queued() -> RequestState {
+        RequestState::new(&write(1), Monotonic(0))
+    }
+
+    fn proposed() -> RequestState {
+        let mut state = queued();
+        assert!(state.propose());
+        state
+    }
+
+    #[test]
+    fn request_that_timed_out_in_the_queue_is_never_proposed() {
+        let mut state = queued();
+        assert!(matches!(state.on_timeout(), Some(Answer::Nothing(_))));
+        assert!(!state.propose(), "CD2");
+        assert_eq!(state.on_timeout(), None);
+    }
+
+    #[test]
+    fn proposed_request_is_pursued_for_a_while_without_its_caller() {
+        assert!(!queued().is_open(Monotonic(0), false));
+        let mut state = proposed();
+        assert!(matches!(state.on_timeout(), Some(Answer::Unknown(_))));
+        let end = state.until.after(AFTERWARDS);
+        assert!(state.is_open(Monotonic(end.0 - 1), false));
+        assert!(!state.is_open(end, false));
+        state.on_chosen(&RoundReply::Applied);
+        assert!(matches!(state.on_timeout(), Some(Answer::AppliedLate(_))));
+    }
+
+    #[test]
+    fn request_that_may_be_accepted_is_neither_rejected_nor_redirected() {
+        let invalid = || Answer::Invalid("dropped".to_owned());
+        assert_eq!(queued().refuse(invalid()), invalid());
+        assert!(
+            matches!(proposed().refuse(invalid()), Answer::Unknown(_)),
+            "CD2"
+        );
+        let mut resent = RequestState {
+            was_sent: true,
+            ..queued()
+        };
+        assert!(
+            matches!(resent.refuse(invalid()), Answer::Unknown(_)),
+            "CD2"
+        );
+        assert_eq!(
+            queued().hand_over(host(2)),
+            Some(Answer::NotLeader(host(2)))
+        );
+        assert_eq!(proposed().hand_over(host(2)), None);
+        assert_eq!(
+            RequestState {
+                may_move: false,
+                ..queued()
+            }
+            .hand_over(host(2)),
+            None
+        );
+    }
+
+    #[test]
+    fn read_is_restarted_a_limited_number_of_times() {
+        let (request, mut state) = (serial_read(1), queued());
+        for _ in 0..CUTS_MAX {
+            assert!(state.candidate(&request, &[]).may_restart);
+            state.on_restart();
+        }
+        assert!(!state.candidate(&request, &[]).may_restart);
+    }
+
+    #[test]
+    fn commit_below_the_consistency_level_counts_each_replica_once() {
+        let mut state = proposed();
+        state.on_prepared(ballot(9, 1), &[promised(1, None), promised(3, None)], 2);
+        state.on_vote_started(host(1), 2);
+        state.on_accepted(host(2));
+        let Answer::AppliedLate(told) =
+            state.on_committed(Monotonic(5), &[2, 1].map(host), 3, false)
+        else {
+            panic!("the consistency level is not met")
+        };
+        assert_eq!((told.round_trips, told.received, told.block_for), (2, 2, 3));
+        assert_eq!((told.hosts, told.steps), (vec![host(1), host(2)], vec![5]));
+    }
+}

@@ -1,0 +1,149 @@
+//! Builders of requests, replicas and promises for the tests of this crate.
+
+use crate::{Electors, Promised};
+use bytes::Bytes;
+use quorate_cluster::Replica;
+use quorate_data::key::row_suffix;
+use quorate_data::register::{Accepted, Ask, LwtOutcome, Place, Register, RequestId, Wish};
+use quorate_data::{
+    Cell, CellState, ColumnId, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
+};
+use quorate_paxos::electorate::Electorate;
+use quorate_types::{Ballot, ConsistencyLevel, Endpoint, Epoch, HostId, NowInSeconds, TableId};
+use std::sync::Arc;
+use uuid::Uuid;
+
+pub(crate) fn host(number: u128) -> HostId {
+    HostId(Uuid::from_u128(number))
+}
+
+pub(crate) fn id(micros: u64) -> RequestId {
+    RequestId {
+        micros,
+        unique: Uuid::nil(),
+    }
+}
+
+pub(crate) fn ballot(micros: u64, proposer: u128) -> Ballot {
+    Ballot {
+        micros,
+        proposer: host(proposer),
+    }
+}
+
+pub(crate) fn place() -> Place {
+    Place {
+        table: TableId(Uuid::from_u128(1)),
+        key: Bytes::from_static(b"k"),
+        datacenter: None,
+    }
+}
+
+/// Returns the replicas 1 to `count`.
+pub(crate) fn electors(count: u128) -> Electors {
+    let replica = |number| {
+        Arc::new(Replica {
+            host_id: host(number),
+            datacenter: Arc::from("dc1"),
+            rack: Arc::from("rack1"),
+            address: Endpoint {
+                host: format!("node{number}"),
+                port: 7000,
+            },
+        })
+    };
+    Electors {
+        replicas: (1..=count).map(replica).collect(),
+        electorate: Electorate::new((1..=count).map(host).collect()),
+    }
+}
+
+/// Returns a proposal that applies one request.
+pub(crate) fn accepted(micros: u64, is_decided: bool, request: u64) -> Accepted {
+    Accepted {
+        ballot: ballot(micros, 1),
+        is_decided,
+        judged: vec![(id(request), LwtOutcome::Applied)],
+        carried: Vec::new(),
+        entries: Vec::new(),
+    }
+}
+
+pub(crate) fn promised(number: u128, accepted: Option<Accepted>) -> Promised {
+    Promised {
+        host: host(number),
+        register: Register {
+            accepted,
+            promised: Ballot::NONE,
+        },
+        last: Vec::new(),
+        rows: Vec::new(),
+        fates: vec![None],
+        remembers_since: 0,
+    }
+}
+
+/// Returns the first attempt of a conditional write.
+pub(crate) fn write(micros: u64) -> Ask {
+    Ask {
+        place: place(),
+        id: id(micros),
+        was_sent: false,
+        may_move: true,
+        epoch: Epoch::NONE,
+        level: ConsistencyLevel::Quorum,
+        datacenter: Bytes::from_static(b"dc1"),
+        patience: 1_000_000,
+        wish: Wish::Write {
+            now: NowInSeconds(0),
+            now_millis: 0,
+            is_batch: false,
+            statements: Vec::new(),
+        },
+    }
+}
+
+pub(crate) fn serial_read(micros: u64) -> Ask {
+    Ask {
+        wish: Wish::Read(read_command(10).encode()),
+        ..write(micros)
+    }
+}
+
+/// Returns a read of the first rows of the partition.
+pub(crate) fn read_command(rows: u32) -> ReadCommand {
+    ReadCommand {
+        choice: None,
+        table: place().table,
+        epoch: Epoch::NONE,
+        now: NowInSeconds(0),
+        purge_before_secs: 0,
+        target: ReadTarget::Partition(place().key),
+        slices: vec![Slice::everything()],
+        reversed: false,
+        limits: Limits {
+            rows,
+            rows_per_partition: rows,
+            reply_bytes: 1 << 20,
+            tombstones: 1_000,
+        },
+        after: None,
+    }
+}
+
+/// Returns a mutation that writes one row.
+pub(crate) fn row(clustering: u8, timestamp: i64) -> Mutation {
+    let cell = Cell {
+        column: ColumnId(4),
+        path: None,
+        timestamp,
+        state: CellState::Live(Bytes::from_static(b"v")),
+    };
+    let row = Row {
+        cells: vec![cell],
+        ..Row::default()
+    };
+    let mut mutation = Mutation::new(place().table, Epoch::NONE, place().key);
+    mutation.insert(row_suffix(&[0x40, clustering, 0x38]), &row);
+    mutation
+}
