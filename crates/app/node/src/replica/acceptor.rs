@@ -21,6 +21,7 @@ use crate::context::detach_on_drop::DetachOnDrop;
 use crate::replica::admission::Admitted;
 use bytes::Bytes;
 use ceiling::Ceiling;
+pub(crate) use ceiling::CeilingError;
 use quorate_cluster::Access;
 use quorate_data::key::paxos_state_suffix;
 use quorate_data::register::{LwtOutcome, LwtOutcomes, Place, Register, RequestId, write_promise};
@@ -120,7 +121,7 @@ impl From<Outbid> for Refusal {
 
 impl Acceptor {
     /// Opens the acceptor, treating every ballot that an earlier run may have promised as promised.
-    pub(crate) fn open<W: World>(world: &W) -> Result<Self, String> {
+    pub(crate) fn open<W: World>(world: &W) -> Result<Self, CeilingError> {
         let ceiling = Ceiling::open(world)?;
         let floor = ceiling.known();
         let now_micros = u64::try_from(world.unix_micros()).unwrap_or(0);
@@ -193,7 +194,7 @@ impl Acceptor {
     pub(crate) async fn ranges_have_moved<W: World>(
         &self,
         replica: &LocalReplica<W>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CeilingError> {
         let now = unix_micros(replica);
         self.moved.store(
             now.saturating_add(NAMED_AHEAD_MAX_MICROS),
@@ -207,7 +208,7 @@ impl Acceptor {
     pub(crate) async fn assume_lost_promises<W: World>(
         &self,
         replica: &LocalReplica<W>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CeilingError> {
         {
             let mut open = self.lock();
             open.floor = open.floor.max(unix_micros(replica));
@@ -286,7 +287,7 @@ impl Acceptor {
     ) -> Result<(), Refusal> {
         if self.ceiling.can_cover(replica, ballot.micros) {
             let covered = self.ceiling.cover(replica, ballot.micros).await;
-            return covered.map_err(Refusal::Failed);
+            return covered.map_err(failed);
         }
         // The ballot is far in the future, so store it in the partition, where it affects no other. The
         // request ids are not, and the ceiling must cover them so that a restarted node knows that it may
@@ -294,7 +295,7 @@ impl Acceptor {
         let now = unix_micros(replica);
         let named = named.clamp(now, now.saturating_add(NAMED_AHEAD_MAX_MICROS));
         let covered = self.ceiling.cover(replica, named).await;
-        covered.map_err(Refusal::Failed)?;
+        covered.map_err(failed)?;
         let mut mutation = Mutation::new(place.table, epoch, place.key.clone());
         write_promise(&mut mutation, place.datacenter.as_ref(), ballot);
         apply(replica, mutation.into()).await

@@ -81,7 +81,11 @@ impl<W: World> LocalReplica<W> {
         let known = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
-            self.inner().registers.ranges_have_moved(self).await?;
+            self.inner()
+                .registers
+                .ranges_have_moved(self)
+                .await
+                .map_err(|error| error.to_string())?;
         }
         let Some(movement) = &metadata.movement else {
             return Ok(());

@@ -326,7 +326,8 @@ impl<W: World> Recovery<W> {
                 .replica()
                 .registers()
                 .assume_lost_promises(service.replica())
-                .await?;
+                .await
+                .map_err(|error| error.to_string())?;
             let generation = service
                 .generation_of(service.me())
                 .unwrap_or(Generation::NONE);

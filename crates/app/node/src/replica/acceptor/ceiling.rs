@@ -13,6 +13,20 @@ const AHEAD_MICROS: u64 = 2_000_000;
 /// The remaining margin, in microseconds, below which the bound is raised in the background.
 const LEFT_MICROS_MIN: u64 = 1_000_000;
 
+/// A failure to read or write the upper bound on promised ballots.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CeilingError {
+    /// The file cannot be read.
+    #[error("{cause}")]
+    Load { cause: String },
+    /// The file does not contain a bound.
+    #[error("the file {BLOB} is corrupt")]
+    Corrupt,
+    /// The file cannot be written.
+    #[error("{cause}")]
+    Store { cause: String },
+}
+
 /// The durable upper bound on promised ballots.
 #[derive(Debug)]
 pub(super) struct Ceiling {
@@ -27,12 +41,15 @@ impl Ceiling {
     /// Ballots that are further ahead of the clock than this are stored in their partition instead.
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
-    pub(super) fn open<W: World>(world: &W) -> Result<Self, String> {
-        let known = match world.load_blob(BLOB)? {
+    pub(super) fn open<W: World>(world: &W) -> Result<Self, CeilingError> {
+        let known = match world
+            .load_blob(BLOB)
+            .map_err(|cause| CeilingError::Load { cause })?
+        {
             None => 0,
             Some(bytes) => {
                 let micros = <[u8; 8]>::try_from(&bytes[..]);
-                u64::from_be_bytes(micros.map_err(|_| format!("the file {BLOB} is corrupt"))?)
+                u64::from_be_bytes(micros.map_err(|_| CeilingError::Corrupt)?)
             }
         };
         Ok(Self {
@@ -61,7 +78,7 @@ impl Ceiling {
         &self,
         replica: &LocalReplica<W>,
         micros: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), CeilingError> {
         if micros.saturating_add(LEFT_MICROS_MIN) <= self.known() {
             return Ok(());
         }
@@ -72,7 +89,8 @@ impl Ceiling {
             let replica = replica.clone();
             replica.world().clone().spawn(async move {
                 let ceiling = &replica.inner().registers.ceiling;
-                if let Err(why) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
+                if let Err(error) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
+                    let why = error.to_string();
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
                 }
             });
@@ -80,7 +98,11 @@ impl Ceiling {
         Ok(())
     }
 
-    async fn raise<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> Result<(), String> {
+    async fn raise<W: World>(
+        &self,
+        replica: &LocalReplica<W>,
+        micros: u64,
+    ) -> Result<(), CeilingError> {
         let _turn = self.turn.lock().await;
         if micros <= self.known() {
             return Ok(());
@@ -89,7 +111,8 @@ impl Ceiling {
             .max(unix_micros(replica))
             .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
-        replica.world().persist_blob(BLOB, bytes).await?;
+        let stored = replica.world().persist_blob(BLOB, bytes).await;
+        stored.map_err(|cause| CeilingError::Store { cause })?;
         self.known.store(next, Ordering::Release);
         Ok(())
     }
