@@ -107,6 +107,7 @@ impl<F: Frontend> Quorate for Service<F> {
 
     // W1 receive.
     // R1 receive.
+    // C1 receive.
     async fn execute(
         &self,
         request: Request<proto::ExecuteRequest>,

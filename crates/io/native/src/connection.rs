@@ -513,6 +513,7 @@ impl<F: Frontend> Connection<F> {
 
     // W1 receive.
     // R1 receive.
+    // C1 receive.
     fn begin(
         &mut self,
         version: Version,

@@ -97,6 +97,7 @@ impl<W: World> LwtCall<'_, W> {
                 patience: u64::try_from(patience.as_micros()).unwrap_or(u64::MAX),
                 wish: wish.clone(),
             };
+            // C3 Forward the request to the leader, which may be this node.
             let answer = if home == lwt.me() {
                 lwt.submit_locally(ask, statements.to_vec()).await
             } else {
