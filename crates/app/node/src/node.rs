@@ -65,7 +65,7 @@ use std::time::Duration;
 /// The parts of a node that are loaded from its blobs.
 pub(crate) struct StoredState {
     pub(crate) counters: Counters,
-    pub(crate) registers: Acceptor,
+    pub(crate) acceptor: Acceptor,
     pub(crate) repair_state: RepairState,
     pub(crate) fence: Fence,
     pub(crate) peer_progress: PeerProgress,
@@ -133,7 +133,7 @@ impl<W: World> Node<W> {
         let departure_tracker = DepartureTracker::new(&context);
         let replica = LocalReplica::new(
             &context,
-            stored.registers,
+            stored.acceptor,
             stored.repair_state,
             counters.clone(),
         );

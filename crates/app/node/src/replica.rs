@@ -16,7 +16,7 @@ use crate::metrics::Dropped;
 use acceptor::Acceptor;
 use quorate_cluster::Access;
 use quorate_data::counter::may_delete;
-use quorate_data::register::outcomes_in;
+use quorate_data::paxos_state::outcomes_in;
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand};
 use quorate_engine::{DiskAdmission, Engine, EngineError};
 use quorate_internode::{PeerReply, PeerRequest};
@@ -42,7 +42,7 @@ pub(crate) struct LocalReplica<W: World>(Arc<LocalReplicaInner<W>>);
 
 struct LocalReplicaInner<W: World> {
     context: NodeContext<W>,
-    registers: Acceptor,
+    acceptor: Acceptor,
     repair_state: RepairState,
     counter_listener: Arc<dyn CounterListener<W>>,
 }
@@ -58,13 +58,13 @@ impl<W: World> Deref for LocalReplica<W> {
 impl<W: World> LocalReplica<W> {
     pub(crate) fn new(
         context: &NodeContext<W>,
-        registers: Acceptor,
+        acceptor: Acceptor,
         repair_state: RepairState,
         counter_listener: Arc<dyn CounterListener<W>>,
     ) -> Self {
         Self(Arc::new(LocalReplicaInner {
             context: context.clone(),
-            registers,
+            acceptor,
             repair_state,
             counter_listener,
         }))
@@ -75,8 +75,8 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Returns the Paxos acceptor for LWTs.
-    pub(crate) fn registers(&self) -> &Acceptor {
-        &self.0.registers
+    pub(crate) fn acceptor(&self) -> &Acceptor {
+        &self.0.acceptor
     }
 
     /// Sends a replica, which may be this node, the data that a read found it to lack.
@@ -225,10 +225,10 @@ impl<W: World> LocalReplica<W> {
             return on_complete(Err(full));
         }
         if mutation.has_paxos_state() {
-            let (replica, fates) = (self.clone(), outcomes_in(&mutation));
+            let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));
             return self.world().apply_with_callback(mutation, move |applied| {
                 if applied.is_ok() {
-                    replica.inner().registers.note(&replica, fates);
+                    replica.inner().acceptor.note(&replica, outcomes);
                 }
                 on_complete(applied);
             });

@@ -484,8 +484,8 @@ struct Stored {
 pub(crate) struct Faults {
     /// Mutations are refused.
     pub(crate) writes_fail: bool,
-    /// Mutations of registers are refused.
-    pub(crate) registers_fail: bool,
+    /// Mutations of Paxos state are refused.
+    pub(crate) paxos_state_fails: bool,
     /// Mutations never complete.
     pub(crate) writes_stall: bool,
     /// Hints are refused.
@@ -530,7 +530,7 @@ fn no_room() -> EngineError {
 impl Stored {
     fn apply(&mut self, mutation: &Mutation) -> Result<(), EngineError> {
         let fails =
-            self.faults.writes_fail || self.faults.registers_fail && mutation.has_paxos_state();
+            self.faults.writes_fail || self.faults.paxos_state_fails && mutation.has_paxos_state();
         if self.is_closed || fails {
             return Err(no_room());
         }

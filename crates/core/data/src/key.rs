@@ -27,9 +27,9 @@ pub enum EntryKind {
     Static = 0x30,
     /// A row. Suffix: kind, framed clustering (just `38` for a table without clustering columns).
     Row = 0x40,
-    /// The partition's Paxos state (see [`crate::register`]). Suffix: the kind alone. It sorts after the rows that it
+    /// The partition's Paxos state (see [`crate::paxos_state`]). Suffix: the kind alone. It sorts after the rows that it
     /// refers to, so streaming in key order transfers those rows first.
-    Register = 0x50,
+    PaxosState = 0x50,
 }
 
 /// One end of a slice, as sorted bytes: a framed clustering prefix with a closing `20` or `60` (or,
@@ -122,7 +122,7 @@ impl EntryKind {
         Self::RangeTombstone,
         Self::Static,
         Self::Row,
-        Self::Register,
+        Self::PaxosState,
     ];
 
     /// The kind byte.
@@ -143,8 +143,8 @@ impl EntryKind {
             return error("the kind of an entry");
         };
         match kind {
-            Self::Header | Self::Static | Self::Register if suffix.len() == 1 => Ok(kind),
-            Self::Header | Self::Static | Self::Register => error("a kind byte alone"),
+            Self::Header | Self::Static | Self::PaxosState if suffix.len() == 1 => Ok(kind),
+            Self::Header | Self::Static | Self::PaxosState => error("a kind byte alone"),
             Self::RangeTombstone => split_range_tombstone(suffix).map(|_| kind),
             Self::Row if suffix.len() > 1 && suffix.last() == Some(&END) => Ok(kind),
             Self::Row => error("a framed clustering"),
@@ -189,7 +189,7 @@ pub const fn static_suffix() -> Bytes {
 
 /// The suffix of a partition's Paxos state.
 pub const fn paxos_state_suffix() -> Bytes {
-    Bytes::from_static(const { &[EntryKind::Register.byte()] })
+    Bytes::from_static(const { &[EntryKind::PaxosState.byte()] })
 }
 
 /// The suffix of a range tombstone: kind · start · end · length of start (4 bytes, big endian).

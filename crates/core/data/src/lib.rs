@@ -5,7 +5,7 @@
 //! clocks: the caller passes in the time at which expiry is evaluated.
 //!
 //! Start with [`fragment`] (the encoding of a row), then [`reconcile`], then [`partition`]. The Paxos state of
-//! lightweight transactions is in [`register`], and secondary indexes are in [`index`].
+//! lightweight transactions is in [`paxos_state`], and secondary indexes are in [`index`].
 
 pub mod analyzer;
 pub mod counter;
@@ -15,9 +15,9 @@ pub mod key;
 pub mod memory;
 pub mod mutation;
 pub mod partition;
+pub mod paxos_state;
 pub mod read;
 pub mod reconcile;
-pub mod register;
 pub mod text;
 pub mod vector;
 

@@ -166,7 +166,7 @@ fn sweep_partition(
                 let slice = split_range_tombstone(suffix)?;
                 ranges.extend(view.deletion().map(|tombstone| (slice, tombstone)));
             }
-            Some(EntryKind::Static | EntryKind::Row | EntryKind::Register) | None => {}
+            Some(EntryKind::Static | EntryKind::Row | EntryKind::PaxosState) | None => {}
         }
     }
     let ranges = RangeTombstones::new(ranges);
@@ -177,7 +177,7 @@ fn sweep_partition(
         let kind = EntryKind::of_suffix(suffix);
         let covering = match kind {
             // Paxos state records the outcomes of requests, which must be kept even if their rows are deleted.
-            Some(EntryKind::Register) => continue,
+            Some(EntryKind::PaxosState) => continue,
             Some(EntryKind::Header) | None => None,
             Some(EntryKind::RangeTombstone | EntryKind::Static) => deletion,
             Some(EntryKind::Row) => {

@@ -93,8 +93,8 @@ pub struct CorruptMutation {
 
 /// Halves an entry recursively until each part fits or is a single cell. Its tombstones go into the first part.
 fn split(entry: Entry, bytes_max: usize) -> Vec<Entry> {
-    let is_register = EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Register);
-    if is_register || entry.fragment.len() <= bytes_max {
+    let is_paxos_state = EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::PaxosState);
+    if is_paxos_state || entry.fragment.len() <= bytes_max {
         return vec![entry];
     }
     let Ok(mut first) = Row::decode(&entry.fragment) else {
@@ -225,7 +225,7 @@ impl Mutation {
     /// acknowledged, regardless of the commit log's sync mode.
     pub fn has_paxos_state(&self) -> bool {
         let last = self.entries.last();
-        last.is_some_and(|last| last.suffix.first() == Some(&EntryKind::Register.byte()))
+        last.is_some_and(|last| last.suffix.first() == Some(&EntryKind::PaxosState.byte()))
     }
 
     /// Returns the partition's token.
@@ -336,7 +336,7 @@ impl Mutation {
                 EntryKind::RangeTombstone
                 | EntryKind::Static
                 | EntryKind::Row
-                | EntryKind::Register => {}
+                | EntryKind::PaxosState => {}
             }
             if !is_valid_for_kind(kind, &view) {
                 return Err(error("a fragment that suits the kind of its entry"));
@@ -386,7 +386,7 @@ fn is_valid_for_kind(kind: EntryKind, view: &FragmentView<'_>) -> bool {
         EntryKind::Row => !view.has_range_tombstones(),
         EntryKind::Static => view.liveness().is_none() && !view.has_range_tombstones(),
         EntryKind::Header => view.liveness().is_none() && view.is_without_columns(),
-        EntryKind::Register => {
+        EntryKind::PaxosState => {
             view.liveness().is_none()
                 && view.deletion().is_none()
                 && !view.has_range_tombstones()

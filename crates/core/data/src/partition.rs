@@ -131,7 +131,7 @@ pub fn read_counting<P: Pairs>(
         ReadTarget::Points(_, points) => read_points(pairs, points, &mut scan),
         ReadTarget::Entries(key, suffixes) => return look_up(pairs, key, suffixes),
         ReadTarget::Copy(range) => return raw_scan::copy(pairs, command, *range),
-        ReadTarget::Registers(range) => return raw_scan::registers(pairs, command, *range),
+        ReadTarget::PaxosStates(range) => return raw_scan::paxos_states(pairs, command, *range),
     };
     *tombstones = scan.tombstones;
     scanned?;

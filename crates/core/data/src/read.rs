@@ -57,7 +57,7 @@ pub enum ReadTarget {
     /// replica.
     Copy(TokenRange),
     /// The stored Paxos state in the range. The row limit applies to the number of partitions.
-    Registers(TokenRange),
+    PaxosStates(TokenRange),
     /// Specific rows of specific partitions in the range. The partitions are in token order.
     Points(TokenRange, Vec<Point>),
 }
@@ -69,7 +69,7 @@ impl ReadTarget {
             Self::Partition(key) | Self::Entries(key, _) => TokenRange::only(Token::of_key(key)),
             Self::Range(range)
             | Self::Copy(range)
-            | Self::Registers(range)
+            | Self::PaxosStates(range)
             | Self::Points(range, _) => *range,
         }
     }

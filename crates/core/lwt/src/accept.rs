@@ -3,8 +3,8 @@
 //! An acceptor that completes a quorum by accepting knows that the proposal is chosen, and so applies it at once.
 //! With three replicas, this saves the round trip for the commit.
 
-use crate::{Electors, RoundError};
-use quorate_data::register::{Ask, Proposal, Reply, RequestId};
+use crate::{RoundError, Voters};
+use quorate_data::paxos_state::{LeaderRequest, Proposal, Reply, RequestId};
 use quorate_paxos::ProposeReply;
 use quorate_paxos::electorate::{Electorate, Verdict, Votes};
 use quorate_types::{Ballot, ConsistencyLevel, HostId};
@@ -21,13 +21,13 @@ pub struct AcceptPlan {
 
 impl AcceptPlan {
     /// Returns the plan of the leader `me`.
-    pub fn new(electors: &Electors, me: HostId) -> Self {
+    pub fn new(voters: &Voters, me: HostId) -> Self {
         let is_quorum_with = |other| {
-            electors
+            voters
                 .electorate
                 .is_enough(|host| host == me || host == other)
         };
-        let hosts = electors.replicas.iter().map(|one| one.host_id);
+        let hosts = voters.replicas.iter().map(|one| one.host_id);
         Self {
             leader_applies: is_quorum_with(me),
             others_apply: hosts.filter(|host| *host != me).all(is_quorum_with),
@@ -38,17 +38,20 @@ impl AcceptPlan {
 /// Returns the requests whose outcomes a proposal fixes. They must be marked as proposed before it is accepted
 /// (**CD2**).
 pub fn proposed_requests(proposal: &Proposal) -> BTreeSet<RequestId> {
-    let fates = proposal.judged.iter().chain(&proposal.carried);
-    fates.map(|(id, _)| *id).collect()
+    let outcomes = proposal.evaluated.iter().chain(&proposal.carried);
+    outcomes.map(|(id, _)| *id).collect()
 }
 
 /// Returns the consistency level of a round's commit. `write` is its first write; all have the same level.
-pub fn commit_level(write: Option<&Ask>) -> ConsistencyLevel {
+pub fn commit_level(write: Option<&LeaderRequest>) -> ConsistencyLevel {
     write.map_or(ConsistencyLevel::One, |write| write.level)
 }
 
 /// Returns the consistency level for a round's view entries. The client's datacenter may not be the leader's.
-pub fn view_entry_level(write: Option<&Ask>, leader_datacenter: &str) -> ConsistencyLevel {
+pub fn view_entry_level(
+    write: Option<&LeaderRequest>,
+    leader_datacenter: &str,
+) -> ConsistencyLevel {
     let is_remote = write.is_some_and(|write| write.datacenter != leader_datacenter.as_bytes());
     match commit_level(write) {
         ConsistencyLevel::LocalQuorum if is_remote => ConsistencyLevel::EachQuorum,
@@ -60,7 +63,7 @@ pub fn view_entry_level(write: Option<&Ask>, leader_datacenter: &str) -> Consist
 pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
     match reply {
         Reply::Accepted => Some(ProposeReply::Accept),
-        Reply::Outbid(promised) => Some(ProposeReply::Reject {
+        Reply::Preempted(promised) => Some(ProposeReply::Reject {
             promised: *promised,
             accepted: Ballot::NONE,
         }),
@@ -75,7 +78,7 @@ pub struct AcceptPhase<'r> {
     ballot: Ballot,
     votes: Votes,
     /// The highest ballot with which a replica has rejected the proposal.
-    outbid: Option<Ballot>,
+    preempted_by: Option<Ballot>,
 }
 
 impl<'r> AcceptPhase<'r> {
@@ -87,7 +90,7 @@ impl<'r> AcceptPhase<'r> {
             electorate,
             ballot,
             votes,
-            outbid: None,
+            preempted_by: None,
         }
     }
 
@@ -109,7 +112,7 @@ impl<'r> AcceptPhase<'r> {
         let Some(vote) = vote else { return false };
         self.votes.count(host, self.ballot, vote);
         if let ProposeReply::Reject { promised, .. } = vote {
-            self.outbid = self.outbid.max(Some(promised));
+            self.preempted_by = self.preempted_by.max(Some(promised));
             return false;
         }
         true
@@ -122,30 +125,30 @@ impl<'r> AcceptPhase<'r> {
                 "a majority of the replicas did not accept the Paxos proposal".to_owned(),
             )
         };
-        self.outbid.map_or_else(failed, RoundError::Outbid)
+        self.preempted_by.map_or_else(failed, RoundError::Preempted)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{ballot, electors, host, write};
+    use crate::test_support::{ballot, host, voters, write};
 
     #[test]
     fn only_an_acceptor_that_completes_a_quorum_applies_at_once() {
-        let plan = |electors: &Electors| {
-            let plan = AcceptPlan::new(electors, host(1));
+        let plan = |voters: &Voters| {
+            let plan = AcceptPlan::new(voters, host(1));
             (plan.leader_applies, plan.others_apply)
         };
         assert_eq!(
-            [1, 3, 5].map(|count| plan(&electors(count))),
+            [1, 3, 5].map(|count| plan(&voters(count))),
             [(true, true), (false, true), (false, false)]
         );
-        let electorate = electors(3).electorate.and([1, 3, 4].map(host).into());
+        let electorate = voters(3).electorate.and([1, 3, 4].map(host).into());
         assert_eq!(
-            plan(&Electors {
+            plan(&Voters {
                 electorate,
-                ..electors(4)
+                ..voters(4)
             }),
             (false, false)
         );
@@ -153,9 +156,9 @@ mod tests {
 
     #[test]
     fn proposal_is_chosen_despite_a_rejecting_minority() {
-        let electorate = electors(3).electorate;
+        let electorate = voters(3).electorate;
         let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
-        assert!(!phase.on_vote(host(2), vote_in(&Reply::Outbid(ballot(20, 2)))));
+        assert!(!phase.on_vote(host(2), vote_in(&Reply::Preempted(ballot(20, 2)))));
         assert_eq!(phase.is_chosen(), Ok(false));
         assert!(phase.on_vote(host(3), vote_in(&Reply::Accepted)));
         assert_eq!(phase.is_chosen(), Ok(true));
@@ -163,18 +166,18 @@ mod tests {
 
     #[test]
     fn rejecting_majority_reports_the_highest_ballot() {
-        let electorate = electors(3).electorate;
+        let electorate = voters(3).electorate;
         let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
         assert!(!phase.on_vote(host(2), None));
         assert!(matches!(phase.failure(), RoundError::Failed(_)));
-        phase.on_vote(host(2), vote_in(&Reply::Outbid(ballot(30, 2))));
-        phase.on_vote(host(3), vote_in(&Reply::Outbid(ballot(20, 3))));
-        assert_eq!(phase.is_chosen(), Err(RoundError::Outbid(ballot(30, 2))));
+        phase.on_vote(host(2), vote_in(&Reply::Preempted(ballot(30, 2))));
+        phase.on_vote(host(3), vote_in(&Reply::Preempted(ballot(20, 3))));
+        assert_eq!(phase.is_chosen(), Err(RoundError::Preempted(ballot(30, 2))));
     }
 
     #[test]
     fn view_entries_reach_a_quorum_in_the_datacenter_of_a_remote_client() {
-        let write = Ask {
+        let write = LeaderRequest {
             level: ConsistencyLevel::LocalQuorum,
             ..write(1)
         };

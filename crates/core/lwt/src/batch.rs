@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_data::ReadCommand;
-use quorate_data::register::{Ask, Wish};
+use quorate_data::paxos_state::{LeaderRequest, RequestKind};
 use quorate_types::{Epoch, RequestError};
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ const SHORT_ROWS_MAX: u32 = 100;
 const LONG_READS_MAX: usize = 8;
 
 /// Returns the number of requests at the head of a partition's queue that can share a round.
-pub fn batch_len<'a>(queue: impl Iterator<Item = &'a Ask>) -> usize {
+pub fn batch_len<'a>(queue: impl Iterator<Item = &'a LeaderRequest>) -> usize {
     let (mut level, mut ids) = (None, BTreeSet::new());
-    let fits = |request: &&'a Ask| {
+    let fits = |request: &&'a LeaderRequest| {
         let request = *request;
         let own = (request.level, &request.datacenter);
         // The writes of one round must have the same consistency level.
         let has_same_level =
-            !matches!(request.wish, Wish::Write { .. }) || *level.get_or_insert(own) == own;
+            !matches!(request.kind, RequestKind::Write { .. }) || *level.get_or_insert(own) == own;
         // The second copy of a request must see the outcome of the first.
         has_same_level && ids.insert(request.id)
     };
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn batch_ends_before_another_write_level_or_a_repeated_id() {
-        let at_all = |request| Ask {
+        let at_all = |request| LeaderRequest {
             level: ConsistencyLevel::All,
             ..request
         };

@@ -1,20 +1,22 @@
 //! Collects the earlier changes that a proposal must carry: an undecided one that may have been chosen, and the last
 //! decided one if a replica lacks it.
 
-use quorate_data::register::{Accepted, LwtOutcome, LwtOutcomes, Place, Proposal, RequestId};
+use quorate_data::paxos_state::{
+    Accepted, LwtOutcome, LwtOutcomes, PaxosInstance, Proposal, RequestId,
+};
 use quorate_data::{Entry, Mutation};
 use quorate_types::{Ballot, Epoch};
 use std::collections::BTreeMap;
 
 /// The maximum number of earlier outcomes that a proposal carries.
-const FATES_MAX: usize = 4_096;
+const OUTCOMES_MAX: usize = 4_096;
 
 /// The rows and outcomes of the earlier changes that a proposal carries.
 #[derive(Debug)]
 pub struct Carried<'r> {
-    place: &'r Place,
+    instance: &'r PaxosInstance,
     rows: Mutation,
-    fates: BTreeMap<RequestId, LwtOutcome>,
+    outcomes: BTreeMap<RequestId, LwtOutcome>,
 }
 
 /// A decided change that is too large to carry. It must be sent to the replicas that lack it, and then the round is
@@ -24,14 +26,24 @@ pub struct CatchUp(pub Mutation);
 
 impl<'r> Carried<'r> {
     /// Starts with the undecided change, if there is one.
-    pub fn new(place: &'r Place, epoch: Epoch, undecided: Option<&Accepted>) -> Self {
-        let mut rows = Mutation::new(place.table, epoch, place.key.clone());
-        let mut fates = BTreeMap::new();
+    pub fn new(instance: &'r PaxosInstance, epoch: Epoch, undecided: Option<&Accepted>) -> Self {
+        let mut rows = Mutation::new(instance.table, epoch, instance.key.clone());
+        let mut outcomes = BTreeMap::new();
         if let Some(undecided) = undecided {
             rows.entries.clone_from(&undecided.entries);
-            fates.extend(undecided.judged.iter().chain(&undecided.carried).copied());
+            outcomes.extend(
+                undecided
+                    .evaluated
+                    .iter()
+                    .chain(&undecided.carried)
+                    .copied(),
+            );
         }
-        Self { place, rows, fates }
+        Self {
+            instance,
+            rows,
+            outcomes,
+        }
     }
 
     /// Adds the last decided change. `entries` are its rows as they are stored now.
@@ -48,18 +60,18 @@ impl<'r> Carried<'r> {
         let bytes: usize = all
             .map(|entry| entry.suffix.len() + entry.fragment.len())
             .sum();
-        self.fates
-            .extend(last.judged.iter().chain(&last.carried).copied());
+        self.outcomes
+            .extend(last.evaluated.iter().chain(&last.carried).copied());
         let rows = Mutation {
             entries,
             key: self.rows.key.clone(),
             ..self.rows
         };
-        if bytes > mutation_bytes_max / 2 || self.fates.len() > FATES_MAX {
+        if bytes > mutation_bytes_max / 2 || self.outcomes.len() > OUTCOMES_MAX {
             let proposal = Proposal {
                 ballot: last.ballot,
-                datacenter: self.place.datacenter.clone(),
-                judged: last.judged.clone(),
+                datacenter: self.instance.datacenter.clone(),
+                evaluated: last.evaluated.clone(),
                 carried: last.carried.clone(),
                 rows,
             };
@@ -70,12 +82,12 @@ impl<'r> Carried<'r> {
     }
 
     /// Returns the proposal of a round, from its own outcomes and rows and the carried ones.
-    pub fn into_proposal(self, ballot: Ballot, judged: LwtOutcomes, rows: Mutation) -> Proposal {
+    pub fn into_proposal(self, ballot: Ballot, evaluated: LwtOutcomes, rows: Mutation) -> Proposal {
         Proposal {
             ballot,
-            datacenter: self.place.datacenter.clone(),
-            judged,
-            carried: self.fates.into_iter().collect(),
+            datacenter: self.instance.datacenter.clone(),
+            evaluated,
+            carried: self.outcomes.into_iter().collect(),
             rows: rows.merge(self.rows),
         }
     }
@@ -84,17 +96,17 @@ impl<'r> Carried<'r> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{accepted, ballot, id, place, row};
-    use quorate_data::register::outcomes_in;
+    use crate::test_support::{accepted, ballot, id, instance, row};
+    use quorate_data::paxos_state::outcomes_in;
 
     #[test]
     fn proposal_carries_the_undecided_and_the_missing_change() {
-        let place = place();
+        let instance = instance();
         let undecided = Accepted {
             entries: row(2, 60).entries,
             ..accepted(60, false, 55)
         };
-        let carried = Carried::new(&place, Epoch::NONE, Some(&undecided));
+        let carried = Carried::new(&instance, Epoch::NONE, Some(&undecided));
         let carried = carried
             .with_decided(&accepted(50, true, 40), row(1, 50).entries, 1 << 20)
             .unwrap();
@@ -111,17 +123,17 @@ mod tests {
 
     #[test]
     fn change_with_too_many_bytes_or_outcomes_is_sent_separately() {
-        let place = place();
+        let instance = instance();
         let catch_up = |last: &Accepted, bytes_max| {
-            let carried = Carried::new(&place, Epoch::NONE, None);
+            let carried = Carried::new(&instance, Epoch::NONE, None);
             let CatchUp(mutation) = carried
                 .with_decided(last, row(1, 50).entries, bytes_max)
                 .unwrap_err();
-            assert_eq!(outcomes_in(&mutation), last.judged);
+            assert_eq!(outcomes_in(&mutation), last.evaluated);
         };
         let mut last = accepted(50, true, 40);
         catch_up(&last, 4);
-        last.judged = (0..=FATES_MAX as u64)
+        last.evaluated = (0..=OUTCOMES_MAX as u64)
             .map(|micros| (id(micros), LwtOutcome::Applied))
             .collect();
         catch_up(&last, 1 << 20);

@@ -7,7 +7,7 @@ use quorate_types::{Ballot, HostId};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoundError {
     /// Another proposer has a higher ballot.
-    Outbid(Ballot),
+    Preempted(Ballot),
     /// The partition has timestamps that the ballot does not exceed.
     Newer(u64),
     /// The partition has a timestamp that no ballot can exceed.

@@ -4,12 +4,14 @@
 //! conditions, the caller evaluates them and passes the result to [`Evaluation::on_checked`]. Finally,
 //! [`Evaluation::finish`] returns the change to propose, if there is one.
 
-use crate::{Known, Promises, RoundError};
+use crate::{Promises, RequestStatus, RoundError};
 use bytes::Bytes;
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
+use quorate_data::paxos_state::{
+    Answer, LeaderRequest, LwtOutcome, LwtOutcomes, RequestId, RequestKind,
+};
 use quorate_data::read::MergedRead;
-use quorate_data::register::{Answer, Ask, LwtOutcome, LwtOutcomes, RequestId, Wish};
 use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{RequestError, WriteTimestamp};
@@ -18,7 +20,7 @@ use quorate_types::{RequestError, WriteTimestamp};
 #[derive(Debug)]
 pub struct Candidate<'r> {
     /// The request.
-    pub request: &'r Ask,
+    pub request: &'r LeaderRequest,
     /// The indexes of its reads among those of the round.
     pub reads: &'r [usize],
     /// Whether an earlier round has proposed it.
@@ -73,7 +75,7 @@ pub struct ConditionCheck {
     pub timestamp: WriteTimestamp,
     id: RequestId,
     was_sent: bool,
-    status: Known,
+    status: RequestStatus,
 }
 
 /// The results of the prepare phase that an evaluation uses.
@@ -99,7 +101,7 @@ pub struct Evaluation<'r> {
     has_undecided: bool,
     /// The rows as the next request sees them.
     table: MemoryTable,
-    judged: LwtOutcomes,
+    evaluated: LwtOutcomes,
     /// The writes of the applied requests.
     rows: Mutation,
 }
@@ -119,14 +121,14 @@ impl<'r> Evaluation<'r> {
             before,
             has_undecided: undecided.is_some(),
             table: MemoryTable::default(),
-            judged: Vec::new(),
+            evaluated: Vec::new(),
             rows: empty,
         };
         for merged in write_reads.filter_map(|read| snapshot.merged.get(read)) {
             let partitions = merged.reply.partitions.iter();
             let entries = partitions.flat_map(|partition| &partition.entries);
             let is_row =
-                |entry: &&Entry| EntryKind::of_suffix(&entry.suffix) != Some(EntryKind::Register);
+                |entry: &&Entry| EntryKind::of_suffix(&entry.suffix) != Some(EntryKind::PaxosState);
             evaluation.load(entries.filter(is_row).cloned().collect());
         }
         if let Some(undecided) = undecided {
@@ -162,23 +164,25 @@ impl<'r> Evaluation<'r> {
         candidate: Candidate<'_>,
     ) -> Result<EvaluationStep, RoundError> {
         let request = candidate.request;
-        if matches!(request.wish, Wish::Read(_)) {
+        if matches!(request.kind, RequestKind::Read(_)) {
             return Ok(EvaluationStep::Done(self.serial_read(&candidate)));
         }
         let status = self
             .snapshot
             .promises
-            .fate(index, request.id, self.snapshot.electorate);
-        let evaluated = match (status, &request.wish, candidate.rejection) {
-            (Known::LwtOutcome(LwtOutcome::Applied) | Known::Carried(LwtOutcome::Applied), ..) => {
-                Evaluated::Reply(RoundReply::Applied)
-            }
-            (Known::Forgotten, ..) if request.was_sent || candidate.was_proposed => {
+            .status(index, request.id, self.snapshot.electorate);
+        let evaluated = match (status, &request.kind, candidate.rejection) {
+            (
+                RequestStatus::Final(LwtOutcome::Applied)
+                | RequestStatus::Carried(LwtOutcome::Applied),
+                ..,
+            ) => Evaluated::Reply(RoundReply::Applied),
+            (RequestStatus::Forgotten, ..) if request.was_sent || candidate.was_proposed => {
                 Evaluated::Answer(Answer::Forgotten)
             }
-            (Known::Forgotten, ..) => Evaluated::Answer(Answer::RetryWithNewId),
+            (RequestStatus::Forgotten, ..) => Evaluated::Answer(Answer::RetryWithNewId),
             // `SETTLE` records the rejection, so that delayed copies of the request find it.
-            (_, Wish::Settle, _) => {
+            (_, RequestKind::Settle, _) => {
                 self.record_refusal(request.id, status);
                 Evaluated::Reply(RoundReply::Shown(DataReply::default().encode()))
             }
@@ -211,9 +215,9 @@ impl<'r> Evaluation<'r> {
     fn condition_check(
         &self,
         index: usize,
-        request: &Ask,
+        request: &LeaderRequest,
         reads: &[usize],
-        status: Known,
+        status: RequestStatus,
     ) -> Result<ConditionCheck, RoundError> {
         let commands = reads
             .iter()
@@ -253,24 +257,26 @@ impl<'r> Evaluation<'r> {
 
     fn on_conditions_hold(&mut self, check: &ConditionCheck, mutation: Mutation) -> Evaluated {
         match check.status {
-            Known::New => {
+            RequestStatus::New => {
                 self.table.apply(&mutation);
                 let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key.clone());
                 self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
-                self.judged.push((check.id, LwtOutcome::Applied));
+                self.evaluated.push((check.id, LwtOutcome::Applied));
                 Evaluated::Reply(RoundReply::Applied)
             }
             // The request was rejected earlier, but its conditions hold now.
-            Known::LwtOutcome(_) => Evaluated::Answer(Answer::RetryWithNewId),
+            RequestStatus::Final(_) => Evaluated::Answer(Answer::RetryWithNewId),
             // While that rejection is only carried, another proposal may still be chosen.
-            Known::Carried(_) | Known::Forgotten => Evaluated::Reply(RoundReply::Nothing),
+            RequestStatus::Carried(_) | RequestStatus::Forgotten => {
+                Evaluated::Reply(RoundReply::Nothing)
+            }
         }
     }
 
     /// Adds the rejection of a request to the proposal, unless an earlier proposal contains it.
-    fn record_refusal(&mut self, id: RequestId, status: Known) {
-        if status == Known::New {
-            self.judged.push((id, LwtOutcome::Refused));
+    fn record_refusal(&mut self, id: RequestId, status: RequestStatus) {
+        if status == RequestStatus::New {
+            self.evaluated.push((id, LwtOutcome::Refused));
         }
     }
 
@@ -282,7 +288,7 @@ impl<'r> Evaluation<'r> {
         // the rows that they need.
         let carries_decided = replies.contains(&RoundReply::Applied) || replies.is_empty();
         let must_carry = self.has_undecided || lacking.is_some() && carries_decided;
-        (must_carry || !self.judged.is_empty()).then_some((self.judged, self.rows))
+        (must_carry || !self.evaluated.is_empty()).then_some((self.evaluated, self.rows))
     }
 }
 

@@ -3,9 +3,9 @@
 //! [`LeaderState`] chooses each round's ballot, batch size and order of replicas, and adjusts them when a round
 //! fails. [`Backoff`] computes the pause before the next round.
 
-use crate::{Electors, MICROS_MAX, Promised, RoundError};
+use crate::{MICROS_MAX, ReplicaPromise, RoundError, Voters};
 use quorate_cluster::Replica;
-use quorate_data::register::{Accepted, Answer, RequestId};
+use quorate_data::paxos_state::{Accepted, Answer, RequestId};
 use quorate_types::{Ballot, HostId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,10 +28,10 @@ pub struct LeaderState {
     /// Replicas that are asked last.
     behind: BTreeSet<HostId>,
     /// For each replica that this leader has caught up, the ballot of the decided change that it was sent.
-    brought: BTreeMap<HostId, Ballot>,
+    caught_up: BTreeMap<HostId, Ballot>,
     /// The maximum number of requests in a round. It is lowered if they read or write too much together, and
     /// is zero if even one does not fit beside a carried proposal.
-    judged_max: usize,
+    batch_max: usize,
 }
 
 /// The ballot of a round, and the timestamps that it reserves.
@@ -65,7 +65,7 @@ pub enum Reaction {
     RefuseFirst(Answer),
     /// Refuse every request, and back off.
     RefuseAll(Answer),
-    /// Count a contention with this leader, hand over to it if [`Electors::should_hand_over`], and back off.
+    /// Count a contention with this leader, hand over to it if [`Voters::should_hand_over`], and back off.
     Contend(HostId),
     /// Log the reason, if there is one, and back off.
     BackOff(Option<String>),
@@ -94,33 +94,33 @@ impl Default for LeaderState {
             seen: 0,
             lead: 0,
             behind: BTreeSet::new(),
-            brought: BTreeMap::new(),
-            judged_max: usize::MAX,
+            caught_up: BTreeMap::new(),
+            batch_max: usize::MAX,
         }
     }
 }
 
 impl LeaderState {
     /// Returns the maximum number of requests in the next round.
-    pub const fn judged_max(&self) -> usize {
-        self.judged_max
+    pub const fn batch_max(&self) -> usize {
+        self.batch_max
     }
 
     /// Returns whether a round with this many requests has work. A round without requests runs only to decide a
     /// carried proposal beside which no request fits.
     pub const fn needs_round(&self, requests: usize) -> bool {
-        requests > 0 || self.judged_max == 0
+        requests > 0 || self.batch_max == 0
     }
 
     /// Returns the replicas for which `is_live_peer` holds, in the order in which they are asked: healthy ones
     /// first, then those in the leader's datacenter, then by latency.
     pub fn contact_order(
         &self,
-        electors: &Electors,
+        voters: &Voters,
         is_live_peer: impl Fn(HostId) -> bool,
         proximity: impl Fn(&Replica) -> Proximity,
     ) -> Vec<HostId> {
-        let live = electors
+        let live = voters
             .replicas
             .iter()
             .filter(|one| is_live_peer(one.host_id));
@@ -162,10 +162,10 @@ impl LeaderState {
     }
 
     /// Returns the replicas that have promised but lack the decided change `last`.
-    pub fn laggards(&self, promises: &[Promised], last: &Accepted) -> Vec<HostId> {
+    pub fn laggards(&self, promises: &[ReplicaPromise], last: &Accepted) -> Vec<HostId> {
         // A replica that was sent the change before it promised has it, even if its Paxos state names a later one.
-        let has_it = |one: &Promised| {
-            one.has_decided(last) || self.brought.get(&one.host) == Some(&last.ballot)
+        let has_it = |one: &ReplicaPromise| {
+            one.has_decided(last) || self.caught_up.get(&one.host) == Some(&last.ballot)
         };
         let laggards = promises.iter().filter(|one| !has_it(one));
         laggards.map(|one| one.host).collect()
@@ -173,7 +173,7 @@ impl LeaderState {
 
     /// Records that replicas have stored the change that was decided under `ballot`.
     pub fn on_caught_up(&mut self, hosts: &[HostId], ballot: Ballot) {
-        self.brought
+        self.caught_up
             .extend(hosts.iter().map(|host| (*host, ballot)));
     }
 
@@ -191,7 +191,7 @@ impl LeaderState {
             return Ok(());
         }
         let is_single = requests == 1;
-        self.judged_max = if is_single && carries {
+        self.batch_max = if is_single && carries {
             0
         } else {
             requests.div_ceil(2)
@@ -204,12 +204,12 @@ impl LeaderState {
 
     /// Records a round that answered its requests without a proposal.
     pub fn on_read_only_round(&mut self) {
-        self.judged_max = self.judged_max.max(1).saturating_mul(2);
+        self.batch_max = self.batch_max.max(1).saturating_mul(2);
     }
 
     /// Records a round whose proposal was chosen and applied on the leader.
     pub const fn on_committed(&mut self) {
-        self.judged_max = usize::MAX;
+        self.batch_max = usize::MAX;
         self.lead = 0;
     }
 
@@ -229,15 +229,15 @@ impl LeaderState {
             }
             // Halve the batch until the request whose rows cannot be read is alone.
             RoundError::Unreadable(why) => {
-                let batch = self.judged_max.min(requests);
-                self.judged_max = batch.div_ceil(2);
+                let batch = self.batch_max.min(requests);
+                self.batch_max = batch.div_ceil(2);
                 if batch <= 1 {
                     Reaction::RefuseFirst(Answer::Failed(why))
                 } else {
                     Reaction::Retry
                 }
             }
-            RoundError::Outbid(ballot) => {
+            RoundError::Preempted(ballot) => {
                 self.seen = self.seen.max(ballot.micros);
                 Reaction::Contend(ballot.proposer)
             }
@@ -275,7 +275,7 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{accepted, ballot, electors, host, id, promised};
+    use crate::test_support::{accepted, ballot, host, id, promised, voters};
 
     fn before(state: &LeaderState) -> u64 {
         state.ballot(host(1), 0, &[]).unwrap().before
@@ -291,7 +291,7 @@ mod tests {
         };
         assert_eq!(micros(&state, 100), Ok(102));
         assert_eq!(micros(&state, 10), Ok(52), "CD3");
-        let reaction = state.on_error(RoundError::Outbid(ballot(500, 2)), 2);
+        let reaction = state.on_error(RoundError::Preempted(ballot(500, 2)), 2);
         assert_eq!(reaction, Reaction::Contend(host(2)));
         assert!(reaction.backs_off());
         assert_eq!(micros(&state, 100), Ok(503));
@@ -316,12 +316,12 @@ mod tests {
         let unreadable = || RoundError::Unreadable("too large".to_owned());
         for size in [3, 2, 1] {
             assert_eq!(state.on_error(unreadable(), 5), Reaction::Retry);
-            assert_eq!(state.judged_max(), size);
+            assert_eq!(state.batch_max(), size);
         }
         let refusal = Reaction::RefuseFirst(Answer::Failed("too large".to_owned()));
         assert_eq!(state.on_error(unreadable(), 5), refusal);
         state.on_read_only_round();
-        assert_eq!(state.judged_max(), 2);
+        assert_eq!(state.batch_max(), 2);
     }
 
     #[test]
@@ -330,9 +330,9 @@ mod tests {
         let retry = Err(Oversized { rejection: None });
         assert_eq!(state.check_size(10, 10, 3, false), Ok(()));
         assert_eq!(state.check_size(11, 10, 3, false), retry);
-        assert_eq!((state.judged_max(), state.needs_round(0)), (2, false));
+        assert_eq!((state.batch_max(), state.needs_round(0)), (2, false));
         assert_eq!(state.check_size(11, 10, 1, true), retry);
-        assert_eq!((state.judged_max(), state.needs_round(0)), (0, true));
+        assert_eq!((state.batch_max(), state.needs_round(0)), (0, true));
         assert_eq!(state.check_size(11, 10, 0, true), Ok(()));
         assert!(
             state
@@ -341,7 +341,7 @@ mod tests {
                 .rejection
                 .is_some()
         );
-        assert_eq!(state.judged_max(), 1);
+        assert_eq!(state.batch_max(), 1);
     }
 
     #[test]
@@ -352,9 +352,8 @@ mod tests {
             is_remote: one.host_id == host(2),
             latency_micros: u64::from(one.host_id == host(3)),
         };
-        let order = |state: &LeaderState| {
-            state.contact_order(&electors(4), |one| one != host(1), proximity)
-        };
+        let order =
+            |state: &LeaderState| state.contact_order(&voters(4), |one| one != host(1), proximity);
         assert_eq!(order(&state), [4, 3, 2].map(host));
         state.on_error(RoundError::Behind(vec![host(4)]), 1);
         assert_eq!(order(&state), [3, 2, 4].map(host));

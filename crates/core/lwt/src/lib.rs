@@ -3,7 +3,7 @@
 //! The leader of a partition decides a batch of requests under one ballot. This crate holds the state machines of
 //! such a round. Replies, clock readings and random numbers are inputs, and decisions are returned to the caller
 //! (`LwtService` in `quorate-node`), which sends the messages, waits and writes. The crate does no I/O and does not
-//! know CQL. The rules of the acceptors are in `quorate_paxos::register`.
+//! know CQL. The rules of the acceptors are in `quorate_paxos::partition`.
 //!
 //! | Step | Decision | Module |
 //! |---|---|---|
@@ -18,7 +18,6 @@
 pub mod accept;
 pub mod batch;
 pub mod carry;
-mod electors;
 mod error;
 pub mod evaluate;
 pub mod leader;
@@ -28,12 +27,13 @@ mod promises;
 mod request;
 #[cfg(test)]
 mod test_support;
+mod voters;
 
-pub use electors::Electors;
 pub use error::RoundError;
 pub use outcomes::OutcomeCache;
-pub use promises::{Known, Promised, Promises};
+pub use promises::{Promises, ReplicaPromise, RequestStatus};
 pub use request::RequestState;
+pub use voters::Voters;
 
 /// The largest time that a ballot may have, in microseconds.
 const MICROS_MAX: u64 = i64::MAX as u64 - (1 << 32);

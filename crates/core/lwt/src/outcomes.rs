@@ -1,6 +1,6 @@
 //! A cache of LWT outcomes, for retries and for `SETTLE`.
 
-use quorate_data::register::{LwtOutcome, LwtOutcomes, RequestId};
+use quorate_data::paxos_state::{LwtOutcome, LwtOutcomes, RequestId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ const COUNT_MAX: usize = 262_144;
 /// The outcomes of the requests decided on this node, ordered by request id and therefore by age.
 #[derive(Debug, Default)]
 pub struct OutcomeCache {
-    fates: BTreeMap<RequestId, LwtOutcome>,
+    outcomes: BTreeMap<RequestId, LwtOutcome>,
     remembers_since: u64,
 }
 
 impl OutcomeCache {
     /// Records outcomes, and evicts the oldest ones if they have expired or the cache is full.
-    pub fn note(&mut self, fates: LwtOutcomes, now_micros: u64) {
-        self.fates.extend(fates);
+    pub fn note(&mut self, outcomes: LwtOutcomes, now_micros: u64) {
+        self.outcomes.extend(outcomes);
         let kept = u64::try_from(KEPT.as_micros()).unwrap_or(u64::MAX);
         let oldest = now_micros.saturating_sub(kept);
-        let is_over = |fates: &BTreeMap<RequestId, LwtOutcome>| {
-            let first = fates.first_key_value();
-            fates.len() > COUNT_MAX || first.is_some_and(|(id, _)| id.micros < oldest)
+        let is_over = |outcomes: &BTreeMap<RequestId, LwtOutcome>| {
+            let first = outcomes.first_key_value();
+            outcomes.len() > COUNT_MAX || first.is_some_and(|(id, _)| id.micros < oldest)
         };
-        while is_over(&self.fates)
-            && let Some((forgotten, _)) = self.fates.pop_first()
+        while is_over(&self.outcomes)
+            && let Some((forgotten, _)) = self.outcomes.pop_first()
         {
             self.remembers_since = self.remembers_since.max(forgotten.micros);
         }
@@ -35,7 +35,7 @@ impl OutcomeCache {
 
     /// Returns the outcome of a request, if it is still cached.
     pub fn of(&self, request: RequestId) -> Option<LwtOutcome> {
-        self.fates.get(&request).copied()
+        self.outcomes.get(&request).copied()
     }
 
     /// Returns the time, in microseconds, of the newest request id that was evicted in this run.

@@ -5,9 +5,9 @@
 //! 3. If the quorum has forgotten the outcome of a request, all remaining replicas are asked, and the leader waits up
 //!    to [`RECALL_TIMEOUT`] for them.
 
-use crate::{Known, MICROS_MAX, Promised, Promises, RoundError};
+use crate::{MICROS_MAX, Promises, ReplicaPromise, RequestStatus, RoundError};
+use quorate_data::paxos_state::{PaxosInstance, Reply, RequestId};
 use quorate_data::read::{MergedRead, merge_replies};
-use quorate_data::register::{Place, Reply, RequestId};
 use quorate_data::{Mutation, ReadCommand};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{Ballot, Epoch, FailureReason, HostId, TableId};
@@ -49,15 +49,15 @@ pub enum PrepareEvent {
 /// The state machine that collects the promises for one ballot.
 #[derive(Debug)]
 pub struct PreparePhase<'r> {
-    place: &'r Place,
+    instance: &'r PaxosInstance,
     electorate: &'r Electorate,
     /// The live replicas that have not been asked yet, nearest first.
     unasked: &'r [HostId],
     /// The time that the round's writes follow.
     before: u64,
-    promises: Vec<Promised>,
+    promises: Vec<ReplicaPromise>,
     /// The highest ballot with which a replica has rejected the prepare.
-    outbid: Option<Ballot>,
+    preempted_by: Option<Ballot>,
     /// The first error of a replica that was reached.
     unreadable: Option<String>,
 }
@@ -68,19 +68,19 @@ impl<'r> PreparePhase<'r> {
     /// # Errors
     /// Fails if the leader's own rows are newer than `before`.
     pub fn start(
-        place: &'r Place,
+        instance: &'r PaxosInstance,
         electorate: &'r Electorate,
         others: &'r [HostId],
-        own: Promised,
+        own: ReplicaPromise,
         before: u64,
     ) -> Result<(Self, &'r [HostId]), RoundError> {
         let mut phase = Self {
-            place,
+            instance,
             electorate,
             unasked: others,
             before,
             promises: vec![own],
-            outbid: None,
+            preempted_by: None,
             unreadable: None,
         };
         phase.check_newest()?;
@@ -104,14 +104,14 @@ impl<'r> PreparePhase<'r> {
         match event {
             PrepareEvent::Reply(host, Reply::Promise(promise)) => {
                 self.promises
-                    .push(Promised::decode(host, promise, self.place)?);
+                    .push(ReplicaPromise::decode(host, promise, self.instance)?);
                 return Ok(&[]);
             }
             PrepareEvent::SpeculationDue => return Ok(self.take(usize::MAX)),
             PrepareEvent::Stale(host) => return Err(RoundError::Outdated(host)),
             PrepareEvent::Idle if !self.can_ask_more() => return Err(self.failure()),
-            PrepareEvent::Reply(_, Reply::Outbid(ballot)) => {
-                self.outbid = self.outbid.max(Some(ballot));
+            PrepareEvent::Reply(_, Reply::Preempted(ballot)) => {
+                self.preempted_by = self.preempted_by.max(Some(ballot));
             }
             // The rows may be too large for one reply.
             PrepareEvent::Failure(reason, message)
@@ -134,7 +134,8 @@ impl<'r> PreparePhase<'r> {
         let since = self.promises.iter().map(|one| one.remembers_since).max();
         ids.iter().enumerate().all(|(index, id)| {
             since.is_none_or(|since| since < id.micros)
-                || Promises(&self.promises).fate(index, *id, self.electorate) != Known::Forgotten
+                || Promises(&self.promises).status(index, *id, self.electorate)
+                    != RequestStatus::Forgotten
         })
     }
 
@@ -147,7 +148,7 @@ impl<'r> PreparePhase<'r> {
     pub fn on_recall_event(&mut self, event: PrepareEvent) -> Result<(), RoundError> {
         if let PrepareEvent::Reply(host, Reply::Promise(promise)) = event {
             self.promises
-                .push(Promised::decode(host, promise, self.place)?);
+                .push(ReplicaPromise::decode(host, promise, self.instance)?);
         }
         Ok(())
     }
@@ -156,7 +157,7 @@ impl<'r> PreparePhase<'r> {
     ///
     /// # Errors
     /// Fails if a replica has rows that are newer than the round's writes.
-    pub fn finish(self) -> Result<Vec<Promised>, RoundError> {
+    pub fn finish(self) -> Result<Vec<ReplicaPromise>, RoundError> {
         self.check_newest()?;
         Ok(self.promises)
     }
@@ -170,8 +171,8 @@ impl<'r> PreparePhase<'r> {
 
     /// Returns the reason why the replicas, which have all been asked, gave no quorum.
     fn failure(&mut self) -> RoundError {
-        match (self.outbid, self.unreadable.take()) {
-            (Some(ballot), _) => RoundError::Outbid(ballot),
+        match (self.preempted_by, self.unreadable.take()) {
+            (Some(ballot), _) => RoundError::Preempted(ballot),
             (None, Some(why)) => RoundError::Unreadable(why),
             (None, None) => RoundError::Failed(
                 "a majority of the replicas did not promise the Paxos ballot".to_owned(),
@@ -198,7 +199,7 @@ pub fn merge_reads(
     table: TableId,
     epoch: Epoch,
     commands: &[ReadCommand],
-    promises: &[Promised],
+    promises: &[ReplicaPromise],
 ) -> Result<(Vec<MergedRead>, BTreeMap<HostId, Mutation>), RoundError> {
     let mut merged = Vec::with_capacity(commands.len());
     let mut repairs: BTreeMap<HostId, Mutation> = BTreeMap::new();
@@ -230,23 +231,26 @@ pub fn merge_reads(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{accepted, ballot, electors, host, id, place, promised};
-    use quorate_data::register::Promise;
+    use crate::test_support::{accepted, ballot, host, id, instance, promised, voters};
+    use quorate_data::paxos_state::Promise;
 
     /// Runs a test on a phase that replica 1 has started, and on the replicas that it asks first.
     fn with_phase(electorate: &Electorate, test: impl FnOnce(PreparePhase<'_>, &[HostId])) {
-        let (place, others) = (place(), Vec::from_iter(electorate.members()).split_off(1));
+        let (instance, others) = (
+            instance(),
+            Vec::from_iter(electorate.members()).split_off(1),
+        );
         let (phase, first) =
-            PreparePhase::start(&place, electorate, &others, promised(1, None), 100).unwrap();
+            PreparePhase::start(&instance, electorate, &others, promised(1, None), 100).unwrap();
         test(phase, first);
     }
 
     fn promise(number: u128, remembers_since: u64) -> PrepareEvent {
         let promise = Promise {
-            register: None,
+            paxos_state: None,
             last: Vec::new(),
             rows: Vec::new(),
-            fates: vec![None],
+            outcomes: vec![None],
             remembers_since,
         };
         PrepareEvent::Reply(host(number), Reply::Promise(promise))
@@ -258,7 +262,7 @@ mod tests {
 
     #[test]
     fn nearest_quorum_is_asked_first_and_the_rest_speculatively() {
-        with_phase(&electors(5).electorate, |mut phase, first| {
+        with_phase(&voters(5).electorate, |mut phase, first| {
             assert_eq!(first, [2, 3].map(host));
             assert_eq!(phase.on_event(promise(2, 0)).unwrap(), []);
             assert!(!phase.has_quorum());
@@ -275,16 +279,16 @@ mod tests {
     #[test]
     fn preemption_is_reported_before_read_failures_and_timeouts() {
         let error_after = |first, second, expected: fn(&RoundError) -> bool| {
-            with_phase(&electors(3).electorate, |mut phase, _| {
+            with_phase(&voters(3).electorate, |mut phase, _| {
                 assert_eq!(phase.on_event(first).unwrap(), [host(3)]);
                 assert_eq!(phase.on_event(second).unwrap(), []);
                 assert!(expected(&phase.on_event(PrepareEvent::Idle).unwrap_err()));
             });
         };
-        let rejection = PrepareEvent::Reply(host(3), Reply::Outbid(ballot(500, 2)));
+        let rejection = PrepareEvent::Reply(host(3), Reply::Preempted(ballot(500, 2)));
         let (unknown, timeout) = (FailureReason::Unknown, FailureReason::Timeout);
         error_after(failure(unknown), rejection, |error| {
-            *error == RoundError::Outbid(ballot(500, 2))
+            *error == RoundError::Preempted(ballot(500, 2))
         });
         error_after(failure(unknown), failure(timeout), |error| {
             matches!(error, RoundError::Unreadable(_))
@@ -296,7 +300,7 @@ mod tests {
 
     #[test]
     fn more_replicas_are_asked_until_pending_replicas_have_a_quorum() {
-        let electorate = electors(3).electorate.and([1, 3, 4].map(host).into());
+        let electorate = voters(3).electorate.and([1, 3, 4].map(host).into());
         with_phase(&electorate, |mut phase, first| {
             assert_eq!(first, [host(2)]);
             phase.on_event(promise(2, 0)).unwrap();
@@ -311,7 +315,7 @@ mod tests {
 
     #[test]
     fn forgotten_outcome_is_sought_on_the_remaining_replicas() {
-        with_phase(&electors(3).electorate, |mut phase, _| {
+        with_phase(&voters(3).electorate, |mut phase, _| {
             phase.on_event(promise(2, 60)).unwrap();
             assert_eq!(phase.start_recall(&[id(50)]).unwrap(), [host(3)]);
             phase.on_recall_event(PrepareEvent::Stale(host(3))).unwrap();
@@ -324,10 +328,10 @@ mod tests {
 
     #[test]
     fn newer_local_state_fails_the_round_before_any_message() {
-        let (place, electorate) = (place(), electors(3).electorate);
+        let (instance, electorate) = (instance(), voters(3).electorate);
         let error = |micros| {
             let own = promised(1, Some(accepted(micros, true, 1)));
-            PreparePhase::start(&place, &electorate, &[], own, 100).err()
+            PreparePhase::start(&instance, &electorate, &[], own, 100).err()
         };
         assert_eq!(error(100), None);
         assert_eq!(error(101), Some(RoundError::Newer(101)));

@@ -1,44 +1,50 @@
 //! Interprets a majority of Paxos promises for one partition: which earlier changes are or may be chosen, the rows,
-//! and the outcomes of earlier requests (step C5). `quorate_paxos::register` defines the rules.
+//! and the outcomes of earlier requests (step C5). `quorate_paxos::partition` defines the rules.
 
 use crate::RoundError;
 use bytes::Bytes;
+use quorate_data::paxos_state::{
+    Accepted, LwtOutcome, PaxosInstance, PaxosState, Promise, RequestId,
+};
 use quorate_data::reconcile::newest_timestamp;
-use quorate_data::register::{Accepted, LwtOutcome, Place, Promise, Register, RequestId};
 use quorate_data::{CorruptFragment, DataReply, Entry};
 use quorate_paxos::electorate::Electorate;
-use quorate_paxos::register::{CarriedChanges, Entry as PaxosEntry};
+use quorate_paxos::partition::{CarriedChanges, Entry as PaxosEntry};
 use quorate_types::{Ballot, HostId};
 
 /// A replica's reply to a successful prepare.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Promised {
+pub struct ReplicaPromise {
     /// The replica.
     pub host: HostId,
     /// The replica's Paxos state for the partition.
-    pub register: Register,
+    pub paxos_state: PaxosState,
     /// The stored entries that the last decided change wrote to, if they were requested.
     pub last: Vec<Entry>,
     /// The replica's replies to the reads of the round.
     pub rows: Vec<DataReply>,
     /// The outcome that the replica has recorded for each queried request.
-    pub fates: Vec<Option<LwtOutcome>>,
+    pub outcomes: Vec<Option<LwtOutcome>>,
     /// The replica may have discarded the outcomes of requests with IDs at or before this time, in microseconds.
     pub remembers_since: u64,
 }
 
-impl Promised {
+impl ReplicaPromise {
     /// Decodes the promise of a remote replica.
-    pub fn decode(host: HostId, promise: Promise, place: &Place) -> Result<Self, RoundError> {
+    pub fn decode(
+        host: HostId,
+        promise: Promise,
+        instance: &PaxosInstance,
+    ) -> Result<Self, RoundError> {
         let rows = promise.rows.into_iter().map(DataReply::decode);
         let rows = rows.collect::<Result<_, _>>();
         let rows = rows.map_err(|corruption| RoundError::Failed(corruption.to_string()))?;
         Ok(Self {
             host,
-            register: Self::read_state(promise.register.as_ref(), place)?,
+            paxos_state: Self::read_state(promise.paxos_state.as_ref(), instance)?,
             last: promise.last,
             rows,
-            fates: promise.fates,
+            outcomes: promise.outcomes,
             remembers_since: promise.remembers_since,
         })
     }
@@ -46,31 +52,35 @@ impl Promised {
     /// Decodes the Paxos state in a promise. `None` means that the replica has stored none.
     pub fn read_state(
         fragment: Option<&Bytes>,
-        place: &Place,
-    ) -> Result<Register, CorruptFragment> {
-        fragment.map_or(Ok(Register::NEW), |fragment| {
-            Register::read(fragment, place.datacenter.as_ref())
+        instance: &PaxosInstance,
+    ) -> Result<PaxosState, CorruptFragment> {
+        fragment.map_or(Ok(PaxosState::NEW), |fragment| {
+            PaxosState::read(fragment, instance.datacenter.as_ref())
         })
     }
 
     /// Returns whether the replica's Paxos state holds the change `last` as decided.
     pub(crate) fn has_decided(&self, last: &Accepted) -> bool {
-        let accepted = self.register.accepted.as_ref();
+        let accepted = self.paxos_state.accepted.as_ref();
         accepted.is_some_and(|one| one.is_decided && one.ballot == last.ballot)
     }
 
     /// Returns the ballot of the replica's last change if that is decided, or else `Ballot::NONE`.
     pub fn decided_ballot(&self) -> Ballot {
-        let decided = self.register.accepted.as_ref().filter(|one| one.is_decided);
+        let decided = self
+            .paxos_state
+            .accepted
+            .as_ref()
+            .filter(|one| one.is_decided);
         decided.map_or(Ballot::NONE, |one| one.ballot)
     }
 }
 
 /// The status of a request according to a majority of promises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Known {
+pub enum RequestStatus {
     /// The request has this final outcome.
-    LwtOutcome(LwtOutcome),
+    Final(LwtOutcome),
     /// The request is part of the undecided change that must be carried forward; deciding that change fixes the
     /// outcome.
     Carried(LwtOutcome),
@@ -82,13 +92,13 @@ pub enum Known {
 
 /// The promises of a majority.
 #[derive(Debug, Clone, Copy)]
-pub struct Promises<'p>(pub &'p [Promised]);
+pub struct Promises<'p>(pub &'p [ReplicaPromise]);
 
 impl<'p> Promises<'p> {
     fn accepted(self) -> impl Iterator<Item = Option<&'p Accepted>> {
         self.0
             .iter()
-            .map(|promised| promised.register.accepted.as_ref())
+            .map(|promised| promised.paxos_state.accepted.as_ref())
     }
 
     /// Returns the change that may have been chosen, and the last decided change if some replicas lack it. Both
@@ -115,27 +125,32 @@ impl<'p> Promises<'p> {
     }
 
     /// Returns the status of `request`, which was queried at position `index`.
-    pub fn fate(self, index: usize, request: RequestId, electorate: &Electorate) -> Known {
-        let mut recorded = self.0.iter().filter_map(|one| *one.fates.get(index)?);
+    pub fn status(
+        self,
+        index: usize,
+        request: RequestId,
+        electorate: &Electorate,
+    ) -> RequestStatus {
+        let mut recorded = self.0.iter().filter_map(|one| *one.outcomes.get(index)?);
         let decided = || {
             let mut decided = self.accepted().flatten().filter(|one| one.is_decided);
-            decided.find_map(|accepted| accepted.fate_of(request))
+            decided.find_map(|accepted| accepted.outcome_of(request))
         };
-        if let Some(fate) = recorded.next().or_else(decided) {
-            return Known::LwtOutcome(fate);
+        if let Some(outcome) = recorded.next().or_else(decided) {
+            return RequestStatus::Final(outcome);
         }
         let (undecided, _) = self.open_changes();
-        if let Some(fate) = undecided.and_then(|accepted| accepted.fate_of(request)) {
-            return Known::Carried(fate);
+        if let Some(outcome) = undecided.and_then(|accepted| accepted.outcome_of(request)) {
+            return RequestStatus::Carried(outcome);
         }
         let remembers = |host| {
             let mut promises = self.0.iter();
             promises.any(|one| one.host == host && one.remembers_since < request.micros)
         };
         if electorate.is_enough(remembers) {
-            Known::New
+            RequestStatus::New
         } else {
-            Known::Forgotten
+            RequestStatus::Forgotten
         }
     }
 
@@ -163,23 +178,30 @@ mod tests {
     #[test]
     fn request_is_new_only_if_majority_retains_its_time() {
         let electorate = Electorate::new(BTreeSet::from([1, 2, 3].map(host)));
-        let fate =
-            |promises: &[Promised], request| Promises(promises).fate(0, id(request), &electorate);
+        let status = |promises: &[ReplicaPromise], request| {
+            Promises(promises).status(0, id(request), &electorate)
+        };
         let (mut one, two) = (
             promised(1, Some(accepted(50, false, 40))),
             promised(2, Some(accepted(30, true, 20))),
         );
         let both = [one.clone(), two.clone()];
-        assert_eq!(fate(&both, 20), Known::LwtOutcome(LwtOutcome::Applied));
-        assert_eq!(fate(&both, 40), Known::Carried(LwtOutcome::Applied));
-        assert_eq!(fate(&both, 45), Known::New);
-        one.remembers_since = 45;
-        assert_eq!(fate(&[one.clone(), two.clone()], 45), Known::Forgotten);
-        assert_eq!(fate(&[one.clone(), two.clone()], 46), Known::New);
-        one.fates = vec![Some(LwtOutcome::Refused)];
+        assert_eq!(status(&both, 20), RequestStatus::Final(LwtOutcome::Applied));
         assert_eq!(
-            fate(&[one, two], 45),
-            Known::LwtOutcome(LwtOutcome::Refused)
+            status(&both, 40),
+            RequestStatus::Carried(LwtOutcome::Applied)
+        );
+        assert_eq!(status(&both, 45), RequestStatus::New);
+        one.remembers_since = 45;
+        assert_eq!(
+            status(&[one.clone(), two.clone()], 45),
+            RequestStatus::Forgotten
+        );
+        assert_eq!(status(&[one.clone(), two.clone()], 46), RequestStatus::New);
+        one.outcomes = vec![Some(LwtOutcome::Refused)];
+        assert_eq!(
+            status(&[one, two], 45),
+            RequestStatus::Final(LwtOutcome::Refused)
         );
     }
 

@@ -1,15 +1,15 @@
 //! The state of one request on its leader, from its arrival to its answer.
 //!
 //! ```text
-//!   Waiting ──▶ Proposed ──▶ Decided ──▶ Over      an answer ends the request at any stage
+//!   Queued ──▶ Proposed ──▶ Decided ──▶ Over      an answer ends the request at any stage
 //! ```
 //!
 //! The stage determines which answers are truthful. Once a replica may have accepted the request, its client must
 //! not be told that nothing was written (**CD2**).
 
 use crate::evaluate::{Candidate, RoundReply};
-use crate::{Promised, replica_count};
-use quorate_data::register::{Answer, Ask, Told};
+use crate::{ReplicaPromise, replica_count};
+use quorate_data::paxos_state::{Answer, LeaderRequest, RoundReport};
 use quorate_types::{Ballot, HostId, Monotonic, RequestError};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const AFTERWARDS: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     /// No replica has accepted the request.
-    Waiting,
+    Queued,
     /// A replica may have accepted it.
     Proposed,
     /// A majority has accepted it.
@@ -40,7 +40,7 @@ pub struct RequestState {
     begun: Monotonic,
     until: Monotonic,
     /// The progress to report to the client.
-    told: Told,
+    report: RoundReport,
     /// The reason why the request can never be applied, once known.
     rejection: Option<String>,
     /// The number of times that the read was cut short.
@@ -49,14 +49,14 @@ pub struct RequestState {
 
 impl RequestState {
     /// Returns the state of a request that arrives at `now`.
-    pub fn new(request: &Ask, now: Monotonic) -> Self {
+    pub fn new(request: &LeaderRequest, now: Monotonic) -> Self {
         Self {
-            stage: Stage::Waiting,
+            stage: Stage::Queued,
             was_sent: request.was_sent,
             may_move: request.may_move,
             begun: now,
-            until: now.after(Duration::from_micros(request.patience)),
-            told: Told::default(),
+            until: now.after(Duration::from_micros(request.timeout_micros)),
+            report: RoundReport::default(),
             rejection: None,
             cuts: 0,
         }
@@ -65,7 +65,7 @@ impl RequestState {
     /// Returns whether the request still needs a round. `has_caller` is whether its coordinator still waits.
     pub fn is_open(&mut self, now: Monotonic, has_caller: bool) -> bool {
         match self.stage {
-            Stage::Waiting => {
+            Stage::Queued => {
                 if !has_caller {
                     // The coordinator has gone, and will try another leader.
                     self.stage = Stage::Over;
@@ -91,7 +91,7 @@ impl RequestState {
     }
 
     /// Returns the inputs for the request's evaluation. `reads` are the indexes of its reads in the round.
-    pub fn candidate<'r>(&self, request: &'r Ask, reads: &'r [usize]) -> Candidate<'r> {
+    pub fn candidate<'r>(&self, request: &'r LeaderRequest, reads: &'r [usize]) -> Candidate<'r> {
         Candidate {
             request,
             reads,
@@ -113,38 +113,38 @@ impl RequestState {
 
     /// Counts a round that another proposer has preempted.
     pub const fn on_contention(&mut self) {
-        self.told.contentions += 1;
+        self.report.contentions += 1;
     }
 
     /// Records a completed prepare phase, and discards the step times of earlier rounds.
-    pub fn on_prepared(&mut self, ballot: Ballot, promises: &[Promised], needed: u32) {
-        self.told.ballot = Some(ballot);
-        self.told.steps.clear();
-        self.told.round_trips += u32::from(promises.len() > 1);
-        self.told.hosts = promises.iter().map(|one| one.host).collect();
-        self.told.received = replica_count(promises.len());
-        self.told.block_for = needed;
+    pub fn on_prepared(&mut self, ballot: Ballot, promises: &[ReplicaPromise], needed: u32) {
+        self.report.ballot = Some(ballot);
+        self.report.steps.clear();
+        self.report.round_trips += u32::from(promises.len() > 1);
+        self.report.hosts = promises.iter().map(|one| one.host).collect();
+        self.report.received = replica_count(promises.len());
+        self.report.block_for = needed;
     }
 
     /// Records the time at which a step finished.
     pub fn on_step_done(&mut self, now: Monotonic) {
         let micros = now.since(self.begun).as_micros();
-        self.told
+        self.report
             .steps
             .push(u64::try_from(micros).unwrap_or(u64::MAX));
     }
 
     /// Records that the leader has accepted the proposal and waits for the votes of `voters` replicas.
     pub fn on_vote_started(&mut self, leader: HostId, voters: usize) {
-        self.told.round_trips += u32::from(voters > 0);
-        self.told.received = 1;
-        self.told.hosts = vec![leader];
+        self.report.round_trips += u32::from(voters > 0);
+        self.report.received = 1;
+        self.report.hosts = vec![leader];
     }
 
     /// Records a replica's vote for the proposal.
     pub fn on_accepted(&mut self, host: HostId) {
-        self.told.received += 1;
-        self.told.hosts.push(host);
+        self.report.received += 1;
+        self.report.hosts.push(host);
     }
 
     /// Records that the round's proposal was chosen. `reply` is the result of the request's evaluation.
@@ -155,16 +155,16 @@ impl RequestState {
     }
 
     /// Ends the request with an answer that may include its progress.
-    pub fn finish(&mut self, answer: impl FnOnce(Told) -> Answer) -> Answer {
+    pub fn finish(&mut self, answer: impl FnOnce(RoundReport) -> Answer) -> Answer {
         self.stage = Stage::Over;
-        answer(std::mem::take(&mut self.told))
+        answer(std::mem::take(&mut self.report))
     }
 
     /// Ends the request with the reply of a successful round, unless it needs another round.
     pub fn on_round_done(&mut self, reply: RoundReply) -> Option<Answer> {
         match reply {
             RoundReply::Applied => Some(self.finish(Answer::Applied)),
-            RoundReply::Shown(rows) => Some(self.finish(|told| Answer::Shown(rows, told))),
+            RoundReply::Shown(rows) => Some(self.finish(|report| Answer::Shown(rows, report))),
             RoundReply::Invalid(message) => Some(self.finish(|_| Answer::Invalid(message))),
             RoundReply::Nothing => None,
         }
@@ -182,11 +182,11 @@ impl RequestState {
         self.on_step_done(now);
         let more = holders
             .iter()
-            .filter(|host| !self.told.hosts.contains(host));
+            .filter(|host| !self.report.hosts.contains(host));
         let more: Vec<HostId> = more.copied().collect();
-        self.told.hosts.extend(more);
-        self.told.received = replica_count(self.told.hosts.len());
-        self.told.block_for = block_for;
+        self.report.hosts.extend(more);
+        self.report.received = replica_count(self.report.hosts.len());
+        self.report.block_for = block_for;
         self.finish(if is_level_met {
             Answer::Applied
         } else {
@@ -237,14 +237,14 @@ impl RequestState {
     /// Returns the answer for a request that has timed out, or `None` if it has been answered. Unlike the other
     /// answers, this one does not end a request that may have been accepted.
     pub fn on_timeout(&mut self) -> Option<Answer> {
-        let told = self.told.clone();
+        let report = self.report.clone();
         match self.stage {
-            Stage::Waiting => {
+            Stage::Queued => {
                 self.stage = Stage::Over; // CD2
-                Some(Answer::Nothing(told))
+                Some(Answer::Nothing(report))
             }
-            Stage::Proposed => Some(Answer::Unknown(told)),
-            Stage::Decided => Some(Answer::AppliedLate(told)),
+            Stage::Proposed => Some(Answer::Unknown(report)),
+            Stage::Decided => Some(Answer::AppliedLate(report)),
             Stage::Over => None,
         }
     }
@@ -332,12 +332,18 @@ mod tests {
         state.on_prepared(ballot(9, 1), &[promised(1, None), promised(3, None)], 2);
         state.on_vote_started(host(1), 2);
         state.on_accepted(host(2));
-        let Answer::AppliedLate(told) =
+        let Answer::AppliedLate(report) =
             state.on_committed(Monotonic(5), &[2, 1].map(host), 3, false)
         else {
             panic!("the consistency level is not met")
         };
-        assert_eq!((told.round_trips, told.received, told.block_for), (2, 2, 3));
-        assert_eq!((told.hosts, told.steps), (vec![host(1), host(2)], vec![5]));
+        assert_eq!(
+            (report.round_trips, report.received, report.block_for),
+            (2, 2, 3)
+        );
+        assert_eq!(
+            (report.hosts, report.steps),
+            (vec![host(1), host(2)], vec![5])
+        );
     }
 }

@@ -1,10 +1,12 @@
 //! Builders of requests, replicas and promises for the tests of this crate.
 
-use crate::{Electors, Promised};
+use crate::{ReplicaPromise, Voters};
 use bytes::Bytes;
 use quorate_cluster::Replica;
 use quorate_data::key::row_suffix;
-use quorate_data::register::{Accepted, Ask, LwtOutcome, Place, Register, RequestId, Wish};
+use quorate_data::paxos_state::{
+    Accepted, LeaderRequest, LwtOutcome, PaxosInstance, PaxosState, RequestId, RequestKind,
+};
 use quorate_data::{
     Cell, CellState, ColumnId, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
 };
@@ -31,8 +33,8 @@ pub(crate) fn ballot(micros: u64, proposer: u128) -> Ballot {
     }
 }
 
-pub(crate) fn place() -> Place {
-    Place {
+pub(crate) fn instance() -> PaxosInstance {
+    PaxosInstance {
         table: TableId(Uuid::from_u128(1)),
         key: Bytes::from_static(b"k"),
         datacenter: None,
@@ -40,7 +42,7 @@ pub(crate) fn place() -> Place {
 }
 
 /// Returns the replicas 1 to `count`.
-pub(crate) fn electors(count: u128) -> Electors {
+pub(crate) fn voters(count: u128) -> Voters {
     let replica = |number| {
         Arc::new(Replica {
             host_id: host(number),
@@ -52,7 +54,7 @@ pub(crate) fn electors(count: u128) -> Electors {
             },
         })
     };
-    Electors {
+    Voters {
         replicas: (1..=count).map(replica).collect(),
         electorate: Electorate::new((1..=count).map(host).collect()),
     }
@@ -63,38 +65,38 @@ pub(crate) fn accepted(micros: u64, is_decided: bool, request: u64) -> Accepted 
     Accepted {
         ballot: ballot(micros, 1),
         is_decided,
-        judged: vec![(id(request), LwtOutcome::Applied)],
+        evaluated: vec![(id(request), LwtOutcome::Applied)],
         carried: Vec::new(),
         entries: Vec::new(),
     }
 }
 
-pub(crate) fn promised(number: u128, accepted: Option<Accepted>) -> Promised {
-    Promised {
+pub(crate) fn promised(number: u128, accepted: Option<Accepted>) -> ReplicaPromise {
+    ReplicaPromise {
         host: host(number),
-        register: Register {
+        paxos_state: PaxosState {
             accepted,
             promised: Ballot::NONE,
         },
         last: Vec::new(),
         rows: Vec::new(),
-        fates: vec![None],
+        outcomes: vec![None],
         remembers_since: 0,
     }
 }
 
 /// Returns the first attempt of a conditional write.
-pub(crate) fn write(micros: u64) -> Ask {
-    Ask {
-        place: place(),
+pub(crate) fn write(micros: u64) -> LeaderRequest {
+    LeaderRequest {
+        instance: instance(),
         id: id(micros),
         was_sent: false,
         may_move: true,
         epoch: Epoch::NONE,
         level: ConsistencyLevel::Quorum,
         datacenter: Bytes::from_static(b"dc1"),
-        patience: 1_000_000,
-        wish: Wish::Write {
+        timeout_micros: 1_000_000,
+        kind: RequestKind::Write {
             now: NowInSeconds(0),
             now_millis: 0,
             is_batch: false,
@@ -103,9 +105,9 @@ pub(crate) fn write(micros: u64) -> Ask {
     }
 }
 
-pub(crate) fn serial_read(micros: u64) -> Ask {
-    Ask {
-        wish: Wish::Read(read_command(10).encode()),
+pub(crate) fn serial_read(micros: u64) -> LeaderRequest {
+    LeaderRequest {
+        kind: RequestKind::Read(read_command(10).encode()),
         ..write(micros)
     }
 }
@@ -114,11 +116,11 @@ pub(crate) fn serial_read(micros: u64) -> Ask {
 pub(crate) fn read_command(rows: u32) -> ReadCommand {
     ReadCommand {
         choice: None,
-        table: place().table,
+        table: instance().table,
         epoch: Epoch::NONE,
         now: NowInSeconds(0),
         purge_before_secs: 0,
-        target: ReadTarget::Partition(place().key),
+        target: ReadTarget::Partition(instance().key),
         slices: vec![Slice::everything()],
         reversed: false,
         limits: Limits {
@@ -143,7 +145,7 @@ pub(crate) fn row(clustering: u8, timestamp: i64) -> Mutation {
         cells: vec![cell],
         ..Row::default()
     };
-    let mut mutation = Mutation::new(place().table, Epoch::NONE, place().key);
+    let mut mutation = Mutation::new(instance().table, Epoch::NONE, instance().key);
     mutation.insert(row_suffix(&[0x40, clustering, 0x38]), &row);
     mutation
 }

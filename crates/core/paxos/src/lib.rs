@@ -5,7 +5,7 @@
 //! opaque bytes, and the caller supplies the set of acceptors. The crate does no I/O and reads no clock: a reply
 //! that may be sent only after a record is durable is returned in a [`Persist`].
 //!
-//! The metadata log uses all three types. [`register`] serves lightweight transactions (LWTs), which decide many
+//! The metadata log uses all three types. [`partition`] serves lightweight transactions (LWTs), which decide many
 //! small changes to one partition in sequence.
 //!
 //! # Terminology
@@ -18,9 +18,9 @@ mod codec;
 pub mod electorate;
 mod log;
 pub mod message;
+pub mod partition;
 mod persist;
 mod proposer;
-pub mod register;
 #[cfg(test)]
 mod tests;
 

@@ -1,8 +1,8 @@
 //! Paxos tests: scripted proposer tests, exhaustive model checks, and random fault schedules.
 
 mod exhaustive;
+mod partition;
 mod proposing;
-mod registers;
 mod schedules;
 
 use quorate_types::{Ballot, HostId};

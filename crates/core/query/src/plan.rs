@@ -12,7 +12,7 @@ use crate::{explanation, schema, write};
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_cql::ast::{RowStatement, Statement};
 use quorate_cql::parse_statement;
-use quorate_data::register::{Place, RequestId};
+use quorate_data::paxos_state::{PaxosInstance, RequestId};
 use quorate_types::{Epoch, RequestError};
 use quorate_value::Scalar;
 use quorate_value::text::parse_text;
@@ -74,7 +74,7 @@ pub enum Plan {
         /// The table of the request.
         table: Arc<TableSchema>,
         /// Identifies the partition's Paxos state.
-        place: Place,
+        instance: PaxosInstance,
         /// The id of the LWT request.
         request: RequestId,
     },
@@ -230,13 +230,13 @@ fn settle(ticket: &str, names: &Names<'_>) -> Result<Plan, RequestError> {
         )
     };
     let bytes = parse_text(&Scalar::Blob.into(), ticket).map_err(|_| refused())?;
-    let (place, request) = Place::of_ticket(&bytes).map_err(|_| refused())?;
-    let table = names.metadata.table_by_id(place.table);
+    let (instance, request) = PaxosInstance::of_ticket(&bytes).map_err(|_| refused())?;
+    let table = names.metadata.table_by_id(instance.table);
     let table = table
         .ok_or_else(|| invalid("The table that this SETTLE ticket refers to has been dropped"))?;
     Ok(Plan::Settle {
         table: Arc::clone(table),
-        place,
+        instance,
         request,
     })
 }

@@ -375,7 +375,7 @@ impl<'a> ViewMapping<'a> {
                     range.contains(clustering)
                 }
                 Some(EntryKind::Row) => entry.suffix.get(1..) == Some(clustering),
-                Some(EntryKind::Static | EntryKind::Register) | None => false,
+                Some(EntryKind::Static | EntryKind::PaxosState) | None => false,
             };
             if covers_row {
                 let row = Row::decode_shared(&entry.fragment).map_err(corrupt)?;

@@ -601,7 +601,7 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::MetadataSnapshot => ("snapshot", 0),
         PeerRequest::Increment { mutation, .. } => ("increment", of(mutation)),
         PeerRequest::PromiseIncrement { mutation, .. } => ("promise", of(mutation)),
-        PeerRequest::Register(bytes) => ("register", of(bytes)),
+        PeerRequest::Lwt(bytes) => ("register", of(bytes)),
     }
 }
 
@@ -631,7 +631,7 @@ fn describe_reply(reply: &PeerReply) -> String {
         PeerReply::Compared(digest, _) => format!("compared {:08x}", digest.0 & 0xffff_ffff),
         PeerReply::Data(bytes) => format!("data {:08x}", hash_bytes(0, bytes) & 0xffff_ffff),
         PeerReply::Digest(digest) => format!("digest {:08x}", digest.0 & 0xffff_ffff),
-        PeerReply::Register(bytes) => {
+        PeerReply::Lwt(bytes) => {
             format!("register {:08x}", hash_bytes(0, bytes) & 0xffff_ffff)
         }
         PeerReply::Range(state) => format!("range {state:?}"),

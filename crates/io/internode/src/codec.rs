@@ -43,7 +43,7 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             created_millis,
             epoch: epoch.0,
         }),
-        PeerRequest::Register(message) => RequestBody::Register(message),
+        PeerRequest::Lwt(message) => RequestBody::Register(message),
         PeerRequest::Repair { mutation, read_at } => RequestBody::Repair(proto::Repair {
             mutation,
             read_at: read_at.0,
@@ -108,7 +108,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             created_millis: hint.created_millis,
             epoch: Epoch(hint.epoch),
         },
-        RequestBody::Register(message) => PeerRequest::Register(message),
+        RequestBody::Register(message) => PeerRequest::Lwt(message),
         RequestBody::Repair(repair) => PeerRequest::Repair {
             mutation: repair.mutation,
             read_at: NowInSeconds(repair.read_at),
@@ -174,7 +174,7 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
         PeerReply::Counted => ReplyBody::Counted(proto::Nothing {}),
         PeerReply::NotCounted => ReplyBody::NotCounted(proto::Nothing {}),
         PeerReply::Stale => ReplyBody::Stale(proto::Nothing {}),
-        PeerReply::Register(reply) => ReplyBody::Register(reply),
+        PeerReply::Lwt(reply) => ReplyBody::Register(reply),
         PeerReply::Data(rows) => ReplyBody::Data(rows),
         PeerReply::Digest(RowDigest(digest)) => {
             ReplyBody::Digest(Bytes::copy_from_slice(&digest.to_be_bytes()))
@@ -209,7 +209,7 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::Counted(_) => PeerReply::Counted,
         ReplyBody::NotCounted(_) => PeerReply::NotCounted,
         ReplyBody::Stale(_) => PeerReply::Stale,
-        ReplyBody::Register(reply) => PeerReply::Register(reply),
+        ReplyBody::Register(reply) => PeerReply::Lwt(reply),
         ReplyBody::Data(rows) => PeerReply::Data(rows),
         ReplyBody::Digest(digest) => PeerReply::Digest(digest_from_bytes(&digest)?),
         ReplyBody::Compared(page) => {

@@ -120,8 +120,8 @@ pub enum PeerRequest {
         /// The current attempt.
         attempt: Attempt,
     },
-    /// An encoded Paxos [`Message`](quorate_data::register::Message) for a partition.
-    Register(Bytes),
+    /// An encoded Paxos [`Message`](quorate_data::paxos_state::Message) for a partition.
+    Lwt(Bytes),
 }
 
 /// A command that a replica executes before it reports the repair state of a range.
@@ -167,8 +167,8 @@ pub enum PeerReply {
     NotCounted,
     /// An encoded data reply.
     Data(Bytes),
-    /// An encoded Paxos [`Reply`](quorate_data::register::Reply) for a partition.
-    Register(Bytes),
+    /// An encoded Paxos [`Reply`](quorate_data::paxos_state::Reply) for a partition.
+    Lwt(Bytes),
     /// The result of a digest read.
     Digest(RowDigest),
     /// The digest of a compared page, and the encoded position at which it ends unless it is the
@@ -205,7 +205,7 @@ impl PeerRequest {
             Self::PromiseIncrement { .. } => {
                 |reply| matches!(reply, PeerReply::Done | PeerReply::Counted)
             }
-            Self::Register(_) => |reply| matches!(reply, PeerReply::Register(_)),
+            Self::Lwt(_) => |reply| matches!(reply, PeerReply::Lwt(_)),
             Self::Read(_) => |reply| matches!(reply, PeerReply::Data(_)),
             Self::ReadDigest(_) => |reply| matches!(reply, PeerReply::Digest(_)),
             Self::Compare(_) => |reply| matches!(reply, PeerReply::Compared(..)),

@@ -83,10 +83,10 @@ impl PreparedEntries {
         batch: &mut WriteBatch,
         key: &mut Vec<u8>,
     ) {
-        let (row, register) = (EntryKind::Row.byte(), EntryKind::Register.byte());
+        let (row, paxos_state) = (EntryKind::Row.byte(), EntryKind::PaxosState.byte());
         let mut entries = self.mutation.entries.iter();
         // Row reads skip Paxos state, so it does not disable the rows-only optimization.
-        if entries.any(|entry| ![Some(&row), Some(&register)].contains(&entry.suffix.first())) {
+        if entries.any(|entry| ![Some(&row), Some(&paxos_state)].contains(&entry.suffix.first())) {
             table.mark_has_non_rows();
         }
         let mut versions = table.versions();
@@ -96,7 +96,7 @@ impl PreparedEntries {
             key.extend_from_slice(&entry.suffix);
             let of_its_kind = match entry.suffix.first() {
                 Some(kind) if *kind == row => Some(&mut versions.rows),
-                Some(kind) if *kind == register => Some(&mut versions.registers),
+                Some(kind) if *kind == paxos_state => Some(&mut versions.paxos_states),
                 _ => None,
             };
             if of_its_kind.is_some_and(|it| it.note(crc32fast::hash(key), &entry.fragment)) {

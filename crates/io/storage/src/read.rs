@@ -77,7 +77,7 @@ fn is_short(command: &ReadCommand) -> bool {
     match &command.target {
         ReadTarget::Range(_)
         | ReadTarget::Copy(_)
-        | ReadTarget::Registers(_)
+        | ReadTarget::PaxosStates(_)
         | ReadTarget::Points(..) => false,
         ReadTarget::Entries(_, suffixes) => suffixes.len() <= INLINE_ROWS_MAX as usize,
         ReadTarget::Partition(_) => {
@@ -95,7 +95,7 @@ fn is_short(command: &ReadCommand) -> bool {
 /// Returns whether this is a bulk read for streaming or repair. Clients cannot issue such unlimited reads.
 const fn is_bulk(command: &ReadCommand) -> bool {
     match command.target {
-        ReadTarget::Copy(_) | ReadTarget::Registers(_) => true,
+        ReadTarget::Copy(_) | ReadTarget::PaxosStates(_) => true,
         ReadTarget::Range(_) => command.limits.tombstones == u32::MAX,
         ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..) => false,
     }

@@ -6,7 +6,7 @@
 //! ```text
 //! key in a column family                        value
 //! 00                                            log position (12) · 01 if all entries are rows, else 00 ·
-//!                                               versions of rows (16) · of registers (16)
+//!                                               versions of rows (16) · of Paxos state (16)
 //! 00 × 8 · index · …                            see `index`
 //! token (8) · 40 · partition key · 38 · suffix  row fragment
 //! ```
@@ -275,7 +275,7 @@ pub(crate) fn position_value(table: &Table, end: LogPosition) -> [u8; 45] {
         &end.to_bytes(),
         &[u8::from(table.holds_only_rows())],
         &versions.rows.to_bytes(),
-        &versions.registers.to_bytes(),
+        &versions.paxos_states.to_bytes(),
     ];
     for (byte, known) in value.iter_mut().zip(parts.into_iter().flatten()) {
         *byte = *known;
@@ -300,7 +300,7 @@ pub(crate) fn load_contents_summary(
         };
         *table.versions() = AllVersions {
             rows: versions(13),
-            registers: versions(29),
+            paxos_states: versions(29),
         };
     }
     Ok(())

@@ -51,13 +51,13 @@ pub(crate) struct Table {
 #[derive(Debug)]
 pub(crate) struct AllVersions {
     pub(crate) rows: Versions,
-    pub(crate) registers: Versions,
+    pub(crate) paxos_states: Versions,
 }
 
 impl AllVersions {
     const NONE: Self = Self {
         rows: Versions::NONE,
-        registers: Versions::NONE,
+        paxos_states: Versions::NONE,
     };
 }
 
@@ -145,7 +145,7 @@ impl Table {
         self.mark_has_non_rows();
         *self.versions() = AllVersions {
             rows: Versions::UNKNOWN,
-            registers: Versions::UNKNOWN,
+            paxos_states: Versions::UNKNOWN,
         };
     }
 

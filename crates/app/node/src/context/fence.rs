@@ -284,7 +284,7 @@ fn is_repair(request: &PeerRequest) -> bool {
         PeerRequest::Read(command) => ReadCommand::decode(command.clone()).is_ok_and(|command| {
             matches!(
                 command.target,
-                ReadTarget::Range(_) | ReadTarget::Registers(_)
+                ReadTarget::Range(_) | ReadTarget::PaxosStates(_)
             ) && command.limits.tombstones == u32::MAX
         }),
         _ => false,

@@ -198,7 +198,7 @@ impl<W: World> Reader<W> {
             }
             ReadTarget::Entries(..)
             | ReadTarget::Copy(_)
-            | ReadTarget::Registers(_)
+            | ReadTarget::PaxosStates(_)
             | ReadTarget::Points(..) => {
                 let message =
                     "internal error: this kind of read cannot be coordinated across replicas"

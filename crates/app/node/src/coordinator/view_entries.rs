@@ -7,7 +7,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::write_path::{WriteRequest, Writer};
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::Mutation;
-use quorate_data::register::Place;
+use quorate_data::paxos_state::PaxosInstance;
 use quorate_query::view;
 use quorate_query::view::{ViewEntry, ViewMapping};
 use quorate_types::{
@@ -100,12 +100,12 @@ impl<W: World> Writer<W> {
     pub(crate) async fn write_entries_for_proposal(
         &self,
         metadata: &Arc<Metadata>,
-        place: &Place,
+        instance: &PaxosInstance,
         rows: &Mutation,
         level: ConsistencyLevel,
     ) -> Result<bool, RequestError> {
         use ConsistencyLevel::{Any, One};
-        let quorum = match place.datacenter {
+        let quorum = match instance.datacenter {
             Some(_) => ConsistencyLevel::LocalQuorum,
             None => ConsistencyLevel::Quorum,
         };

@@ -304,12 +304,10 @@ impl<W: World> PeerHandler<W> {
                 self.metadata_service().answer_metadata(request).await
             }
             PeerRequest::MetadataSnapshot => self.metadata_service().metadata_snapshot(),
-            PeerRequest::Register(message) => {
-                match self.lwt().handle_lwt_message(from, message).await {
-                    Ok(reply) => PeerReply::Register(reply.encode()),
-                    Err(failure) => failed(failure),
-                }
-            }
+            PeerRequest::Lwt(message) => match self.lwt().handle_lwt_message(from, message).await {
+                Ok(reply) => PeerReply::Lwt(reply.encode()),
+                Err(failure) => failed(failure),
+            },
             PeerRequest::Range {
                 table,
                 epoch,

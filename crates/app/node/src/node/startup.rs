@@ -318,7 +318,7 @@ impl<W: World> Node<W> {
         let stored = StoredState {
             fence: fence.map_err(StartError::Disk)?,
             counters: Counters::open(&world).await.map_err(StartError::Disk)?,
-            registers: Acceptor::open(&world)
+            acceptor: Acceptor::open(&world)
                 .map_err(|error| StartError::Disk(error.to_string()))?,
             repair_state: RepairState::load(&world, config.purge_delay)
                 .map_err(StartError::Disk)?,

@@ -2,12 +2,12 @@
 //!
 //! Promises are kept in memory, so that a failed condition or a serial read writes nothing to disk. A blob stores an
 //! upper bound on them (the *ceiling*), and a restarted node treats every ballot up to it as promised. Accepted
-//! proposals are stored in the Paxos state (*register*) of the partition ([`quorate_data::register`]).
+//! proposals are stored in the Paxos state of the partition ([`quorate_data::paxos_state`]).
 //!
 //! # Invariants
 //!
-//! * **RA1** A promise is sent only if its ballot is below the durable ceiling or is stored in the register.
-//! * **RA2** The register is read before the rows, so the rows are never older than the register.
+//! * **RA1** A promise is sent only if its ballot is below the durable ceiling or is stored in the Paxos state.
+//! * **RA2** The Paxos state is read before the rows, so the rows are never older than it.
 //! * **RA3** An accepted proposal is durable before it is acknowledged, and the write completes even if the caller is
 //!   dropped.
 
@@ -24,11 +24,13 @@ use ceiling::Ceiling;
 pub(crate) use ceiling::CeilingError;
 use quorate_cluster::Access;
 use quorate_data::key::paxos_state_suffix;
-use quorate_data::register::{LwtOutcome, LwtOutcomes, Place, Register, RequestId, write_promise};
+use quorate_data::paxos_state::{
+    LwtOutcome, LwtOutcomes, PaxosInstance, PaxosState, RequestId, write_promise,
+};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
 use quorate_lwt::OutcomeCache;
-use quorate_paxos::register::{Outbid, Promised};
+use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{
     Ballot, Epoch, HostId, Monotonic, NowInSeconds, Token, TokenRange, WriteTimestamp,
@@ -41,13 +43,13 @@ use uuid::Uuid;
 
 /// The age at which a promise is evicted from memory. No ballot at or below it is promised afterwards.
 const PROMISE_KEPT: Duration = Duration::from_secs(10);
-/// The number of registers in memory at which eviction first runs.
-const REGISTERS_MIN: usize = 1_024;
-/// The number of registers above which younger promises are evicted too.
-const REGISTERS_MAX: usize = 1 << 16;
+/// The number of promises in memory at which eviction first runs.
+const PROMISES_MIN: usize = 1_024;
+/// The number of promises above which younger promises are evicted too.
+const PROMISES_MAX: usize = 1 << 16;
 /// How far, in microseconds, the time in a request id may be ahead of this node's clock. Clients may generate
 /// ids with their own clocks.
-pub(crate) const NAMED_AHEAD_MAX_MICROS: u64 = 11_000_000;
+pub(crate) const ID_AHEAD_MAX_MICROS: u64 = 11_000_000;
 /// The longest time for which a restarted node delays prepares whose ballots are below its ceiling.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
@@ -56,7 +58,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct Acceptor {
     open: Mutex<Open>,
     ceiling: Ceiling,
-    fates: Mutex<OutcomeCache>,
+    outcomes: Mutex<OutcomeCache>,
     /// The time of the last range movement in microseconds. This node may not know outcomes from before it.
     moved: AtomicU64,
     begun: Monotonic,
@@ -67,10 +69,10 @@ pub(crate) struct Acceptor {
 #[derive(Debug)]
 struct Open {
     /// The promise for each partition, behind the lock that serializes its messages.
-    registers: HashMap<Place, Arc<tokio::sync::Mutex<Promised>>>,
+    promises: HashMap<PaxosInstance, Arc<tokio::sync::Mutex<Promised>>>,
     /// No ballot at or before this time, in microseconds, can be promised.
     floor: u64,
-    /// The number of registers at which the next eviction runs.
+    /// The number of promises at which the next eviction runs.
     full_at: usize,
 }
 
@@ -85,7 +87,7 @@ const fn last_of(micros: u64) -> Ballot {
 /// A prepare request.
 #[derive(Debug, Clone)]
 pub(crate) struct Prepare {
-    pub(crate) place: Place,
+    pub(crate) instance: PaxosInstance,
     pub(crate) epoch: Epoch,
     pub(crate) ballot: Ballot,
     pub(crate) knows: Ballot,
@@ -95,27 +97,27 @@ pub(crate) struct Prepare {
 
 /// The data returned with a promise.
 #[derive(Debug)]
-pub(crate) struct Given {
-    pub(crate) register: Option<Bytes>,
+pub(crate) struct LocalPromise {
+    pub(crate) paxos_state: Option<Bytes>,
     pub(crate) last: Vec<Entry>,
     pub(crate) rows: Vec<DataReply>,
-    pub(crate) fates: Vec<Option<LwtOutcome>>,
+    pub(crate) outcomes: Vec<Option<LwtOutcome>>,
     pub(crate) remembers_since: u64,
 }
 
 /// The reason why a prepare or proposal was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    Outbid(Ballot),
+    Preempted(Ballot),
     /// This node has newer metadata that invalidates the round's plan.
     Stale(HostId),
     /// The step failed, and its effect is unknown.
     Failed(String),
 }
 
-impl From<Outbid> for Refusal {
-    fn from(Outbid(ballot): Outbid) -> Self {
-        Self::Outbid(ballot)
+impl From<Preempted> for Refusal {
+    fn from(Preempted(ballot): Preempted) -> Self {
+        Self::Preempted(ballot)
     }
 }
 
@@ -127,13 +129,13 @@ impl Acceptor {
         let now_micros = u64::try_from(world.unix_micros()).unwrap_or(0);
         let early = Duration::from_micros(floor.saturating_sub(now_micros));
         let open = Open {
-            registers: HashMap::new(),
+            promises: HashMap::new(),
             floor,
-            full_at: REGISTERS_MIN,
+            full_at: PROMISES_MIN,
         };
         Ok(Self {
             open: Mutex::new(open),
-            fates: Mutex::default(),
+            outcomes: Mutex::default(),
             moved: AtomicU64::new(0),
             begun: world.monotonic(),
             silent_until: world.monotonic().after(early.min(SILENCE_MAX)),
@@ -147,23 +149,23 @@ impl Acceptor {
         lock(&self.open)
     }
 
-    fn of(&self, place: &Place, now_micros: u64) -> Arc<tokio::sync::Mutex<Promised>> {
+    fn of(&self, instance: &PaxosInstance, now_micros: u64) -> Arc<tokio::sync::Mutex<Promised>> {
         let mut open = self.lock();
-        if open.registers.len() >= open.full_at {
+        if open.promises.len() >= open.full_at {
             open.forget(now_micros, self.ceiling.known());
         }
-        if let Some(register) = open.registers.get(place) {
-            return Arc::clone(register);
+        if let Some(promise) = open.promises.get(instance) {
+            return Arc::clone(promise);
         }
         let floor = last_of(open.floor);
         let new = Arc::new(tokio::sync::Mutex::new(Promised(floor)));
         // Copy the key, so that the possibly large message buffer is not retained.
-        let place = Place {
-            table: place.table,
-            key: Bytes::copy_from_slice(&place.key),
-            datacenter: place.datacenter.as_deref().map(Bytes::copy_from_slice),
+        let instance = PaxosInstance {
+            table: instance.table,
+            key: Bytes::copy_from_slice(&instance.key),
+            datacenter: instance.datacenter.as_deref().map(Bytes::copy_from_slice),
         };
-        open.registers.insert(place, Arc::clone(&new));
+        open.promises.insert(instance, Arc::clone(&new));
         new
     }
 
@@ -178,16 +180,16 @@ impl Acceptor {
         // Ids from a clock that once ran ahead would no longer be accepted. A clock that was behind at
         // startup may have been corrected since.
         let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
-        let last_name = begun.saturating_add(NAMED_AHEAD_MAX_MICROS);
-        let before = self.ceiling.at_start().min(last_name);
+        let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
+        let before = self.ceiling.at_start().min(last_id);
         let moved = self.moved.load(Ordering::Acquire).min(last.micros);
         before.max(known.remembers_since()).max(moved)
     }
 
     /// Records the outcomes of requests.
-    pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, fates: LwtOutcomes) {
-        let mut known = lock(&self.fates);
-        known.note(fates, unix_micros(replica));
+    pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, outcomes: LwtOutcomes) {
+        let mut known = lock(&self.outcomes);
+        known.note(outcomes, unix_micros(replica));
     }
 
     /// Records that the outcomes of all requests until now may be known only to other nodes.
@@ -196,10 +198,8 @@ impl Acceptor {
         replica: &LocalReplica<W>,
     ) -> Result<(), CeilingError> {
         let now = unix_micros(replica);
-        self.moved.store(
-            now.saturating_add(NAMED_AHEAD_MAX_MICROS),
-            Ordering::Release,
-        );
+        self.moved
+            .store(now.saturating_add(ID_AHEAD_MAX_MICROS), Ordering::Release);
         // Make this survive a restart.
         self.ceiling.cover(replica, now).await
     }
@@ -221,9 +221,9 @@ impl Acceptor {
         &self,
         replica: &LocalReplica<W>,
         prepare: Prepare,
-    ) -> Result<Given, Refusal> {
+    ) -> Result<LocalPromise, Refusal> {
         let Prepare {
-            place,
+            instance,
             epoch,
             ballot,
             knows,
@@ -236,14 +236,15 @@ impl Acceptor {
             let silence = self.silent_until.since(replica.now());
             replica.world().sleep(silence).await;
         }
-        let turn = self.of(&place, unix_micros(replica));
-        let mut promised = turn.lock().await;
-        let admitted = admit(replica, &place, epoch)?;
-        let (fragment, register) = stored(replica, &place).await?;
-        promised.0 = promised.0.max(register.promised);
-        promised.prepare(register.accepted_ballot(), ballot)?;
-        let named = requests.iter().map(|id| id.micros).max().unwrap_or(0);
-        self.cover(replica, &place, epoch, ballot, named).await?; // RA1
+        let promise_lock = self.of(&instance, unix_micros(replica));
+        let mut promised = promise_lock.lock().await;
+        let admitted = admit(replica, &instance, epoch)?;
+        let (fragment, paxos_state) = stored(replica, &instance).await?;
+        promised.0 = promised.0.max(paxos_state.promised);
+        promised.prepare(paxos_state.accepted_ballot(), ballot)?;
+        let newest_id = requests.iter().map(|id| id.micros).max().unwrap_or(0);
+        self.cover(replica, &instance, epoch, ballot, newest_id)
+            .await?; // RA1
         let mut rows = Vec::with_capacity(reads.len());
         for command in reads {
             // RA2
@@ -255,10 +256,10 @@ impl Acceptor {
                     .map_err(failed)?,
             );
         }
-        let last = match &register.accepted {
+        let last = match &paxos_state.accepted {
             Some(last) if last.is_decided && last.ballot > knows => {
                 let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
-                entries(replica, &place, suffixes.collect()).await?
+                entries(replica, &instance, suffixes.collect()).await?
             }
             _ => Vec::new(),
         };
@@ -266,24 +267,24 @@ impl Acceptor {
             return Err(Refusal::Stale(replica.me()));
         }
         drop(promised);
-        let known = lock(&self.fates);
-        Ok(Given {
-            register: fragment,
+        let known = lock(&self.outcomes);
+        Ok(LocalPromise {
+            paxos_state: fragment,
             last,
             rows,
-            fates: requests.iter().map(|id| known.of(*id)).collect(),
-            remembers_since: self.remembers_since(replica, &known, register.accepted_ballot()),
+            outcomes: requests.iter().map(|id| known.of(*id)).collect(),
+            remembers_since: self.remembers_since(replica, &known, paxos_state.accepted_ballot()),
         })
     }
 
-    /// Makes a promise survive a restart. `named` is the latest time in the ids of its requests.
+    /// Makes a promise survive a restart. `newest_id` is the latest time in the ids of its requests.
     async fn cover<W: World>(
         &self,
         replica: &LocalReplica<W>,
-        place: &Place,
+        instance: &PaxosInstance,
         epoch: Epoch,
         ballot: Ballot,
-        named: u64,
+        newest_id: u64,
     ) -> Result<(), Refusal> {
         if self.ceiling.can_cover(replica, ballot.micros) {
             let covered = self.ceiling.cover(replica, ballot.micros).await;
@@ -293,11 +294,11 @@ impl Acceptor {
         // request ids are not, and the ceiling must cover them so that a restarted node knows that it may
         // have forgotten their outcomes.
         let now = unix_micros(replica);
-        let named = named.clamp(now, now.saturating_add(NAMED_AHEAD_MAX_MICROS));
-        let covered = self.ceiling.cover(replica, named).await;
+        let newest_id = newest_id.clamp(now, now.saturating_add(ID_AHEAD_MAX_MICROS));
+        let covered = self.ceiling.cover(replica, newest_id).await;
         covered.map_err(failed)?;
-        let mut mutation = Mutation::new(place.table, epoch, place.key.clone());
-        write_promise(&mut mutation, place.datacenter.as_ref(), ballot);
+        let mut mutation = Mutation::new(instance.table, epoch, instance.key.clone());
+        write_promise(&mut mutation, instance.datacenter.as_ref(), ballot);
         apply(replica, mutation.into()).await
     }
 
@@ -305,24 +306,24 @@ impl Acceptor {
     pub(crate) async fn propose<W: World>(
         &self,
         replica: &LocalReplica<W>,
-        place: Place,
+        instance: PaxosInstance,
         ballot: Ballot,
         mutation: EncodedMutation,
     ) -> Result<(), Refusal> {
-        let turn = self.of(&place, unix_micros(replica));
+        let promise_lock = self.of(&instance, unix_micros(replica));
         let accept = {
             let replica = replica.clone();
             async move {
-                let mut promised = turn.lock().await;
-                let admitted = admit(&replica, &place, mutation.epoch)?;
+                let mut promised = promise_lock.lock().await;
+                let admitted = admit(&replica, &instance, mutation.epoch)?;
                 let accepted = if promised.is_of(ballot) {
                     Ballot::NONE
                 } else {
-                    let (_, register) = stored(&replica, &place).await?;
+                    let (_, paxos_state) = stored(&replica, &instance).await?;
                     // There must be no await between admitting and applying. View builds rely on this.
-                    admit(&replica, &place, mutation.epoch)?;
-                    promised.0 = promised.0.max(register.promised);
-                    register.accepted_ballot()
+                    admit(&replica, &instance, mutation.epoch)?;
+                    promised.0 = promised.0.max(paxos_state.promised);
+                    paxos_state.accepted_ballot()
                 };
                 promised.propose(accepted, ballot)?;
                 apply(&replica, mutation).await?;
@@ -344,26 +345,26 @@ impl Acceptor {
 }
 
 impl Open {
-    /// Evicts old promises, and those that are stored in their registers. If too many remain, evicts younger
+    /// Evicts old promises, and those that are stored in their Paxos state. If too many remain, evicts younger
     /// ones too.
     fn forget(&mut self, now_micros: u64, covered: u64) {
         let mut kept = u64::try_from(PROMISE_KEPT.as_micros()).unwrap_or(u64::MAX);
         self.forget_before(now_micros.saturating_sub(kept), covered);
-        while self.registers.len() > REGISTERS_MAX && kept > 1 {
+        while self.promises.len() > PROMISES_MAX && kept > 1 {
             kept /= 2;
             self.forget_before(now_micros.saturating_sub(kept), covered);
         }
-        self.full_at = REGISTERS_MIN.max(2 * self.registers.len());
+        self.full_at = PROMISES_MIN.max(2 * self.promises.len());
     }
 
     fn forget_before(&mut self, oldest: u64, covered: u64) {
         let mut floor = self.floor;
-        self.registers.retain(|_, register| {
+        self.promises.retain(|_, promise| {
             // The map is locked, so no new reference can appear.
-            if Arc::strong_count(register) > 1 {
+            if Arc::strong_count(promise) > 1 {
                 return true;
             }
-            let Ok(promised) = register.try_lock() else {
+            let Ok(promised) = promise.try_lock() else {
                 return true;
             };
             let micros = promised.0.micros;
@@ -385,14 +386,14 @@ pub(crate) fn unix_micros<W: World>(context: &NodeContext<W>) -> u64 {
 /// Checks that this node is not fenced and that the round's plan is valid under the current layout.
 fn admit<W: World>(
     replica: &LocalReplica<W>,
-    place: &Place,
+    instance: &PaxosInstance,
     epoch: Epoch,
 ) -> Result<Admitted, Refusal> {
     if replica.fence().is_raised() {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
     }
-    let range = || TokenRange::only(Token::of_key(&place.key));
-    let admitted = replica.admit_planned(Access::Write, (place.table, epoch), range);
+    let range = || TokenRange::only(Token::of_key(&instance.key));
+    let admitted = replica.admit_planned(Access::Write, (instance.table, epoch), range);
     admitted.ok_or(Refusal::Stale(replica.me()))
 }
 
@@ -413,16 +414,16 @@ fn failed(error: impl std::error::Error) -> Refusal {
 /// Reads the stored entries of a partition.
 pub(crate) async fn entries<W: World>(
     replica: &LocalReplica<W>,
-    place: &Place,
+    instance: &PaxosInstance,
     suffixes: Vec<Bytes>,
 ) -> Result<Vec<Entry>, Refusal> {
     let command = ReadCommand {
         choice: None,
-        table: place.table,
+        table: instance.table,
         epoch: Epoch::NONE,
         now: NowInSeconds(0),
         purge_before_secs: 0,
-        target: ReadTarget::Entries(place.key.clone(), suffixes),
+        target: ReadTarget::Entries(instance.key.clone(), suffixes),
         slices: Vec::new(),
         reversed: false,
         limits: quorate_data::Limits {
@@ -438,17 +439,18 @@ pub(crate) async fn entries<W: World>(
     Ok(partitions.flat_map(|partition| partition.entries).collect())
 }
 
-/// Reads the stored register of a partition.
+/// Reads the stored Paxos state of a partition.
 async fn stored<W: World>(
     replica: &LocalReplica<W>,
-    place: &Place,
-) -> Result<(Option<Bytes>, Register), Refusal> {
-    let entries = entries(replica, place, vec![paxos_state_suffix()]).await?;
+    instance: &PaxosInstance,
+) -> Result<(Option<Bytes>, PaxosState), Refusal> {
+    let entries = entries(replica, instance, vec![paxos_state_suffix()]).await?;
     let Some(entry) = entries.into_iter().next() else {
-        return Ok((None, Register::NEW));
+        return Ok((None, PaxosState::NEW));
     };
-    let register = Register::read(&entry.fragment, place.datacenter.as_ref()).map_err(failed)?;
-    Ok((Some(entry.fragment), register))
+    let paxos_state =
+        PaxosState::read(&entry.fragment, instance.datacenter.as_ref()).map_err(failed)?;
+    Ok((Some(entry.fragment), paxos_state))
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ impl<W: World> LocalReplica<W> {
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
             self.inner()
-                .registers
+                .acceptor
                 .ranges_have_moved(self)
                 .await
                 .map_err(|error| error.to_string())?;

@@ -9,7 +9,7 @@
 //!   client ◀──C8 reply── the leader applies too
 //! ```
 //!
-//! The leader (`home` in some names) is the first live replica, preferably in the client's datacenter. Having one
+//! The leader is the first live replica, preferably in the client's datacenter. Having one
 //! leader avoids contention, but safety never depends on it. A coordinator that cannot reach it tries the next replica
 //! with the same request id. The decisions of a round are made in [`quorate_lwt`].
 //!
@@ -38,7 +38,7 @@ use futures_util::future::BoxFuture;
 use leader::LeaderQueues;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::{Receipt, one_partition_only};
-use quorate_data::register::{Given, Place, RequestId, Statement, Wish};
+use quorate_data::paxos_state::{MarkerValue, PaxosInstance, RequestId, RequestKind, Statement};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_query::BoundValue;
 use quorate_types::{ConsistencyLevel, Deadline, Monotonic, RequestError};
@@ -53,7 +53,7 @@ const ROUND_READ_BYTES: u32 = 4 << 20;
 pub(crate) struct SerialRequest {
     pub(crate) metadata: Arc<Metadata>,
     /// Identifies the Paxos state.
-    pub(crate) place: Place,
+    pub(crate) instance: PaxosInstance,
     /// SERIAL or LOCAL_SERIAL.
     pub(crate) serial_level: ConsistencyLevel,
     /// How many replicas must have applied what is written.
@@ -67,7 +67,7 @@ pub(crate) struct SerialRequest {
 
 /// A request id that the client has chosen.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Name {
+pub(crate) struct ClientRequestId {
     pub(crate) id: RequestId,
     /// Whether the request may have been sent before.
     pub(crate) was_sent: bool,
@@ -160,7 +160,7 @@ impl<W: World> LwtService<W> {
         };
         let serial = SerialRequest {
             metadata: request.metadata.clone(),
-            place: self.place_of(&request.table, key.clone(), request.level),
+            instance: self.instance_of(&request.table, key.clone(), request.level),
             serial_level: request.level,
             level: ConsistencyLevel::One,
             started: request.started,
@@ -170,7 +170,7 @@ impl<W: World> LwtService<W> {
         };
         command.read_at_once(ROUND_READ_BYTES);
         let (outcome, receipt) = self
-            .decide_serially(&serial, None, Wish::Read(command.encode()), &[])
+            .decide_serially(&serial, None, RequestKind::Read(command.encode()), &[])
             .await?;
         match outcome {
             Outcome::Shown(rows) => Ok((rows, receipt)),
@@ -181,15 +181,15 @@ impl<W: World> LwtService<W> {
     }
 
     /// Returns the Paxos state that a partition uses at a serial consistency level.
-    pub(crate) fn place_of(
+    pub(crate) fn instance_of(
         &self,
         table: &TableSchema,
         key: Bytes,
         serial_level: ConsistencyLevel,
-    ) -> Place {
+    ) -> PaxosInstance {
         let is_local = serial_level == ConsistencyLevel::LocalSerial;
         let datacenter = is_local.then(|| datacenter_bytes(&self.identity().datacenter));
-        Place {
+        PaxosInstance {
             table: table.id,
             key,
             datacenter,
@@ -202,12 +202,12 @@ fn datacenter_bytes(name: &str) -> Bytes {
 }
 
 /// Converts statements to the form in which another node can bind them.
-pub(crate) fn written_down(statements: &Statements) -> Vec<Statement> {
+pub(crate) fn to_wire_statements(statements: &Statements) -> Vec<Statement> {
     let value = |value: &BoundValue| match value {
-        BoundValue::Wire(bytes) => Given::Value(bytes.clone()),
-        BoundValue::Unset => Given::Unset,
+        BoundValue::Wire(bytes) => MarkerValue::Value(bytes.clone()),
+        BoundValue::Unset => MarkerValue::Unset,
         // The values are already bound, so the only other case is null.
-        _ => Given::Null,
+        _ => MarkerValue::Null,
     };
     let statements = statements.iter();
     statements

@@ -324,7 +324,7 @@ impl<W: World> Recovery<W> {
                 .map_err(|error| error.to_string())?;
             service
                 .replica()
-                .registers()
+                .acceptor()
                 .assume_lost_promises(service.replica())
                 .await
                 .map_err(|error| error.to_string())?;

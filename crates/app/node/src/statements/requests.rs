@@ -693,9 +693,9 @@ impl<W: World> Executor<W> {
             Plan::Rows(rows) => self.run_rows(request, cached, rows, values, names).await,
             Plan::Settle {
                 table,
-                place,
+                instance,
                 request: id,
-            } => Box::pin(self.settle_request(request, table, place, *id)).await,
+            } => Box::pin(self.settle_request(request, table, instance, *id)).await,
             Plan::Schema(schema) => Box::pin(self.change_schema(request, schema)).await,
             Plan::Roles(roles) => {
                 Box::pin(self.access().change_roles(request.options, roles)).await

@@ -59,7 +59,7 @@ fn as_stored<P: Pairs>(
         let (token, key, suffix) = split_storage_key(storage_key)?;
         match EntryKind::of_suffix(suffix) {
             Some(EntryKind::Header) => return Ok(None),
-            Some(EntryKind::Register) => {}
+            Some(EntryKind::PaxosState) => {}
             _ => reply.take(&key, suffix, fragment),
         }
         if reply.bytes >= command.limits.reply_bytes as usize {
@@ -77,7 +77,7 @@ fn as_stored<P: Pairs>(
 }
 
 /// Returns a page of the Paxos state in a token range. The command's row limit applies to the partitions visited.
-pub(super) fn registers<P: Pairs>(
+pub(super) fn paxos_states<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
     range: TokenRange,
@@ -90,10 +90,10 @@ pub(super) fn registers<P: Pairs>(
     while let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? {
         let (token, key, suffix) = split_storage_key(storage_key)?;
         let prefix = storage_key.get(..storage_key.len() - suffix.len());
-        let register = [prefix.unwrap_or_default(), &paxos_state_suffix()].concat();
+        let paxos_state = [prefix.unwrap_or_default(), &paxos_state_suffix()].concat();
         let is_before = |cursor: &P::Cursor<'_>| {
             let item = cursor.item().map_err(ReadError::Store)?;
-            Ok(item.is_some_and(|(storage_key, _)| storage_key < &register[..]))
+            Ok(item.is_some_and(|(storage_key, _)| storage_key < &paxos_state[..]))
         };
         for _ in 0..STEPS_MAX {
             if is_before(&cursor)? {
@@ -101,10 +101,10 @@ pub(super) fn registers<P: Pairs>(
             }
         }
         if is_before(&cursor)? {
-            cursor.seek(&register);
+            cursor.seek(&paxos_state);
         }
         if let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)?
-            && storage_key == &register[..]
+            && storage_key == &paxos_state[..]
         {
             reply.take(&key, &paxos_state_suffix(), fragment);
             cursor.next();
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
-    use crate::register::write_promise;
+    use crate::paxos_state::write_promise;
     use crate::{Limits, Mutation, Row, Slice, Tombstone};
     use quorate_types::{Ballot, Epoch, HostId, NowInSeconds, TableId};
     use uuid::Uuid;
@@ -306,9 +306,9 @@ mod tests {
             };
             let full = TokenRange::FULL;
             let (entries, pages) = copied(&table, ReadTarget::Copy(full), limits);
-            let (registers, _) = copied(&table, ReadTarget::Registers(full), limits);
-            assert_eq!(registers.len(), 20);
-            assert_eq!(entries.len() + registers.len(), table.len());
+            let (paxos_states, _) = copied(&table, ReadTarget::PaxosStates(full), limits);
+            assert_eq!(paxos_states.len(), 20);
+            assert_eq!(entries.len() + paxos_states.len(), table.len());
             assert_eq!(pages == 1, reply_bytes == u32::MAX);
         }
     }

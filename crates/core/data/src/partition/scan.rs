@@ -554,7 +554,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             let corrupt = |source| self.corrupt_key(suffix, source);
             match EntryKind::of_suffix(suffix) {
                 Some(EntryKind::RangeTombstone) => {}
-                Some(EntryKind::Static | EntryKind::Row | EntryKind::Register) => break,
+                Some(EntryKind::Static | EntryKind::Row | EntryKind::PaxosState) => break,
                 Some(EntryKind::Header) | None => {
                     let what = "an entry that comes after the header";
                     return Err(corrupt(CorruptKey { offset: 0, what }));

@@ -21,7 +21,7 @@ const TARGET_PARTITION: u8 = 0;
 const TARGET_RANGE: u8 = 1;
 const TARGET_ENTRIES: u8 = 2;
 const TARGET_COPY: u8 = 3;
-const TARGET_REGISTERS: u8 = 4;
+const TARGET_PAXOS_STATES: u8 = 4;
 const TARGET_POINTS: u8 = 5;
 
 /// The maximum capacity that is preallocated for a count received from a peer.
@@ -64,7 +64,7 @@ impl ReadCommand {
             }
             ReadTarget::Range(range) => put_range(TARGET_RANGE, *range, &mut out),
             ReadTarget::Copy(range) => put_range(TARGET_COPY, *range, &mut out),
-            ReadTarget::Registers(range) => put_range(TARGET_REGISTERS, *range, &mut out),
+            ReadTarget::PaxosStates(range) => put_range(TARGET_PAXOS_STATES, *range, &mut out),
             ReadTarget::Points(range, points) => {
                 put_range(TARGET_POINTS, *range, &mut out);
                 put_varint(points.len() as u64, &mut out);
@@ -310,7 +310,7 @@ fn read_target(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<ReadTarget, 
         )),
         TARGET_RANGE => read_range(input).map(ReadTarget::Range),
         TARGET_COPY => read_range(input).map(ReadTarget::Copy),
-        TARGET_REGISTERS => read_range(input).map(ReadTarget::Registers),
+        TARGET_PAXOS_STATES => read_range(input).map(ReadTarget::PaxosStates),
         TARGET_POINTS => {
             let range = read_range(input)?;
             Ok(ReadTarget::Points(range, read_points(input, bytes, range)?))

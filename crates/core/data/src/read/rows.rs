@@ -40,7 +40,7 @@ pub fn live_rows(
                     partition.rows.push((entry.suffix.slice(1..), row));
                 }
             }
-            Some(EntryKind::Header | EntryKind::RangeTombstone | EntryKind::Register) | None => {}
+            Some(EntryKind::Header | EntryKind::RangeTombstone | EntryKind::PaxosState) | None => {}
         }
     }
     Ok(partition)

@@ -3,26 +3,26 @@
 use super::*;
 use crate::prepare::merge_reads;
 use crate::test_support::{
-    accepted, electors, host, id, place, promised, read_command, row, serial_read, write,
+    accepted, host, id, instance, promised, read_command, row, serial_read, voters, write,
 };
-use crate::{Promised, RequestState};
-use quorate_data::register::Accepted;
+use crate::{ReplicaPromise, RequestState};
+use quorate_data::paxos_state::Accepted;
 use quorate_types::{Epoch, Monotonic};
 
 /// The results of a round's requests, and the outcomes that it proposes.
 type RoundResult = (Vec<Evaluated>, Option<LwtOutcomes>);
 
 /// Evaluates a round in which every write is an insert with `IF NOT EXISTS`.
-fn round(promises: &[Promised], requests: &[Ask]) -> RoundResult {
-    let (place, electorate, commands) = (place(), electors(3).electorate, [read_command(10)]);
-    let (merged, _) = merge_reads(place.table, Epoch::NONE, &commands, promises).unwrap();
+fn round(promises: &[ReplicaPromise], requests: &[LeaderRequest]) -> RoundResult {
+    let (instance, electorate, commands) = (instance(), voters(3).electorate, [read_command(10)]);
+    let (merged, _) = merge_reads(instance.table, Epoch::NONE, &commands, promises).unwrap();
     let snapshot = Snapshot {
         electorate: &electorate,
         promises: Promises(promises),
         commands: &commands,
         merged: &merged,
     };
-    let empty = Mutation::new(place.table, Epoch::NONE, place.key);
+    let empty = Mutation::new(instance.table, Epoch::NONE, instance.key);
     let mut evaluation = Evaluation::new(snapshot, 100, empty, std::iter::once(0));
     let (mut results, mut replies) = (Vec::new(), Vec::new());
     for (index, request) in requests.iter().enumerate() {
@@ -54,12 +54,12 @@ fn round(promises: &[Promised], requests: &[Ask]) -> RoundResult {
     )
 }
 
-fn quorum(accepted: Option<Accepted>) -> [Promised; 2] {
+fn quorum(accepted: Option<Accepted>) -> [ReplicaPromise; 2] {
     [promised(1, accepted.clone()), promised(2, accepted)]
 }
 
-fn resent(micros: u64) -> Ask {
-    Ask {
+fn resent(micros: u64) -> LeaderRequest {
+    LeaderRequest {
         was_sent: true,
         ..write(micros)
     }
@@ -121,15 +121,15 @@ fn undecided_proposal_delays_reads_and_is_visible_to_conditions() {
 
 #[test]
 fn settled_request_is_never_applied() {
-    let settle = Ask {
-        wish: Wish::Settle,
+    let settle = LeaderRequest {
+        kind: RequestKind::Settle,
         ..resent(40)
     };
     let refusal = vec![(id(40), LwtOutcome::Refused)];
     assert_eq!(round(&quorum(None), &[settle]).1, Some(refusal.clone()));
     let refused = |is_decided| {
         quorum(Some(Accepted {
-            judged: refusal.clone(),
+            evaluated: refusal.clone(),
             ..accepted(50, is_decided, 40)
         }))
     };
@@ -148,7 +148,7 @@ fn settled_request_is_never_applied() {
 
 #[test]
 fn forgotten_request_gets_a_new_id_only_if_it_was_never_sent() {
-    let promises = quorum(None).map(|one| Promised {
+    let promises = quorum(None).map(|one| ReplicaPromise {
         remembers_since: 90,
         ..one
     });

@@ -43,7 +43,7 @@ fn shown(mutations: &[Mutation]) -> String {
                     )
                     .unwrap();
                 }
-                EntryKind::Header | EntryKind::Static | EntryKind::Register => {}
+                EntryKind::Header | EntryKind::Static | EntryKind::PaxosState => {}
             }
             row(&Row::decode(&entry.fragment).unwrap(), &mut out);
             out.push('\n');

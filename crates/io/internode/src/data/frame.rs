@@ -11,14 +11,14 @@ use std::time::Duration;
 const MUTATE: u8 = 1;
 const READ: u8 = 2;
 const READ_DIGEST: u8 = 3;
-const REGISTER: u8 = 4;
+const LWT: u8 = 4;
 const REPAIR: u8 = 5;
 
 const DONE: u8 = 1;
 const DATA: u8 = 2;
 const DIGEST: u8 = 3;
 const FAILED: u8 = 4;
-const REGISTER_REPLY: u8 = 5;
+const LWT_REPLY: u8 = 5;
 const STALE: u8 = 6;
 
 /// The limit for a reply. It exceeds that for requests because a row is read as a whole, and can grow beyond the
@@ -58,7 +58,7 @@ const fn payload_of(request: &PeerRequest) -> Option<(u8, &Bytes)> {
         PeerRequest::Repair { mutation, .. } => Some((REPAIR, mutation)),
         PeerRequest::Read(command) => Some((READ, command)),
         PeerRequest::ReadDigest(command) => Some((READ_DIGEST, command)),
-        PeerRequest::Register(message) => Some((REGISTER, message)),
+        PeerRequest::Lwt(message) => Some((LWT, message)),
         _ => None,
     }
 }
@@ -102,15 +102,13 @@ pub(crate) fn put_reply(
     match reply {
         PeerReply::Done => put_head(DONE, id, standing, 0, out),
         PeerReply::Stale => put_head(STALE, id, standing, 0, out),
-        PeerReply::Data(rows) | PeerReply::Register(rows)
-            if rows.len() <= bytes_max - HEAD_BYTES =>
-        {
+        PeerReply::Data(rows) | PeerReply::Lwt(rows) if rows.len() <= bytes_max - HEAD_BYTES => {
             let is_data = matches!(reply, PeerReply::Data(_));
-            let kind = if is_data { DATA } else { REGISTER_REPLY };
+            let kind = if is_data { DATA } else { LWT_REPLY };
             put_head(kind, id, standing, rows.len(), out);
             out.put_slice(rows);
         }
-        PeerReply::Data(rows) | PeerReply::Register(rows) => {
+        PeerReply::Data(rows) | PeerReply::Lwt(rows) => {
             let message = format!(
                 "the reply is {} bytes, which exceeds the internode message limit",
                 rows.len()
@@ -225,7 +223,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> 
         },
         READ => PeerRequest::Read(frame),
         READ_DIGEST => PeerRequest::ReadDigest(frame),
-        REGISTER => PeerRequest::Register(frame),
+        LWT => PeerRequest::Lwt(frame),
         _ => return Err(Malformed("a request")),
     };
     Ok(RequestFrame {
@@ -243,7 +241,7 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
         DONE => PeerReply::Done,
         STALE => PeerReply::Stale,
         DATA => PeerReply::Data(frame),
-        REGISTER_REPLY => PeerReply::Register(frame),
+        LWT_REPLY => PeerReply::Lwt(frame),
         DIGEST if frame.len() == 16 => PeerReply::Digest(RowDigest(frame.get_u128())),
         FAILED if frame.len() >= 2 => PeerReply::Failed {
             reason: FailureReason::from_code(frame.get_u16()),

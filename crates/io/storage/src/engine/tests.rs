@@ -6,7 +6,7 @@ use crate::{CorruptionPolicy, SyncMode};
 use bytes::Bytes;
 use quorate_commitlog::Sink;
 use quorate_data::key::{header_suffix, paxos_state_suffix, row_suffix, static_suffix};
-use quorate_data::register::{Proposal, Register};
+use quorate_data::paxos_state::{PaxosState, Proposal};
 use quorate_data::{ReadTarget, Row, Tombstone};
 use quorate_types::{Ballot, HostId, Token};
 use std::path::Path;
@@ -102,7 +102,7 @@ fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
             proposer: HostId(Uuid::nil()),
         },
         datacenter: None,
-        judged: Vec::new(),
+        evaluated: Vec::new(),
         carried: Vec::new(),
         rows,
     };
@@ -137,8 +137,8 @@ fn paxos_state_keeps_the_highest_ballot() {
         largest = largest.max((micros, is_decided));
         let reply = block_on(engine.read(command(1, target.clone(), Vec::new()))).unwrap();
         let fragment = &reply.partitions[0].entries[0].fragment;
-        let register = Register::read(fragment, None).unwrap().accepted.unwrap();
-        assert_eq!((register.ballot.micros, register.is_decided), largest);
+        let paxos_state = PaxosState::read(fragment, None).unwrap().accepted.unwrap();
+        assert_eq!((paxos_state.ballot.micros, paxos_state.is_decided), largest);
         if number % 3 == 1 {
             drop(engine);
             (engine, _) = open(dir.path(), &[schema(1, 0)]);
@@ -152,7 +152,7 @@ fn paxos_state_keeps_the_highest_ballot() {
 
 /// An acceptor must not lose an accepted proposal, even in periodic sync mode.
 #[test]
-fn registers_are_synced_in_every_mode() {
+fn paxos_state_is_synced_in_every_mode() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let must_sync = |mutation| {

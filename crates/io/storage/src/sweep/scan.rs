@@ -198,7 +198,7 @@ impl Sweeper<'_> {
                 self.row(key, fragment, covering, CandidateKind::Row)
             }
             // Paxos state records the outcomes of requests, which must be kept even if their rows are deleted.
-            Some(EntryKind::Register) => Ok(()),
+            Some(EntryKind::PaxosState) => Ok(()),
             None => Err("unknown entry kind".to_owned()),
         };
         if let Err(what) = read {

@@ -34,7 +34,7 @@ pub(super) struct Ceiling {
     known: AtomicU64,
     at_start: u64,
     /// Held while the blob is written.
-    turn: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
 }
 
 impl Ceiling {
@@ -55,7 +55,7 @@ impl Ceiling {
         Ok(Self {
             known: AtomicU64::new(known),
             at_start: known,
-            turn: tokio::sync::Mutex::new(()),
+            write_lock: tokio::sync::Mutex::new(()),
         })
     }
 
@@ -85,10 +85,10 @@ impl Ceiling {
         if micros > self.known() {
             return self.raise(replica, micros).await;
         }
-        if self.turn.try_lock().is_ok() {
+        if self.write_lock.try_lock().is_ok() {
             let replica = replica.clone();
             replica.world().clone().spawn(async move {
-                let ceiling = &replica.inner().registers.ceiling;
+                let ceiling = &replica.inner().acceptor.ceiling;
                 if let Err(error) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
                     let why = error.to_string();
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
@@ -103,7 +103,7 @@ impl Ceiling {
         replica: &LocalReplica<W>,
         micros: u64,
     ) -> Result<(), CeilingError> {
-        let _turn = self.turn.lock().await;
+        let _guard = self.write_lock.lock().await;
         if micros <= self.known() {
             return Ok(());
         }

@@ -7,17 +7,17 @@ use quorate_types::TableId;
 
 const DAY: u32 = 86_400;
 
-fn place(table: TableId) -> Place {
-    Place {
+fn instance(table: TableId) -> PaxosInstance {
+    PaxosInstance {
         table,
         key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
         datacenter: None,
     }
 }
 
-fn asked(place: &Place, ballot: Ballot) -> Prepare {
+fn asked(instance: &PaxosInstance, ballot: Ballot) -> Prepare {
     Prepare {
-        place: place.clone(),
+        instance: instance.clone(),
         epoch: Epoch::NONE,
         ballot,
         knows: Ballot::NONE,
@@ -36,29 +36,29 @@ fn ballot(node: &Node<TestWorld>, later: i64) -> Ballot {
 #[test]
 fn ballot_is_not_promised_twice() {
     with_nodes(1, async |cluster| {
-        let place = place(cluster.create_table(1, DAY).id);
+        let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
-        let registers = &node.replica().inner().registers;
+        let acceptor = &node.replica().inner().acceptor;
         let first = ballot(&node, 10);
-        registers
-            .prepare(node.replica(), asked(&place, first))
+        acceptor
+            .prepare(node.replica(), asked(&instance, first))
             .await
             .unwrap();
         for later in [0, 10] {
-            let refused = registers
-                .prepare(node.replica(), asked(&place, ballot(&node, later)))
+            let refused = acceptor
+                .prepare(node.replica(), asked(&instance, ballot(&node, later)))
                 .await;
-            assert_eq!(refused.unwrap_err(), Refusal::Outbid(first));
+            assert_eq!(refused.unwrap_err(), Refusal::Preempted(first));
         }
-        registers
-            .prepare(node.replica(), asked(&place, ballot(&node, 11)))
+        acceptor
+            .prepare(node.replica(), asked(&instance, ballot(&node, 11)))
             .await
             .unwrap();
-        let other = Place {
+        let other = PaxosInstance {
             datacenter: Some(Bytes::from_static(b"dc1")),
-            ..place
+            ..instance
         };
-        registers
+        acceptor
             .prepare(node.replica(), asked(&other, first))
             .await
             .unwrap();
@@ -68,22 +68,22 @@ fn ballot_is_not_promised_twice() {
 #[test]
 fn restart_treats_all_ballots_up_to_the_ceiling_as_promised() {
     with_nodes(1, async |cluster| {
-        let place = place(cluster.create_table(1, DAY).id);
+        let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
         let first = ballot(&node, 10);
-        let registers = &node.replica().inner().registers;
-        registers
-            .prepare(node.replica(), asked(&place, first))
+        let acceptor = &node.replica().inner().acceptor;
+        acceptor
+            .prepare(node.replica(), asked(&instance, first))
             .await
             .unwrap();
         let again = Acceptor::open(node.world()).unwrap();
         let refused = again
-            .prepare(node.replica(), asked(&place, ballot(&node, 11)))
+            .prepare(node.replica(), asked(&instance, ballot(&node, 11)))
             .await;
-        assert!(matches!(refused, Err(Refusal::Outbid(_))), "{refused:?}");
+        assert!(matches!(refused, Err(Refusal::Preempted(_))), "{refused:?}");
         // By now its clock has passed what it may have promised.
         again
-            .prepare(node.replica(), asked(&place, ballot(&node, 11)))
+            .prepare(node.replica(), asked(&instance, ballot(&node, 11)))
             .await
             .unwrap();
     });
@@ -92,23 +92,23 @@ fn restart_treats_all_ballots_up_to_the_ceiling_as_promised() {
 #[test]
 fn promise_far_in_the_future_is_stored_in_the_partition() {
     with_nodes(1, async |cluster| {
-        let place = place(cluster.create_table(1, DAY).id);
+        let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
         let far = ballot(&node, 1_000_000_000_000);
-        let registers = &node.replica().inner().registers;
-        registers
-            .prepare(node.replica(), asked(&place, far))
+        let acceptor = &node.replica().inner().acceptor;
+        acceptor
+            .prepare(node.replica(), asked(&instance, far))
             .await
             .unwrap();
         cluster.sleep(Duration::from_secs(5)).await;
         let again = Acceptor::open(node.world()).unwrap();
         let refused = again
-            .prepare(node.replica(), asked(&place, ballot(&node, 0)))
+            .prepare(node.replica(), asked(&instance, ballot(&node, 0)))
             .await;
-        assert_eq!(refused.unwrap_err(), Refusal::Outbid(far));
-        let other = Place {
+        assert_eq!(refused.unwrap_err(), Refusal::Preempted(far));
+        let other = PaxosInstance {
             key: Bytes::copy_from_slice(&2_i32.to_be_bytes()),
-            ..place
+            ..instance
         };
         again
             .prepare(node.replica(), asked(&other, ballot(&node, 0)))
@@ -122,28 +122,26 @@ fn evicted_promises_are_still_honoured() {
     with_nodes(1, async |cluster| {
         let table = cluster.create_table(1, DAY).id;
         let node = cluster.node(1);
-        let registers = &node.replica().inner().registers;
+        let acceptor = &node.replica().inner().acceptor;
         let first = ballot(&node, 0);
-        let of = |key: u32| Place {
+        let of = |key: u32| PaxosInstance {
             key: Bytes::copy_from_slice(&key.to_be_bytes()),
-            ..place(table)
+            ..instance(table)
         };
-        for key in 0..REGISTERS_MIN as u32 {
-            registers
+        for key in 0..PROMISES_MIN as u32 {
+            acceptor
                 .prepare(node.replica(), asked(&of(key), first))
                 .await
                 .unwrap();
         }
         cluster.sleep(PROMISE_KEPT * 2).await;
-        registers
+        acceptor
             .prepare(node.replica(), asked(&of(u32::MAX), ballot(&node, 0)))
             .await
             .unwrap();
-        assert_eq!(registers.lock().registers.len(), 1);
-        let refused = registers
-            .prepare(node.replica(), asked(&of(1), first))
-            .await;
-        assert!(matches!(refused, Err(Refusal::Outbid(_))), "{refused:?}");
+        assert_eq!(acceptor.lock().promises.len(), 1);
+        let refused = acceptor.prepare(node.replica(), asked(&of(1), first)).await;
+        assert!(matches!(refused, Err(Refusal::Preempted(_))), "{refused:?}");
     });
 }
 
@@ -154,26 +152,26 @@ fn number_of_promises_in_memory_is_bounded() {
         let node = cluster.node(1);
         let now = unix_micros(node.context());
         let mut open = Open {
-            registers: HashMap::new(),
+            promises: HashMap::new(),
             floor: 0,
-            full_at: REGISTERS_MIN,
+            full_at: PROMISES_MIN,
         };
-        let count = 3 * REGISTERS_MAX as u64;
+        let count = 3 * PROMISES_MAX as u64;
         for number in 0..count {
-            let place = Place {
+            let instance = PaxosInstance {
                 key: Bytes::copy_from_slice(&number.to_be_bytes()),
-                ..place(table)
+                ..instance(table)
             };
             // All within the last second.
             let promised = Promised(last_of(now - number));
             let promised = Arc::new(tokio::sync::Mutex::new(promised));
-            open.registers.insert(place, promised);
+            open.promises.insert(instance, promised);
         }
         open.forget(now, now);
-        assert!(open.registers.len() <= REGISTERS_MAX);
+        assert!(open.promises.len() <= PROMISES_MAX);
         let oldest =
-            |register: &Arc<tokio::sync::Mutex<Promised>>| register.try_lock().unwrap().0.micros;
-        let oldest = open.registers.values().map(oldest).min();
+            |promise: &Arc<tokio::sync::Mutex<Promised>>| promise.try_lock().unwrap().0.micros;
+        let oldest = open.promises.values().map(oldest).min();
         assert_eq!(
             oldest,
             Some(open.floor + 1),
@@ -188,16 +186,16 @@ fn promise_does_not_retain_the_buffer_of_its_message() {
         let table = cluster.create_table(1, DAY).id;
         let node = cluster.node(1);
         let message = Bytes::from(vec![7; 1 << 20]);
-        let place = Place {
+        let instance = PaxosInstance {
             key: message.slice(..4),
             datacenter: Some(message.slice(4..8)),
-            ..place(table)
+            ..instance(table)
         };
-        let registers = &node.replica().inner().registers;
-        let asked = asked(&place, ballot(&node, 0));
-        drop(place);
-        registers.prepare(node.replica(), asked).await.unwrap();
-        assert_eq!(registers.lock().registers.len(), 1);
+        let acceptor = &node.replica().inner().acceptor;
+        let asked = asked(&instance, ballot(&node, 0));
+        drop(instance);
+        acceptor.prepare(node.replica(), asked).await.unwrap();
+        assert_eq!(acceptor.lock().promises.len(), 1);
         assert!(message.is_unique());
     });
 }
@@ -206,21 +204,21 @@ fn promise_does_not_retain_the_buffer_of_its_message() {
 #[test]
 fn outcome_horizon_is_correct_after_the_clock_is_corrected() {
     with_nodes(1, async |cluster| {
-        let place = place(cluster.create_table(1, DAY).id);
+        let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
-        let registers = &node.replica().inner().registers;
+        let acceptor = &node.replica().inner().acceptor;
         let first = ballot(&node, 0);
-        registers
-            .prepare(node.replica(), asked(&place, first))
+        acceptor
+            .prepare(node.replica(), asked(&instance, first))
             .await
             .unwrap();
         cluster.set_clocks_behind(Duration::from_mins(1));
         let again = Acceptor::open(node.world()).unwrap();
         cluster.sleep(Duration::from_secs(5)).await;
         cluster.set_clocks_behind(Duration::ZERO);
-        let given = again
-            .prepare(node.replica(), asked(&place, ballot(&node, 0)))
+        let promise = again
+            .prepare(node.replica(), asked(&instance, ballot(&node, 0)))
             .await;
-        assert!(given.unwrap().remembers_since >= first.micros);
+        assert!(promise.unwrap().remembers_since >= first.micros);
     });
 }

@@ -1,15 +1,17 @@
 //! Forwards an LWT or serial read from its coordinator to the partition's leader (step C3), trying one leader after
 //! another, and converts the leader's answer to a result and a receipt (step C8).
 
-use super::{LwtService, Name, Outcome, SerialRequest, Statements, datacenter_bytes};
+use super::{ClientRequestId, LwtService, Outcome, SerialRequest, Statements, datacenter_bytes};
 use crate::World;
 use crate::context::world::random_bytes;
 use quorate_cluster::Replica;
 use quorate_coordinator::{Answer as ReplicaAnswer, Decision, Receipt, ReplicaReceipt, Step};
 use quorate_data::DataReply;
-use quorate_data::register::{Answer, Ask, Message, Reply, RequestId, Told, Wish};
+use quorate_data::paxos_state::{
+    Answer, LeaderRequest, Message, Reply, RequestId, RequestKind, RoundReport,
+};
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_lwt::Electors;
+use quorate_lwt::Voters;
 use quorate_types::{Deadline, HostId, RequestError, WriteTimestamp};
 use std::time::Duration;
 use uuid::Uuid;
@@ -26,21 +28,21 @@ impl<W: World> LwtService<W> {
     pub(crate) async fn decide_serially(
         &self,
         request: &SerialRequest,
-        name: Option<Name>,
-        wish: Wish,
+        client_id: Option<ClientRequestId>,
+        kind: RequestKind,
         statements: &Statements,
     ) -> Result<(Outcome, Option<Receipt>), RequestError> {
-        let mut asking = LwtCall {
+        let mut call = LwtCall {
             lwt: self,
             request,
-            is_read: matches!(wish, Wish::Read(_)),
-            id: name.map_or_else(|| self.new_request_id(), |name| name.id),
-            is_named: name.is_some(),
-            was_sent: name.is_some_and(|name| name.was_sent),
+            is_read: matches!(kind, RequestKind::Read(_)),
+            id: client_id.map_or_else(|| self.new_request_id(), |client_id| client_id.id),
+            has_client_id: client_id.is_some(),
+            was_sent: client_id.is_some_and(|client_id| client_id.was_sent),
             tried: Vec::new(),
         };
-        let (answer, sent_after) = asking.ask(wish, statements).await?;
-        asking.conclude(answer, sent_after)
+        let (answer, sent_after) = call.try_leaders(kind, statements).await?;
+        call.conclude(answer, sent_after)
     }
 
     fn new_request_id(&self) -> RequestId {
@@ -58,7 +60,7 @@ struct LwtCall<'a, W: World> {
     is_read: bool,
     id: RequestId,
     /// Whether the client chose the id, so that it cannot be replaced.
-    is_named: bool,
+    has_client_id: bool,
     was_sent: bool,
     /// The leaders that were unreachable or failed.
     tried: Vec<HostId>,
@@ -67,9 +69,9 @@ struct LwtCall<'a, W: World> {
 impl<W: World> LwtCall<'_, W> {
     /// Tries one leader after another. Returns the answer, and the time from the start until the last one was
     /// asked.
-    async fn ask(
+    async fn try_leaders(
         &mut self,
-        wish: Wish,
+        kind: RequestKind,
         statements: &Statements,
     ) -> Result<(Answer, Duration), RequestError> {
         let (lwt, request) = (self.lwt, self.request);
@@ -77,97 +79,98 @@ impl<W: World> LwtCall<'_, W> {
         let (mut wanted, mut failed) = (None, None);
         for moves in 0..MOVES_MAX {
             let sent_after = lwt.now().since(request.started);
-            let home = match wanted.take() {
-                Some(home) => Some(home),
+            let leader = match wanted.take() {
+                Some(leader) => Some(leader),
                 None => self.next_leader()?,
             };
-            let Some(home) = home else { break };
-            let patience = request.deadline.remaining(lwt.now());
-            if patience.is_zero() {
+            let Some(leader) = leader else { break };
+            let timeout = request.deadline.remaining(lwt.now());
+            if timeout.is_zero() {
                 break;
             }
-            let ask = Ask {
-                place: request.place.clone(),
+            let leader_request = LeaderRequest {
+                instance: request.instance.clone(),
                 id: self.id,
                 was_sent: self.was_sent && !is_read,
                 may_move: moves < 2,
                 epoch: request.metadata.epoch,
                 level: request.level,
                 datacenter: datacenter_bytes(&lwt.identity().datacenter),
-                patience: u64::try_from(patience.as_micros()).unwrap_or(u64::MAX),
-                wish: wish.clone(),
+                timeout_micros: u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX),
+                kind: kind.clone(),
             };
             // C3 Forward the request to the leader, which may be this node.
-            let answer = if home == lwt.me() {
-                lwt.submit_locally(ask, statements.to_vec()).await
+            let answer = if leader == lwt.me() {
+                lwt.submit_locally(leader_request, statements.to_vec())
+                    .await
             } else {
-                match self.ask_peer(home, ask).await {
+                match self.ask_peer(leader, leader_request).await {
                     Some(answer) => answer,
                     None => continue,
                 }
             };
             match answer {
                 Answer::NotLeader(other) => wanted = Some(other),
-                Answer::RetryWithNewId if self.is_named => {
-                    return Ok((Answer::Nothing(Told::default()), sent_after));
+                Answer::RetryWithNewId if self.has_client_id => {
+                    return Ok((Answer::Nothing(RoundReport::default()), sent_after));
                 }
                 Answer::RetryWithNewId => {
                     self.id = lwt.new_request_id();
                     self.was_sent = false;
                 }
                 // Only `SETTLE` reports that an outcome is forgotten.
-                Answer::Forgotten if !matches!(wish, Wish::Settle) => {
-                    return Ok((Answer::Unknown(Told::default()), sent_after));
+                Answer::Forgotten if !matches!(kind, RequestKind::Settle) => {
+                    return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
                 // CD2: this leader has done nothing, but another may have.
-                Answer::Nothing(told) if self.was_sent && !is_read => {
-                    return Ok((Answer::Unknown(told), sent_after));
+                Answer::Nothing(report) if self.was_sent && !is_read => {
+                    return Ok((Answer::Unknown(report), sent_after));
                 }
                 Answer::Unavailable { .. } | Answer::Overloaded if self.was_sent && !is_read => {
-                    return Ok((Answer::Unknown(Told::default()), sent_after));
+                    return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
                 // Another leader may succeed.
                 Answer::Failed(message) => {
-                    self.tried.push(home);
+                    self.tried.push(leader);
                     failed = Some(message);
                 }
                 answer => return Ok((answer, sent_after)),
             }
         }
-        let told = Told::default();
+        let report = RoundReport::default();
         let answer = match failed {
-            _ if self.was_sent && !is_read => Answer::Unknown(told),
+            _ if self.was_sent && !is_read => Answer::Unknown(report),
             Some(message) => Answer::Failed(message),
-            None => Answer::Nothing(told),
+            None => Answer::Nothing(report),
         };
         Ok((answer, lwt.now().since(request.started)))
     }
 
     /// Forwards the request to a remote leader. Returns `None` if it is unreachable or gives no valid answer.
-    async fn ask_peer(&mut self, home: HostId, ask: Ask) -> Option<Answer> {
+    async fn ask_peer(&mut self, leader: HostId, leader_request: LeaderRequest) -> Option<Answer> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
-        let message = PeerRequest::Register(Message::Ask(ask).encode());
-        match lwt.ask_peer(home, message, until).await {
-            Ok(PeerReply::Register(reply)) => match Reply::decode(&reply) {
+        let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
+        match lwt.ask_peer(leader, message, until).await {
+            Ok(PeerReply::Lwt(reply)) => match Reply::decode(&reply) {
                 Ok(Reply::Answer(answer)) => return Some(answer),
                 Ok(_) => {
-                    tracing::error!(leader = %home, "the LWT leader sent an unexpected reply; trying another replica");
+                    tracing::error!(%leader, "the LWT leader sent an unexpected reply; trying another replica");
                 }
                 Err(error) => {
-                    tracing::error!(leader = %home, %error, "failed to decode the LWT leader's reply; trying another replica");
+                    tracing::error!(%leader, %error, "failed to decode the LWT leader's reply; trying another replica");
                 }
             },
             Ok(_) => {}
             Err(failure) if failure.did_nothing => {
-                self.tried.push(home);
+                self.tried.push(leader);
                 return None;
             }
             Err(failure) => {
-                tracing::debug!(leader = %home, error = failure.message, "no reply from the LWT leader; trying another replica");
+                tracing::debug!(%leader, error = failure.message, "no reply from the LWT leader; trying another replica");
             }
         }
-        self.tried.push(home);
+        self.tried.push(leader);
         self.was_sent = true;
         None
     }
@@ -176,17 +179,18 @@ impl<W: World> LwtCall<'_, W> {
     /// datacenter.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
-        let electors = Electors::of(&self.request.metadata, &self.request.place)?;
+        let voters = Voters::of(&self.request.metadata, &self.request.instance)?;
         let is_up = lwt.liveness_check();
         let live = || {
-            let live = electors.replicas.iter();
+            let live = voters.replicas.iter();
             let live = live.filter(|one| is_up(one.host_id));
             live.filter(|one| !self.tried.contains(&one.host_id))
         };
         let here = &lwt.identity().datacenter;
-        let home = live().min_by_key(|one| (lwt.is_impaired(one.host_id), one.datacenter != *here));
-        if home.is_none() && !self.was_sent && self.tried.is_empty() {
-            let required = electors.needed();
+        let leader =
+            live().min_by_key(|one| (lwt.is_impaired(one.host_id), one.datacenter != *here));
+        if leader.is_none() && !self.was_sent && self.tried.is_empty() {
+            let required = voters.needed();
             return Err(RequestError::Unavailable {
                 level: self.request.serial_level,
                 required,
@@ -194,7 +198,7 @@ impl<W: World> LwtCall<'_, W> {
                 datacenter: None,
             });
         }
-        Ok(home.map(|home| home.host_id))
+        Ok(leader.map(|leader| leader.host_id))
     }
 
     // C8 Return the result and the receipt.
@@ -204,51 +208,52 @@ impl<W: World> LwtCall<'_, W> {
         sent_after: Duration,
     ) -> Result<(Outcome, Option<Receipt>), RequestError> {
         let serial_level = self.request.serial_level;
-        let receipt = |told: &Told| self.receipt(told, sent_after);
+        let receipt = |report: &RoundReport| self.receipt(report, sent_after);
         // If no leader ran a round, the answer does not contain the quorum size.
-        let needed = |told: &Told| {
-            let electors = Electors::of(&self.request.metadata, &self.request.place);
-            told.block_for
-                .max(electors.map_or(0, |electors| electors.needed()))
+        let needed = |report: &RoundReport| {
+            let voters = Voters::of(&self.request.metadata, &self.request.instance);
+            report
+                .block_for
+                .max(voters.map_or(0, |voters| voters.needed()))
         };
         match answer {
-            Answer::Applied(told) => {
-                let written_at = told.ballot.map_or(0, |ballot| ballot.micros);
-                Ok((Outcome::Applied(written_at), receipt(&told)))
+            Answer::Applied(report) => {
+                let written_at = report.ballot.map_or(0, |ballot| ballot.micros);
+                Ok((Outcome::Applied(written_at), receipt(&report)))
             }
-            Answer::Shown(rows, told) => {
+            Answer::Shown(rows, report) => {
                 let rows = DataReply::decode(rows).map_err(|damage| {
                     RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {damage}"))
                 })?;
-                Ok((Outcome::Shown(rows), receipt(&told)))
+                Ok((Outcome::Shown(rows), receipt(&report)))
             }
-            Answer::AppliedLate(told) => Err(RequestError::ConditionalTimeout {
+            Answer::AppliedLate(report) => Err(RequestError::ConditionalTimeout {
                 level: self.request.level,
-                received: told.received,
-                block_for: told.block_for,
-                contentions: told.contentions,
+                received: report.received,
+                block_for: report.block_for,
+                contentions: report.contentions,
                 is_applied: true,
             }),
-            Answer::Nothing(told) | Answer::Unknown(told) if self.is_read => {
+            Answer::Nothing(report) | Answer::Unknown(report) if self.is_read => {
                 Err(RequestError::ReadTimeout {
                     level: serial_level,
-                    received: told.received,
-                    block_for: needed(&told),
+                    received: report.received,
+                    block_for: needed(&report),
                     data_present: false,
                 })
             }
-            Answer::Nothing(told) => Err(RequestError::ConditionalTimeout {
+            Answer::Nothing(report) => Err(RequestError::ConditionalTimeout {
                 level: serial_level,
-                received: told.received,
-                block_for: needed(&told),
-                contentions: told.contentions,
+                received: report.received,
+                block_for: needed(&report),
+                contentions: report.contentions,
                 is_applied: false,
             }),
-            Answer::Unknown(told) => Err(RequestError::ConditionalUnknown {
+            Answer::Unknown(report) => Err(RequestError::ConditionalUnknown {
                 level: serial_level,
-                received: told.received,
-                block_for: needed(&told),
-                ticket: format!("0x{:x}", self.request.place.ticket(self.id)),
+                received: report.received,
+                block_for: needed(&report),
+                ticket: format!("0x{:x}", self.request.instance.ticket(self.id)),
             }),
             Answer::Unavailable {
                 level,
@@ -274,18 +279,18 @@ impl<W: World> LwtCall<'_, W> {
         }
     }
 
-    fn receipt(&self, told: &Told, sent_after: Duration) -> Option<Receipt> {
+    fn receipt(&self, report: &RoundReport, sent_after: Duration) -> Option<Receipt> {
         let request = self.request;
-        let ballot = told.ballot.filter(|_| request.wants_receipt)?;
-        let electors = Electors::of(&request.metadata, &request.place).ok()?;
+        let ballot = report.ballot.filter(|_| request.wants_receipt)?;
+        let voters = Voters::of(&request.metadata, &request.instance).ok()?;
         let is_up = self.lwt.liveness_check();
-        let wrote = told.steps.len() > 2;
+        let wrote = report.steps.len() > 2;
         // By this time the leader had the replies that it counted.
-        let counted = told.steps.get(if wrote { 3 } else { 0 }).copied();
+        let counted = report.steps.get(if wrote { 3 } else { 0 }).copied();
         let took = sent_after + Duration::from_micros(counted.unwrap_or(0));
-        let replicas = electors.replicas.iter().map(|replica| {
+        let replicas = voters.replicas.iter().map(|replica| {
             let (has_answered, alive) = (
-                told.hosts.contains(&replica.host_id),
+                report.hosts.contains(&replica.host_id),
                 is_up(replica.host_id),
             );
             let answer = if wrote {
@@ -308,9 +313,9 @@ impl<W: World> LwtCall<'_, W> {
             "C7 propose",
             "C8 answer",
         ];
-        let at_home = named
+        let on_leader = named
             .into_iter()
-            .zip(&told.steps)
+            .zip(&report.steps)
             .map(|(name, micros)| Step {
                 name,
                 done_after: sent_after + Duration::from_micros(*micros),
@@ -329,21 +334,21 @@ impl<W: World> LwtCall<'_, W> {
             } else {
                 request.serial_level
             },
-            replication_factor: u32::try_from(electors.replicas.len()).unwrap_or(u32::MAX),
-            block_for: told.block_for,
-            answered: told.received,
+            replication_factor: u32::try_from(voters.replicas.len()).unwrap_or(u32::MAX),
+            block_for: report.block_for,
+            answered: report.received,
             replicas: replicas.collect(),
             digests: None,
             timestamp: wrote.then(|| {
                 WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX))
             }),
-            steps: before.into_iter().chain(at_home).collect(),
+            steps: before.into_iter().chain(on_leader).collect(),
             parts: 1,
             decision: Some(Decision {
                 serial_level: request.serial_level,
                 ballot,
-                round_trips: told.round_trips,
-                contentions: told.contentions,
+                round_trips: report.round_trips,
+                contentions: report.contentions,
             }),
         })
     }

@@ -2,14 +2,16 @@
 //! Paxos round takes a batch from it.
 
 use super::LwtService;
-use super::request::Waiting;
+use super::request::QueuedRequest;
 use super::round::Rounds;
 use crate::World;
-use crate::replica::acceptor::{NAMED_AHEAD_MAX_MICROS, unix_micros};
+use crate::replica::acceptor::{ID_AHEAD_MAX_MICROS, unix_micros};
 use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
 use quorate_cluster::Metadata;
-use quorate_data::register::{Answer, Ask, Given, Place, Statement, Told, Wish};
+use quorate_data::paxos_state::{
+    Answer, LeaderRequest, MarkerValue, PaxosInstance, RequestKind, RoundReport, Statement,
+};
 use quorate_lwt::RequestState;
 use quorate_lwt::batch::batch_len;
 use quorate_query::BoundValue;
@@ -21,28 +23,28 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The maximum number of requests queued for one partition.
-const WAITING_MAX: usize = 1_024;
+const QUEUED_MAX: usize = 1_024;
 
 /// The queue of each partition that has requests.
 #[derive(Default)]
-pub(crate) struct LeaderQueues(Mutex<BTreeMap<Place, VecDeque<Arc<Waiting>>>>);
+pub(crate) struct LeaderQueues(Mutex<BTreeMap<PaxosInstance, VecDeque<Arc<QueuedRequest>>>>);
 
 impl LeaderQueues {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, VecDeque<Arc<Waiting>>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PaxosInstance, VecDeque<Arc<QueuedRequest>>>> {
         lock(&self.0)
     }
 
     /// Takes the requests for the next round. If there are none, removes the queue.
-    fn next(&self, place: &Place, now: Monotonic) -> Vec<Arc<Waiting>> {
+    fn next(&self, instance: &PaxosInstance, now: Monotonic) -> Vec<Arc<QueuedRequest>> {
         let mut queues = self.lock();
-        let Some(queue) = queues.get_mut(place) else {
+        let Some(queue) = queues.get_mut(instance) else {
             return Vec::new();
         };
         queue.retain(|one| one.is_open(now));
-        let count = batch_len(queue.iter().map(|one| &one.ask));
+        let count = batch_len(queue.iter().map(|one| &one.request));
         let requests: Vec<_> = queue.drain(..count).collect();
         if requests.is_empty() {
-            queues.remove(place);
+            queues.remove(instance);
         }
         requests
     }
@@ -51,7 +53,7 @@ impl LeaderQueues {
 /// Removes a queue if its task panics, so that later requests do not wait forever.
 struct QueueGuard<W: World> {
     lwt: LwtService<W>,
-    place: Place,
+    instance: PaxosInstance,
     /// Whether the queue was removed normally. A new one may exist by now.
     has_ended: bool,
 }
@@ -59,7 +61,7 @@ struct QueueGuard<W: World> {
 impl<W: World> Drop for QueueGuard<W> {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.lwt.inner().leader_queues.lock().remove(&self.place);
+            self.lwt.inner().leader_queues.lock().remove(&self.instance);
         }
     }
 }
@@ -68,40 +70,40 @@ impl<W: World> LwtService<W> {
     /// Executes a request with this node as the partition's leader.
     pub(crate) async fn submit_locally(
         &self,
-        ask: Ask,
+        request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     ) -> Answer {
-        if ask.id.micros > unix_micros(self).saturating_add(NAMED_AHEAD_MAX_MICROS) {
+        if request.id.micros > unix_micros(self).saturating_add(ID_AHEAD_MAX_MICROS) {
             // Its ballots, and so its timestamps, would be in the future. If this node's clock is behind
             // instead, another leader may accept it.
-            return match ask.wish {
-                Wish::Settle => Answer::Forgotten,
-                Wish::Read(_) | Wish::Write { .. } => {
+            return match request.kind {
+                RequestKind::Settle => Answer::Forgotten,
+                RequestKind::Read(_) | RequestKind::Write { .. } => {
                     Answer::Failed("the LWT's request ID has a timestamp in the future; check that the clocks of the clients and nodes are synchronized".to_owned())
                 }
             };
         }
-        let patience = Duration::from_micros(ask.patience);
-        let place = ask.place.clone();
-        let (waiting, mut answer_rx) = Waiting::new(ask, statements, self.now());
+        let timeout = Duration::from_micros(request.timeout_micros);
+        let instance = request.instance.clone();
+        let (queued, mut answer_rx) = QueuedRequest::new(request, statements, self.now());
         let is_first = {
             let mut queues = self.inner().leader_queues.lock();
-            let is_first = !queues.contains_key(&place);
-            let queue = queues.entry(place.clone()).or_default();
-            if queue.len() >= WAITING_MAX {
+            let is_first = !queues.contains_key(&instance);
+            let queue = queues.entry(instance.clone()).or_default();
+            if queue.len() >= QUEUED_MAX {
                 return Answer::Overloaded;
             }
-            queue.push_back(Arc::clone(&waiting));
+            queue.push_back(Arc::clone(&queued));
             is_first
         };
         if is_first {
-            self.world().spawn(serve_queue(self.clone(), place));
+            self.world().spawn(serve_queue(self.clone(), instance));
         }
-        let late = pin!(self.world().sleep(patience));
+        let late = pin!(self.world().sleep(timeout));
         if let Either::Left((Ok(answer), _)) = select(&mut answer_rx, late).await {
             return answer;
         }
-        let answer = waiting.with_state(RequestState::on_timeout);
+        let answer = queued.with_state(RequestState::on_timeout);
         let answer = answer.or_else(|| answer_rx.try_recv().ok());
         answer.unwrap_or_else(|| {
             Answer::Failed("internal error: the LWT ended without a result".to_owned())
@@ -109,23 +111,23 @@ impl<W: World> LwtService<W> {
     }
 
     /// Like [`Self::submit_locally`], for a request from a peer.
-    pub(crate) async fn serve_as_leader(&self, ask: Ask) -> Answer {
+    pub(crate) async fn serve_as_leader(&self, request: LeaderRequest) -> Answer {
         let mut statements = Vec::new();
-        if let Wish::Write {
+        if let RequestKind::Write {
             statements: given, ..
-        } = &ask.wish
+        } = &request.kind
         {
             let metadata = self.current_metadata();
             for statement in given {
                 match self.plan_again(statement, &metadata) {
                     Ok(plan) => statements.push((plan, bound(&statement.values))),
                     // Another leader may have accepted the request while it was still valid.
-                    Err(_) if ask.was_sent => return Answer::Unknown(Told::default()),
+                    Err(_) if request.was_sent => return Answer::Unknown(RoundReport::default()),
                     Err(error) => return Answer::Invalid(error.to_string()),
                 }
             }
         }
-        self.submit_locally(ask, statements).await
+        self.submit_locally(request, statements).await
     }
 
     /// Returns this node's plan for a statement that another node has forwarded.
@@ -157,25 +159,25 @@ impl<W: World> LwtService<W> {
     }
 }
 
-fn bound(values: &[Given]) -> Vec<BoundValue> {
-    let value = |value: &Given| match value {
-        Given::Unset => BoundValue::Unset,
-        Given::Null => BoundValue::Null,
-        Given::Value(bytes) => BoundValue::Wire(bytes.clone()),
+fn bound(values: &[MarkerValue]) -> Vec<BoundValue> {
+    let value = |value: &MarkerValue| match value {
+        MarkerValue::Unset => BoundValue::Unset,
+        MarkerValue::Null => BoundValue::Null,
+        MarkerValue::Value(bytes) => BoundValue::Wire(bytes.clone()),
     };
     values.iter().map(value).collect()
 }
 
-async fn serve_queue<W: World>(lwt: LwtService<W>, place: Place) {
+async fn serve_queue<W: World>(lwt: LwtService<W>, instance: PaxosInstance) {
     let mut queue = QueueGuard {
         lwt,
-        place,
+        instance,
         has_ended: false,
     };
-    let mut rounds = Rounds::new(queue.lwt.clone(), queue.place.clone());
+    let mut rounds = Rounds::new(queue.lwt.clone(), queue.instance.clone());
     loop {
         let leader_queues = &queue.lwt.inner().leader_queues;
-        let requests = leader_queues.next(&queue.place, queue.lwt.now());
+        let requests = leader_queues.next(&queue.instance, queue.lwt.now());
         if requests.is_empty() {
             queue.has_ended = true;
             return;

@@ -5,7 +5,7 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::{Prepare, Refusal};
 use bytes::Bytes;
-use quorate_data::register::{Answer, Message, Promise, Reply};
+use quorate_data::paxos_state::{Answer, Message, Promise, Reply};
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_types::{FailureReason, HostId};
 
@@ -16,18 +16,18 @@ impl<W: World> LwtService<W> {
         from: HostId,
         message: Bytes,
     ) -> Result<Reply, PeerFailure> {
-        let registers = self.replica().registers();
+        let acceptor = self.replica().acceptor();
         let message = Message::decode(&message).map_err(PeerFailure::damaged)?;
         let done = match message {
-            Message::Ask(ask) => {
+            Message::Request(request) => {
                 if let Err(behind) = self
                     .metadata_service()
-                    .wait_for_plan_epoch(from, ask.epoch)
+                    .wait_for_plan_epoch(from, request.epoch)
                     .await
                 {
                     return Ok(Reply::Answer(Answer::Failed(behind.message)));
                 }
-                return Ok(Reply::Answer(self.serve_as_leader(ask).await));
+                return Ok(Reply::Answer(self.serve_as_leader(request).await));
             }
             Message::Prepare(asked) => {
                 self.metadata_service()
@@ -35,7 +35,7 @@ impl<W: World> LwtService<W> {
                     .await?;
                 let reads = asked.reads.into_iter().map(ReadCommand::decode);
                 let prepare = Prepare {
-                    place: asked.place,
+                    instance: asked.instance,
                     epoch: asked.epoch,
                     ballot: asked.ballot,
                     knows: asked.knows,
@@ -44,14 +44,14 @@ impl<W: World> LwtService<W> {
                         .collect::<Result<_, _>>()
                         .map_err(PeerFailure::damaged)?,
                 };
-                let given = registers.prepare(self.replica(), prepare).await;
-                given.map(|given| {
+                let promise = acceptor.prepare(self.replica(), prepare).await;
+                promise.map(|promise| {
                     Reply::Promise(Promise {
-                        register: given.register,
-                        last: given.last,
-                        rows: given.rows.iter().map(DataReply::encode).collect(),
-                        fates: given.fates,
-                        remembers_since: given.remembers_since,
+                        paxos_state: promise.paxos_state,
+                        last: promise.last,
+                        rows: promise.rows.iter().map(DataReply::encode).collect(),
+                        outcomes: promise.outcomes,
+                        remembers_since: promise.remembers_since,
                     })
                 })
             }
@@ -61,13 +61,13 @@ impl<W: World> LwtService<W> {
                     .wait_for_plan_epoch(from, mutation.epoch)
                     .await?;
                 let accepted =
-                    registers.propose(self.replica(), asked.place, asked.ballot, mutation);
+                    acceptor.propose(self.replica(), asked.instance, asked.ballot, mutation);
                 accepted.await.map(|()| Reply::Accepted)
             }
         };
         match done {
             Ok(reply) => Ok(reply),
-            Err(Refusal::Outbid(ballot)) => Ok(Reply::Outbid(ballot)),
+            Err(Refusal::Preempted(ballot)) => Ok(Reply::Preempted(ballot)),
             Err(Refusal::Stale(_)) => Err(PeerFailure::stale()),
             Err(Refusal::Failed(why)) => Err(PeerFailure::new(FailureReason::Unknown, &why)),
         }

@@ -1,7 +1,7 @@
 //! A request on its leader. The client's task and the task that runs the partition's rounds share it.
 
 use crate::services::prepared::CachedStatement;
-use quorate_data::register::{Answer, Ask};
+use quorate_data::paxos_state::{Answer, LeaderRequest};
 use quorate_lwt::RequestState;
 use quorate_query::BoundValue;
 use quorate_types::Monotonic;
@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 /// A request on its leader, with the plans of its statements and the channel for its answer.
-pub(super) struct Waiting {
-    pub(super) ask: Ask,
+pub(super) struct QueuedRequest {
+    pub(super) request: LeaderRequest,
     pub(super) statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     /// A panic cannot leave this inconsistent.
     shared: Mutex<Shared>,
@@ -22,21 +22,21 @@ struct Shared {
     answer_tx: Option<oneshot::Sender<Answer>>,
 }
 
-impl Waiting {
+impl QueuedRequest {
     /// Returns a request that arrives at `now`, and the receiver of its answer.
     pub(super) fn new(
-        ask: Ask,
+        request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
         now: Monotonic,
     ) -> (Arc<Self>, oneshot::Receiver<Answer>) {
         let (answer_tx, answer_rx) = oneshot::channel();
         let shared = Mutex::new(Shared {
-            state: RequestState::new(&ask, now),
+            state: RequestState::new(&request, now),
             answer_tx: Some(answer_tx),
         });
         (
             Arc::new(Self {
-                ask,
+                request,
                 statements,
                 shared,
             }),

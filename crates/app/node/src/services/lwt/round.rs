@@ -11,15 +11,15 @@ mod prepare;
 mod propose;
 
 use super::LwtService;
-use super::request::Waiting;
+use super::request::QueuedRequest;
 use crate::World;
 use crate::replica::acceptor::Refusal;
 use quorate_cluster::{Metadata, Replica, TableSchema};
-use quorate_data::register::{Answer, Place, RequestId, Wish};
+use quorate_data::paxos_state::{Answer, PaxosInstance, RequestId, RequestKind};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
 use quorate_lwt::prepare::merge_reads;
-use quorate_lwt::{Electors, Promises, RequestState, RoundError};
+use quorate_lwt::{Promises, RequestState, RoundError, Voters};
 use quorate_query::Conditional;
 use quorate_types::{Epoch, HostId, RequestError};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 impl From<Refusal> for RoundError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::Outbid(ballot) => Self::Outbid(ballot),
+            Refusal::Preempted(ballot) => Self::Preempted(ballot),
             Refusal::Stale(host) => Self::Outdated(host),
             Refusal::Failed(why) => Self::Failed(why),
         }
@@ -37,13 +37,13 @@ impl From<Refusal> for RoundError {
 /// Runs the rounds of one partition.
 pub(super) struct Rounds<W: World> {
     lwt: LwtService<W>,
-    place: Place,
+    instance: PaxosInstance,
     state: LeaderState,
 }
 
 /// A request in a round.
 struct Item<'r> {
-    waiting: &'r Arc<Waiting>,
+    queued: &'r Arc<QueuedRequest>,
     /// The bound statements, if the request writes.
     conditional: Option<Conditional<'r>>,
     /// The indexes of its reads among those of the round.
@@ -54,7 +54,7 @@ struct Item<'r> {
 struct RoundContext {
     metadata: Arc<Metadata>,
     table: Arc<TableSchema>,
-    electors: Electors,
+    voters: Voters,
     /// The live voters other than this node, nearest first.
     others: Vec<HostId>,
     /// The start of the round in milliseconds since 1970.
@@ -62,16 +62,16 @@ struct RoundContext {
 }
 
 impl<W: World> Rounds<W> {
-    pub(super) fn new(lwt: LwtService<W>, place: Place) -> Self {
+    pub(super) fn new(lwt: LwtService<W>, instance: PaxosInstance) -> Self {
         Self {
             lwt,
-            place,
+            instance,
             state: LeaderState::default(),
         }
     }
 
     /// Runs rounds until every request is answered.
-    pub(super) async fn serve(&mut self, mut requests: Vec<Arc<Waiting>>) {
+    pub(super) async fn serve(&mut self, mut requests: Vec<Arc<QueuedRequest>>) {
         let mut backoff = Backoff::default();
         loop {
             let begun = self.lwt.now();
@@ -95,7 +95,7 @@ impl<W: World> Rounds<W> {
     }
 
     /// Carries out the reaction to a failed round that began at `epoch`.
-    async fn react(&self, reaction: Reaction, requests: &[Arc<Waiting>], epoch: Epoch) {
+    async fn react(&self, reaction: Reaction, requests: &[Arc<QueuedRequest>], epoch: Epoch) {
         match reaction {
             Reaction::Retry | Reaction::BackOff(None) => {}
             Reaction::BackOff(Some(why)) => tracing::debug!(why, "a Paxos round failed"),
@@ -121,13 +121,13 @@ impl<W: World> Rounds<W> {
     }
 
     /// Redirects requests to a competing leader, if it takes precedence over this node.
-    fn hand_over(&self, requests: &[Arc<Waiting>], competitor: HostId) {
+    fn hand_over(&self, requests: &[Arc<QueuedRequest>], competitor: HostId) {
         let lwt = &self.lwt;
-        let Ok(electors) = Electors::of(&lwt.current_metadata(), &self.place) else {
+        let Ok(voters) = Voters::of(&lwt.current_metadata(), &self.instance) else {
             return;
         };
         let is_healthy = |host| lwt.is_peer_up(host) && !lwt.is_impaired(host);
-        if electors.should_hand_over(lwt.me(), competitor, is_healthy) {
+        if voters.should_hand_over(lwt.me(), competitor, is_healthy) {
             for one in requests {
                 one.answer(|state| state.hand_over(competitor));
             }
@@ -137,8 +137,8 @@ impl<W: World> Rounds<W> {
     fn round_context(&self) -> Result<RoundContext, RequestError> {
         let lwt = &self.lwt;
         let metadata = lwt.current_metadata();
-        let electors = Electors::of(&metadata, &self.place)?;
-        let table = metadata.table_by_id(self.place.table);
+        let voters = Voters::of(&metadata, &self.instance)?;
+        let table = metadata.table_by_id(self.instance.table);
         let table =
             table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let (me, is_up, latencies) = (lwt.me(), lwt.liveness_check(), lwt.latencies());
@@ -147,15 +147,15 @@ impl<W: World> Rounds<W> {
             is_remote: one.datacenter != lwt.identity().datacenter,
             latency_micros: latencies.mean_micros(one.host_id) as u64,
         };
-        let others =
-            self.state
-                .contact_order(&electors, |host| host != me && is_up(host), proximity);
+        let others = self
+            .state
+            .contact_order(&voters, |host| host != me && is_up(host), proximity);
         drop(latencies);
         Ok(RoundContext {
             table: Arc::clone(table),
             metadata,
             others,
-            electors,
+            voters,
             since_millis: lwt.write_millis(),
         })
     }
@@ -164,34 +164,35 @@ impl<W: World> Rounds<W> {
     fn check_available(
         &self,
         round_context: &RoundContext,
-        requests: &[Arc<Waiting>],
+        requests: &[Arc<QueuedRequest>],
     ) -> Result<(), RoundError> {
         let RoundContext {
             metadata,
             table,
-            electors,
+            voters,
             others,
             ..
         } = round_context;
         let me = self.lwt.me();
-        if !electors.electorate.contains(me) {
+        if !voters.electorate.contains(me) {
             let why = "this node is not a replica of the partition".to_owned();
             refuse_all(requests, &Answer::Failed(why.clone()));
             return Err(RoundError::Failed(why));
         }
-        if let Some(unavailable) = electors.unavailable(&self.place, me, others) {
+        if let Some(unavailable) = voters.unavailable(&self.instance, me, others) {
             for one in requests {
                 one.answer(|state| state.refuse_unless_proposed(unavailable.clone()));
             }
             return Err(RoundError::Failed("too few replicas are up".to_owned()));
         }
-        let (writer, key) = (self.lwt.writer(), &self.place.key);
+        let (writer, key) = (self.lwt.writer(), &self.instance.key);
         for one in requests {
-            if !matches!(one.ask.wish, Wish::Write { .. }) {
+            if !matches!(one.request.kind, RequestKind::Write { .. }) {
                 continue;
             }
-            let datacenter = Arc::from(String::from_utf8_lossy(&one.ask.datacenter).as_ref());
-            if let Err(error) = writer.plan_commit(metadata, table, key, one.ask.level, &datacenter)
+            let datacenter = Arc::from(String::from_utf8_lossy(&one.request.datacenter).as_ref());
+            if let Err(error) =
+                writer.plan_commit(metadata, table, key, one.request.level, &datacenter)
             {
                 one.answer(|state| state.on_commit_impossible(&error));
             }
@@ -200,7 +201,7 @@ impl<W: World> Rounds<W> {
     }
 
     /// Runs one round. Requests that it does not answer stay open for the next.
-    async fn round(&mut self, requests: &[Arc<Waiting>]) -> Result<(), RoundError> {
+    async fn round(&mut self, requests: &[Arc<QueuedRequest>]) -> Result<(), RoundError> {
         let round_context = match self.round_context() {
             Ok(round_context) => round_context,
             Err(error) => {
@@ -215,7 +216,7 @@ impl<W: World> Rounds<W> {
             return Ok(());
         }
         let clock = u64::try_from(self.lwt.next_timestamp().micros()).unwrap_or(0);
-        let ids: Vec<RequestId> = items.iter().map(|item| item.waiting.ask.id).collect();
+        let ids: Vec<RequestId> = items.iter().map(|item| item.queued.request.id).collect();
         let round_ballot = self.state.ballot(self.lwt.me(), clock, &ids)?;
         let ballot = round_ballot.ballot;
 
@@ -223,7 +224,7 @@ impl<W: World> Rounds<W> {
         let promises = self
             .prepare(&round_context, round_ballot, &ids, &commands, requests)
             .await?;
-        let needed = round_context.electors.needed();
+        let needed = round_context.voters.needed();
         update_all(&items, |state| state.on_prepared(ballot, &promises, needed));
         self.step_done(&items);
         let (merged, repairs) = merge_reads(round_context.table.id, epoch, &commands, &promises)?;
@@ -231,7 +232,7 @@ impl<W: World> Rounds<W> {
 
         // C5 Evaluate the conditions.
         let snapshot = Snapshot {
-            electorate: &round_context.electors.electorate,
+            electorate: &round_context.voters.electorate,
             promises: Promises(&promises),
             commands: &commands,
             merged: &merged,
@@ -239,7 +240,7 @@ impl<W: World> Rounds<W> {
         let (replies, change) =
             self.evaluate(&round_context, snapshot, &items, round_ballot.before)?;
         self.step_done(&items);
-        let Some((judged, rows)) = change else {
+        let Some((evaluated, rows)) = change else {
             for (item, reply) in items.iter().zip(replies) {
                 item.reply(reply);
             }
@@ -248,7 +249,7 @@ impl<W: World> Rounds<W> {
         };
         let (undecided, lacking) = Promises(&promises).open_changes();
         let carried = self.carried(epoch, undecided, lacking, &promises).await?;
-        let proposal = carried.into_proposal(ballot, judged, rows);
+        let proposal = carried.into_proposal(ballot, evaluated, rows);
 
         let commit = self
             .decide(&round_context, proposal, &items, &replies)
@@ -268,18 +269,18 @@ impl<W: World> Rounds<W> {
 impl Item<'_> {
     /// Sends the request its reply from a successful round.
     fn reply(&self, reply: RoundReply) {
-        self.waiting.answer(|state| state.on_round_done(reply));
+        self.queued.answer(|state| state.on_round_done(reply));
     }
 }
 
 /// Passes an event to the state machine of each request in a round.
 fn update_all(items: &[Item<'_>], event: impl Fn(&mut RequestState)) {
     for item in items {
-        item.waiting.with_state(&event);
+        item.queued.with_state(&event);
     }
 }
 
-fn refuse_all(requests: &[Arc<Waiting>], answer: &Answer) {
+fn refuse_all(requests: &[Arc<QueuedRequest>], answer: &Answer) {
     for one in requests {
         one.refuse(answer.clone());
     }

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_cluster::{Level, Metadata};
 use quorate_coordinator::Receipt;
-use quorate_data::register::{Answer, Ask, Place, RequestId, Statement, Wish};
+use quorate_data::paxos_state::{
+    Answer, LeaderRequest, PaxosInstance, RequestId, RequestKind, Statement,
+};
 use quorate_query::ResultSet;
 use quorate_request::{Execute, Frontend, Operation, Options, Outcome, Response};
 use quorate_types::ConsistencyLevel::{All, LocalQuorum, LocalSerial, One, Quorum, Serial};
@@ -118,7 +120,7 @@ fn failed_conditions_and_reads_take_one_round_trip_and_writes_two() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let home = replicas(cluster, 1)[0];
+        let leader = replicas(cluster, 1)[0];
         for (text, level, trips, wrote) in [
             (insert, Quorum, 2, true),
             (insert, Quorum, 1, false),
@@ -130,7 +132,7 @@ fn failed_conditions_and_reads_take_one_round_trip_and_writes_two() {
                 true,
             ),
         ] {
-            let answer = ask(cluster, home, text, level).await.unwrap();
+            let answer = ask(cluster, leader, text, level).await.unwrap();
             let receipt = receipt(&answer);
             let decision = receipt.decision.as_ref().unwrap();
             assert_eq!(decision.round_trips, trips, "{text}");
@@ -172,7 +174,7 @@ fn page_of_a_serial_read_is_a_snapshot() {
         let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
         cluster.tell(&cluster.changed(table));
         let replicas = replicas(cluster, 1);
-        let (home, other) = (replicas[0], replicas[1]);
+        let (leader, other) = (replicas[0], replicas[1]);
         let long = "a".repeat(600 << 10);
         for c in 0..3 {
             let text = format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}')");
@@ -183,10 +185,10 @@ fn page_of_a_serial_read_is_a_snapshot() {
             ask(cluster, other, &text, All).await.unwrap();
         }
         // Replies are cut short where one replica still has rows that the others have deleted.
-        fill_disks(cluster, &[home], true);
+        fill_disks(cluster, &[leader], true);
         let delete = "DELETE FROM ks.u WHERE k = 1 AND c = 0";
         ask(cluster, other, delete, Quorum).await.unwrap();
-        fill_disks(cluster, &[home], false);
+        fill_disks(cluster, &[leader], false);
         for (text, expected) in [
             ("SELECT c FROM ks.u WHERE k = 1 LIMIT 3", "1 / 2 / 3"),
             (
@@ -272,25 +274,25 @@ fn another_replica_decides_when_the_leader_is_lost() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
-        let (home, other) = (replicas[0], replicas[1]);
+        let (leader, other) = (replicas[0], replicas[1]);
         assert_eq!(
             said(
                 cluster,
-                home,
+                leader,
                 "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS"
             )
             .await,
             "true"
         );
-        cluster.silence(home, true);
-        cluster.set_up(home, false);
+        cluster.silence(leader, true);
+        cluster.set_up(leader, false);
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
         assert_eq!(said(cluster, other, text).await, "true");
         assert_eq!(said(cluster, other, text).await, "false 2");
-        // The replica gets a hint that includes the register.
-        cluster.silence(home, false);
-        cluster.set_up(home, true);
-        let read = ask(cluster, home, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        // The replica gets a hint that includes the Paxos state.
+        cluster.silence(leader, false);
+        cluster.set_up(leader, true);
+        let read = ask(cluster, leader, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
         assert_eq!(shown(&read.unwrap()), "2");
     });
 }
@@ -307,15 +309,15 @@ fn unresponsive_replica_does_not_time_out_queued_rounds() {
             cluster.create_table(3, DAY);
             cluster.tell(&cluster.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
             let replicas = replicas(cluster, 1);
-            let home = cluster.node(replicas[0]);
+            let leader = cluster.node(replicas[0]);
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
             let mut longest = Duration::ZERO;
             // One of the two is asked first.
             for silent in &replicas[1..] {
                 cluster.silence(*silent, true);
-                let begun = home.now();
+                let begun = leader.now();
                 assert_eq!(said(cluster, replicas[0], text).await, "false");
-                longest = longest.max(home.now().since(begun));
+                longest = longest.max(leader.now().since(begun));
                 let hurried = Execute {
                     statement: quorate_request::Statement::Text(text.to_owned()),
                     values: Vec::new(),
@@ -325,7 +327,7 @@ fn unresponsive_replica_does_not_time_out_queued_rounds() {
                         ..Options::default()
                     },
                 };
-                assert_eq!(shown(&home.execute(hurried).await.unwrap()), "false");
+                assert_eq!(shown(&leader.execute(hurried).await.unwrap()), "false");
                 // A round has writes of one level.
                 let levels = [Quorum, One].into_iter().cycle().take(20);
                 let line = levels.map(|level| ask(cluster, replicas[0], text, level));
@@ -401,9 +403,9 @@ fn fill_disks(cluster: &TestCluster, numbers: &[u32], writes_fail: bool) {
 }
 
 /// Returns the ticket of an insert that only its leader accepted.
-async fn accepted_by_one(cluster: &TestCluster, text: &str, home: u32, others: &[u32]) -> String {
+async fn accepted_by_one(cluster: &TestCluster, text: &str, leader: u32, others: &[u32]) -> String {
     fill_disks(cluster, others, true);
-    let answer = ask(cluster, home, text, One).await;
+    let answer = ask(cluster, leader, text, One).await;
     fill_disks(cluster, others, false);
     match answer {
         Err(RequestError::ConditionalUnknown { ticket, .. }) => ticket,
@@ -416,23 +418,23 @@ fn an_unknown_outcome_is_settled() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
-        let (home, others) = (replicas[0], &replicas[1..]);
+        let (leader, others) = (replicas[0], &replicas[1..]);
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let ticket = accepted_by_one(cluster, text, home, others).await;
+        let ticket = accepted_by_one(cluster, text, leader, others).await;
         // The leader is lost with the proposal that only it accepted.
-        cluster.silence(home, true);
-        cluster.set_up(home, false);
+        cluster.silence(leader, true);
+        cluster.set_up(leader, false);
         let settle = format!("SETTLE {ticket}");
         assert_eq!(said(cluster, others[0], &settle).await, "false");
-        cluster.silence(home, false);
-        cluster.set_up(home, true);
+        cluster.silence(leader, false);
+        cluster.set_up(leader, true);
         cluster.sleep(Duration::from_secs(30)).await;
         for node in &replicas {
             assert_eq!(said(cluster, *node, &settle).await, "false", "for ever");
             let read = ask(cluster, *node, "SELECT v FROM ks.t WHERE k = 1", All).await;
             assert_eq!(shown(&read.unwrap()), "", "nothing comes back");
         }
-        assert_eq!(said(cluster, home, text).await, "true");
+        assert_eq!(said(cluster, leader, text).await, "true");
     });
 }
 
@@ -441,11 +443,11 @@ fn what_one_replica_accepted_is_taken_along() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
-        let (home, others) = (replicas[0], &replicas[1..]);
+        let (leader, others) = (replicas[0], &replicas[1..]);
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let ticket = accepted_by_one(cluster, text, home, others).await;
+        let ticket = accepted_by_one(cluster, text, leader, others).await;
         let settle = format!("SETTLE {ticket}");
-        assert_eq!(said(cluster, home, &settle).await, "true");
+        assert_eq!(said(cluster, leader, &settle).await, "true");
         assert_eq!(said(cluster, others[0], text).await, "false 1 1");
         assert_eq!(said(cluster, others[1], &settle).await, "true", "for ever");
     });
@@ -577,10 +579,10 @@ fn undecided_condition_failure_is_not_reported_as_final() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
-        let set = |registers_fail| {
+        let set = |paxos_state_fails| {
             for number in &replicas[1..] {
                 cluster.node(*number).engine().set_faults(Faults {
-                    registers_fail,
+                    paxos_state_fails,
                     ..Faults::default()
                 });
             }
@@ -647,7 +649,7 @@ fn carried_proposal_may_need_its_own_round() {
             |c| format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}') IF NOT EXISTS");
         accepted_by_one(cluster, &insert(1), replicas[0], &replicas[1..]).await;
         assert_eq!(said(cluster, replicas[0], &insert(2)).await, "true");
-        // The leader's register names only the third change, so it must remember that it has the second too.
+        // The leader's Paxos state names only the third change, so it must remember that it has the second too.
         accepted_by_one(cluster, &insert(3), replicas[0], &replicas[1..]).await;
         assert_eq!(said(cluster, replicas[0], &insert(4)).await, "true");
         let read = ask(cluster, 1, "SELECT c FROM ks.u WHERE k = 1", Serial).await;
@@ -656,9 +658,9 @@ fn carried_proposal_may_need_its_own_round() {
 }
 
 /// Returns another node's request to the leader of partition 1, with its own time.
-fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> Ask {
-    Ask {
-        place: Place {
+fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> LeaderRequest {
+    LeaderRequest {
+        instance: PaxosInstance {
             table: cluster.table().id,
             key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
             datacenter: None,
@@ -672,8 +674,8 @@ fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> Ask {
         epoch: Epoch::NONE,
         level: One,
         datacenter: Bytes::from_static(b"dc1"),
-        patience: 1_000_000,
-        wish: Wish::Write {
+        timeout_micros: 1_000_000,
+        kind: RequestKind::Write {
             now: NowInSeconds(now),
             now_millis: 0,
             is_batch: false,
@@ -735,17 +737,17 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
         let both = of_pointer.find(|number| *number > 3 && *number != other);
         cluster.silence(other, true);
         cluster.silence(both.unwrap(), true);
-        let home = cluster.node(1);
+        let leader = cluster.node(1);
         let text = format!("UPDATE ks.t SET v = {value} WHERE k = 1 IF v != 0");
         for datacenter in ["dc1", "dc2"] {
             cluster.sleep(Duration::from_secs(20)).await;
-            let ask = Ask {
+            let ask = LeaderRequest {
                 level: LocalQuorum,
                 datacenter: Bytes::from_static(datacenter.as_bytes()),
-                patience: 10_000_000,
-                ..asked(cluster, &text, home.context().now_in_seconds().0, false)
+                timeout_micros: 10_000_000,
+                ..asked(cluster, &text, leader.context().now_in_seconds().0, false)
             };
-            let answer = home.lwt().serve_as_leader(ask).await;
+            let answer = leader.lwt().serve_as_leader(ask).await;
             match (datacenter, &answer) {
                 ("dc1", Answer::Applied(_)) | ("dc2", Answer::AppliedLate(_)) => {}
                 _ => panic!("{datacenter}: {answer:?}"),
@@ -756,21 +758,21 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
 
 /// Otherwise replicas and retries would evaluate the same request on different rows.
 #[test]
-fn expiry_is_judged_by_the_clock_of_the_clients_node() {
+fn expiry_is_evaluated_by_the_clock_of_the_clients_node() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
-        let home = cluster.node(replicas(cluster, 1)[0]);
+        let leader = cluster.node(replicas(cluster, 1)[0]);
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) USING TTL 10";
         ask(cluster, 1, insert, All).await.unwrap();
-        let now = home.context().now_in_seconds().0;
+        let now = leader.context().now_in_seconds().0;
         cluster.sleep(Duration::from_secs(20)).await;
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
-        let late = home
+        let late = leader
             .lwt()
             .serve_as_leader(asked(cluster, text, now + 20, false))
             .await;
         assert!(matches!(late, Answer::Shown(..)), "{late:?}");
-        let early = home
+        let early = leader
             .lwt()
             .serve_as_leader(asked(cluster, text, now, false))
             .await;
@@ -834,13 +836,13 @@ fn lwt_accepts_generated_keys() {
 fn settle_rejects_an_invalid_ticket() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, DAY);
-        let place = Place {
+        let instance = PaxosInstance {
             table: table.id,
             key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
             datacenter: None,
         };
         // A leader that accepted this id would write with timestamps in the far future.
-        let forged = place.ticket(RequestId {
+        let forged = instance.ticket(RequestId {
             micros: 1 << 62,
             unique: Uuid::nil(),
         });

@@ -5,7 +5,7 @@ use crate::testing::{TestCluster, host, with_datacenters, with_nodes};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_cluster::Access;
-use quorate_data::register::write_promise;
+use quorate_data::paxos_state::write_promise;
 use quorate_types::{Ballot, ConsistencyLevel, Token};
 
 const DAY: u32 = 86_400;

@@ -380,7 +380,7 @@ impl<W: World> RepairSession<'_, W> {
         after: Option<Position>,
         count: u32,
     ) -> Result<(Registers, Option<Position>), PeerFailure> {
-        let mut command = self.command(ReadTarget::Registers(range));
+        let mut command = self.command(ReadTarget::PaxosStates(range));
         command.after = after;
         command.limits.rows = count;
         let replies = self.read(&command).await?;

@@ -3,25 +3,27 @@
 use super::{Executor, Request};
 use crate::World;
 use crate::replica::acceptor::unix_micros;
-use crate::services::lwt::{Name, Outcome as Decided, SerialRequest, Statements, written_down};
+use crate::services::lwt::{
+    ClientRequestId, Outcome as Decided, SerialRequest, Statements, to_wire_statements,
+};
 use crate::services::prepared::CachedStatement;
 use quorate_cluster::{ReplicationStrategy, TableSchema};
 use quorate_data::counter::operation::{InvalidOperationId, judge};
-use quorate_data::register::{Place, RequestId, Wish, request_uuid};
+use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind, request_uuid};
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError};
 use std::sync::Arc;
 
 /// A statement with its values, and their names if they have some.
-pub(super) type Given<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
+pub(super) type StatementInput<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
 
 impl<W: World> Executor<W> {
     /// Applies the statements if all of their conditions hold.
     pub(super) async fn run_conditional(
         &self,
         request: &Request<'_>,
-        statements: &[Given<'_>],
+        statements: &[StatementInput<'_>],
         is_batch: bool,
     ) -> Result<Response, RequestError> {
         if let Some(share) = &request.options.share {
@@ -47,9 +49,9 @@ impl<W: World> Executor<W> {
         let own: Vec<_> = own.zip(values).collect();
         let serial = SerialRequest {
             metadata: request.metadata.clone(),
-            place: self
+            instance: self
                 .lwt()
-                .place_of(table, conditional.key().clone(), serial_level),
+                .instance_of(table, conditional.key().clone(), serial_level),
             serial_level,
             level: request.level,
             started: request.started,
@@ -57,15 +59,15 @@ impl<W: World> Executor<W> {
             deadline: request.deadline(self.config().write_timeout),
             wants_receipt: request.wants_receipt,
         };
-        let statements = written_down(&own);
-        let name = self.name_of(request, &serial.place, &own)?;
-        let wish = Wish::Write {
+        let statements = to_wire_statements(&own);
+        let client_id = self.client_request_id(request, &serial.instance, &own)?;
+        let kind = RequestKind::Write {
             now: request.now,
             now_millis: request.now_millis,
             is_batch,
             statements,
         };
-        let decided = self.lwt().decide_serially(&serial, name, wish, &own);
+        let decided = self.lwt().decide_serially(&serial, client_id, kind, &own);
         let (decided, receipt) = decided.await?;
         let mut warnings = Vec::new();
         let refused_by = match &decided {
@@ -94,26 +96,26 @@ impl<W: World> Executor<W> {
 
     /// Returns the request id for the client's idempotency key, if any. The id also covers the statements, so
     /// a key that is reused for other statements does not return the first outcome.
-    fn name_of(
+    fn client_request_id(
         &self,
         request: &Request<'_>,
-        place: &Place,
+        instance: &PaxosInstance,
         own: &Statements,
-    ) -> Result<Option<Name>, RequestError> {
+    ) -> Result<Option<ClientRequestId>, RequestError> {
         let Some(operation) = request.options.operation else {
             return Ok(None);
         };
         let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
         let micros = judge(operation.id, self.world().unix_micros()).map_err(refused)?;
         // Omit the results of user-defined functions, which may differ on a retry.
-        let mut statements = written_down(own);
+        let mut statements = to_wire_statements(own);
         for (statement, (cached, _)) in statements.iter_mut().zip(own) {
             statement.values.truncate(cached.prepared.markers.len());
         }
-        Ok(Some(Name {
+        Ok(Some(ClientRequestId {
             id: RequestId {
                 micros: u64::try_from(micros).unwrap_or(0),
-                unique: request_uuid(operation.id, place, &statements),
+                unique: request_uuid(operation.id, instance, &statements),
             },
             was_sent: operation.is_repeated || operation.may_repeat_silently,
         }))
@@ -157,13 +159,13 @@ impl<W: World> Executor<W> {
         &self,
         request: &Request<'_>,
         table: &TableSchema,
-        place: &Place,
+        instance: &PaxosInstance,
         id: RequestId,
     ) -> Result<Response, RequestError> {
         let serial = SerialRequest {
             metadata: request.metadata.clone(),
-            place: place.clone(),
-            serial_level: match place.datacenter {
+            instance: instance.clone(),
+            serial_level: match instance.datacenter {
                 Some(_) => ConsistencyLevel::LocalSerial,
                 None => ConsistencyLevel::Serial,
             },
@@ -173,10 +175,10 @@ impl<W: World> Executor<W> {
             deadline: request.deadline(self.config().write_timeout),
             wants_receipt: request.wants_receipt,
         };
-        let name = Name { id, was_sent: true };
-        let settled = self
-            .lwt()
-            .decide_serially(&serial, Some(name), Wish::Settle, &[]);
+        let client_id = ClientRequestId { id, was_sent: true };
+        let settled =
+            self.lwt()
+                .decide_serially(&serial, Some(client_id), RequestKind::Settle, &[]);
         let (decided, receipt) = settled.await?;
         let is_applied = matches!(decided, Decided::Applied(_));
         Ok(Response {

@@ -2,9 +2,9 @@
 
 use super::{Item, Rounds};
 use crate::World;
-use crate::services::lwt::request::Waiting;
+use crate::services::lwt::request::QueuedRequest;
 use quorate_data::ReadCommand;
-use quorate_data::register::{Answer, Wish};
+use quorate_data::paxos_state::{Answer, RequestKind};
 use quorate_lwt::batch::ReadSet;
 use quorate_query::{Conditional, Context, Plan, TimestampLimits};
 use quorate_types::{Epoch, NowInSeconds, RequestError, WriteTimestamp};
@@ -14,32 +14,32 @@ impl<W: World> Rounds<W> {
     /// Binds as many requests as fit into a round, and rejects invalid ones. Also returns the round's reads.
     pub(super) fn bind<'r>(
         &self,
-        requests: &'r [Arc<Waiting>],
+        requests: &'r [Arc<QueuedRequest>],
         epoch: Epoch,
     ) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
         let (mut items, mut read_set) = (Vec::new(), ReadSet::default());
         let now = self.lwt.now();
         let open = requests.iter().filter(|one| one.is_open(now));
-        for waiting in open.take(self.state.judged_max()) {
+        for queued in open.take(self.state.batch_max()) {
             if read_set.is_full() {
                 break;
             }
-            let bound = match &waiting.ask.wish {
-                Wish::Settle => Ok((None, Vec::new())),
-                Wish::Read(command) => read_set
+            let bound = match &queued.request.kind {
+                RequestKind::Settle => Ok((None, Vec::new())),
+                RequestKind::Read(command) => read_set
                     .add_serial_read(command.clone())
                     .map(|reads| (None, reads)),
-                Wish::Write { .. } => self
-                    .bind_write(waiting)
+                RequestKind::Write { .. } => self
+                    .bind_write(queued)
                     .map(|(conditional, reads)| (Some(conditional), read_set.add(reads))),
             };
             match bound {
                 Ok((conditional, reads)) => items.push(Item {
-                    waiting,
+                    queued,
                     conditional,
                     reads,
                 }),
-                Err(error) => waiting.refuse(Answer::Invalid(error.to_string())),
+                Err(error) => queued.refuse(Answer::Invalid(error.to_string())),
             }
         }
         (items, read_set.into_commands(epoch))
@@ -48,10 +48,13 @@ impl<W: World> Rounds<W> {
     /// Binds the statements of a write, and returns the reads that they need.
     fn bind_write<'r>(
         &self,
-        waiting: &'r Waiting,
+        queued: &'r QueuedRequest,
     ) -> Result<(Conditional<'r>, Vec<ReadCommand>), RequestError> {
-        let is_batch = matches!(waiting.ask.wish, Wish::Write { is_batch: true, .. });
-        let statements = waiting.statements.iter().map(|(plan, values)| {
+        let is_batch = matches!(
+            queued.request.kind,
+            RequestKind::Write { is_batch: true, .. }
+        );
+        let statements = queued.statements.iter().map(|(plan, values)| {
             let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &plan.prepared.plan else {
                 return Err(RequestError::Invalid(
                     "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
@@ -60,9 +63,9 @@ impl<W: World> Rounds<W> {
             Ok((rows, values.as_slice(), None))
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
-        self.with_context(waiting, WriteTimestamp::MIN, |context| {
+        self.with_context(queued, WriteTimestamp::MIN, |context| {
             let conditional = Conditional::bind(&statements, is_batch, context)?;
-            let conditional = conditional.of_partition(self.place.key.clone());
+            let conditional = conditional.of_partition(self.instance.key.clone());
             let reads = conditional.reads(context);
             Ok((conditional, reads))
         })
@@ -71,15 +74,15 @@ impl<W: World> Rounds<W> {
     /// Calls `act` with a binding context that has the coordinator's time for the request, and id generators.
     pub(super) fn with_context<T>(
         &self,
-        waiting: &Waiting,
+        queued: &QueuedRequest,
         timestamp: WriteTimestamp,
         act: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
-        let (now, now_millis) = match waiting.ask.wish {
-            Wish::Write {
+        let (now, now_millis) = match queued.request.kind {
+            RequestKind::Write {
                 now, now_millis, ..
             } => (now, now_millis),
-            Wish::Read(_) | Wish::Settle => (NowInSeconds(0), 0),
+            RequestKind::Read(_) | RequestKind::Settle => (NowInSeconds(0), 0),
         };
         let world = self.lwt.world();
         let mut uuids = || {

@@ -4,7 +4,7 @@ use super::{Item, RoundContext, Rounds};
 use crate::World;
 use quorate_cluster::Metadata;
 use quorate_data::Mutation;
-use quorate_data::register::LwtOutcomes;
+use quorate_data::paxos_state::LwtOutcomes;
 use quorate_lwt::evaluate::{
     ConditionCheck, Evaluated, Evaluation, EvaluationStep, RoundReply, Snapshot,
 };
@@ -27,15 +27,16 @@ impl<W: World> Rounds<W> {
         let empty = Mutation::new(
             round_context.table.id,
             metadata.epoch,
-            self.place.key.clone(),
+            self.instance.key.clone(),
         );
         let writes = items.iter().filter(|item| item.conditional.is_some());
         let write_reads = writes.flat_map(|item| &item.reads).copied();
         let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads);
         let mut replies = Vec::with_capacity(items.len());
         for (index, item) in items.iter().enumerate() {
-            let waiting = item.waiting;
-            let candidate = waiting.with_state(|state| state.candidate(&waiting.ask, &item.reads));
+            let queued = item.queued;
+            let candidate =
+                queued.with_state(|state| state.candidate(&queued.request, &item.reads));
             let evaluated = match evaluation.begin(index, candidate)? {
                 EvaluationStep::Done(evaluated) => evaluated,
                 EvaluationStep::Check(check) => {
@@ -45,11 +46,11 @@ impl<W: World> Rounds<W> {
             replies.push(match evaluated {
                 Evaluated::Reply(reply) => reply,
                 Evaluated::Answer(answer) => {
-                    waiting.answer(|state| state.finish(|_| answer));
+                    queued.answer(|state| state.finish(|_| answer));
                     RoundReply::Nothing
                 }
                 Evaluated::Restart => {
-                    waiting.with_state(RequestState::on_restart);
+                    queued.with_state(RequestState::on_restart);
                     RoundReply::Nothing
                 }
             });
@@ -69,7 +70,7 @@ impl<W: World> Rounds<W> {
             .conditional
             .as_ref()
             .expect("every write in a round is bound");
-        self.with_context(item.waiting, check.timestamp, |context| {
+        self.with_context(item.queued, check.timestamp, |context| {
             if !conditional.holds(&check.tested, metadata, context)? {
                 return Ok(None);
             }

@@ -5,17 +5,17 @@ use super::{RoundContext, Rounds};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::{Prepare, Refusal, entries};
-use crate::services::lwt::request::Waiting;
+use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_data::register::{Accepted, Message, Reply, RequestId};
+use quorate_data::paxos_state::{Accepted, Message, Reply, RequestId};
 use quorate_data::{Mutation, ReadCommand};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::carry::{Carried, CatchUp};
 use quorate_lwt::leader::RoundBallot;
 use quorate_lwt::prepare::{PrepareEvent, PreparePhase, RECALL_TIMEOUT, speculation_delay};
-use quorate_lwt::{Promised, Promises, RoundError};
+use quorate_lwt::{Promises, ReplicaPromise, RoundError};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -30,30 +30,31 @@ impl<W: World> Rounds<W> {
         RoundBallot { ballot, before }: RoundBallot,
         ids: &[RequestId],
         commands: &[ReadCommand],
-        requests: &[Arc<Waiting>],
-    ) -> Result<Vec<Promised>, RoundError> {
+        requests: &[Arc<QueuedRequest>],
+    ) -> Result<Vec<ReplicaPromise>, RoundError> {
         let (lwt, epoch) = (&self.lwt, round_context.metadata.epoch);
         let own = self.prepare_locally(epoch, ballot, ids, commands).await?;
-        let message = Message::Prepare(quorate_data::register::Prepare {
-            place: self.place.clone(),
+        let message = Message::Prepare(quorate_data::paxos_state::Prepare {
+            instance: self.instance.clone(),
             epoch,
             ballot,
             knows: own.decided_ballot(),
             requests: ids.to_vec(),
             reads: commands.iter().map(ReadCommand::encode).collect(),
         });
-        let (electorate, others) = (&round_context.electors.electorate, &round_context.others);
-        let (mut phase, first) = PreparePhase::start(&self.place, electorate, others, own, before)?;
+        let (electorate, others) = (&round_context.voters.electorate, &round_context.others);
+        let (mut phase, first) =
+            PreparePhase::start(&self.instance, electorate, others, own, before)?;
         let message = message.encode();
         let until = Deadline(lwt.now().after(lwt.config().write_timeout));
         let call = |host: HostId| {
-            let asked = lwt.ask_peer(host, PeerRequest::Register(message.clone()), until);
+            let asked = lwt.ask_peer(host, PeerRequest::Lwt(message.clone()), until);
             async move { event_of(host, asked.await) }
         };
         let mut calls: FuturesUnordered<_> = first.iter().copied().map(call).collect();
         let timeouts = requests
             .iter()
-            .map(|one| Duration::from_micros(one.ask.patience));
+            .map(|one| Duration::from_micros(one.request.timeout_micros));
         let delay = speculation_delay(lwt.config().request_timeout(), timeouts);
         let mut speculation = pin!(lwt.world().sleep(delay).fuse());
         while !phase.has_quorum() {
@@ -89,10 +90,10 @@ impl<W: World> Rounds<W> {
         ballot: Ballot,
         ids: &[RequestId],
         commands: &[ReadCommand],
-    ) -> Result<Promised, RoundError> {
+    ) -> Result<ReplicaPromise, RoundError> {
         let replica = self.lwt.replica();
         let prepare = Prepare {
-            place: self.place.clone(),
+            instance: self.instance.clone(),
             epoch,
             ballot,
             // This node need not return the rows of its last change to itself.
@@ -103,17 +104,20 @@ impl<W: World> Rounds<W> {
             requests: ids.to_vec(),
             reads: commands.to_vec(),
         };
-        match replica.registers().prepare(replica, prepare).await {
-            Ok(promise) => Ok(Promised {
+        match replica.acceptor().prepare(replica, prepare).await {
+            Ok(promise) => Ok(ReplicaPromise {
                 host: replica.me(),
-                register: Promised::read_state(promise.register.as_ref(), &self.place)?,
+                paxos_state: ReplicaPromise::read_state(
+                    promise.paxos_state.as_ref(),
+                    &self.instance,
+                )?,
                 last: promise.last,
                 rows: promise.rows,
-                fates: promise.fates,
+                outcomes: promise.outcomes,
                 remembers_since: promise.remembers_since,
             }),
             Err(Refusal::Failed(why)) => Err(RoundError::Unreadable(why)),
-            Err(other @ (Refusal::Outbid(_) | Refusal::Stale(_))) => Err(other.into()),
+            Err(other @ (Refusal::Preempted(_) | Refusal::Stale(_))) => Err(other.into()),
         }
     }
 
@@ -156,9 +160,9 @@ impl<W: World> Rounds<W> {
         epoch: Epoch,
         undecided: Option<&Accepted>,
         lacking: Option<&Accepted>,
-        promises: &[Promised],
+        promises: &[ReplicaPromise],
     ) -> Result<Carried<'_>, RoundError> {
-        let carried = Carried::new(&self.place, epoch, undecided);
+        let carried = Carried::new(&self.instance, epoch, undecided);
         let Some(last) = lacking else {
             return Ok(carried);
         };
@@ -170,7 +174,7 @@ impl<W: World> Rounds<W> {
             received.to_vec()
         } else {
             let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
-            entries(self.lwt.replica(), &self.place, suffixes.collect()).await?
+            entries(self.lwt.replica(), &self.instance, suffixes.collect()).await?
         };
         let decided = match carried.with_decided(last, stored, self.lwt.config().mutation_bytes_max)
         {
@@ -187,7 +191,7 @@ impl<W: World> Rounds<W> {
 /// Converts the result of a call to a replica into an event of the prepare phase.
 fn event_of(host: HostId, result: Result<PeerReply, PeerFailure>) -> PrepareEvent {
     match result {
-        Ok(PeerReply::Register(reply)) => Reply::decode(&reply)
+        Ok(PeerReply::Lwt(reply)) => Reply::decode(&reply)
             .map_or(PrepareEvent::InvalidReply, |reply| {
                 PrepareEvent::Reply(host, reply)
             }),

@@ -4,12 +4,12 @@ use super::{Item, RoundContext, Rounds, update_all};
 use crate::World;
 use crate::coordinator::write_path::{Accepting, Running, WriteRequest};
 use crate::services::lwt::LwtService;
-use crate::services::lwt::request::Waiting;
+use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_data::EncodedMutation;
-use quorate_data::register::{Ask, Message, Proposal, Propose, Reply};
+use quorate_data::paxos_state::{LeaderRequest, Message, Proposal, Propose, Reply};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::accept::{
     AcceptPhase, AcceptPlan, commit_level, proposed_requests, view_entry_level, vote_in,
@@ -44,19 +44,19 @@ impl<W: World> Rounds<W> {
         let bytes = undecided.bytes().len().max(decided.bytes().len());
         self.check_size(items, bytes, !proposal.carried.is_empty())?;
         let write = items.iter().find(|item| item.conditional.is_some());
-        let write = write.map(|item| &item.waiting.ask);
+        let write = write.map(|item| &item.queued.request);
         let are_views_written = self
             .write_view_entries(round_context, &proposal, write)
             .await?;
         mark_proposed(&proposal, items)?; // CD2
-        let plan = AcceptPlan::new(&round_context.electors, self.lwt.me());
+        let plan = AcceptPlan::new(&round_context.voters, self.lwt.me());
         let change = |applies| if applies { &decided } else { &undecided };
 
         // C6 Accept on this node first.
         let (replica, own) = (self.lwt.replica(), change(plan.leader_applies).clone());
         replica
-            .registers()
-            .propose(replica, self.place.clone(), ballot, own)
+            .acceptor()
+            .propose(replica, self.instance.clone(), ballot, own)
             .await?;
         self.step_done(items);
 
@@ -72,7 +72,7 @@ impl<W: World> Rounds<W> {
         }
         self.vote(round_context, ballot, &accepting, items).await?;
         for (item, reply) in items.iter().zip(replies) {
-            item.waiting.with_state(|state| state.on_chosen(reply));
+            item.queued.with_state(|state| state.on_chosen(reply));
         }
         self.step_done(items);
         if !plan.others_apply {
@@ -100,7 +100,7 @@ impl<W: World> Rounds<W> {
             return Ok(());
         };
         if let ([only], Some(reason)) = (items, oversized.rejection) {
-            only.waiting.with_state(|state| state.forbid(reason));
+            only.queued.with_state(|state| state.forbid(reason));
         }
         Err(RoundError::Changed)
     }
@@ -110,7 +110,7 @@ impl<W: World> Rounds<W> {
         &self,
         round_context: &RoundContext,
         proposal: &Proposal,
-        write: Option<&Ask>,
+        write: Option<&LeaderRequest>,
     ) -> Result<bool, RoundError> {
         let metadata = &round_context.metadata;
         if metadata.views_of(round_context.table.id).is_empty() {
@@ -119,7 +119,7 @@ impl<W: World> Rounds<W> {
         let level = view_entry_level(write, &self.lwt.identity().datacenter);
         let written = self.lwt.writer().write_entries_for_proposal(
             metadata,
-            &self.place,
+            &self.instance,
             &proposal.rows,
             level,
         );
@@ -136,7 +136,7 @@ impl<W: World> Rounds<W> {
         until: Deadline,
     ) -> Accepting {
         let message = Message::Propose(Propose {
-            place: self.place.clone(),
+            instance: self.instance.clone(),
             ballot,
             mutation: change.bytes().clone(),
         });
@@ -145,9 +145,9 @@ impl<W: World> Rounds<W> {
         for host in &round_context.others {
             let asked = self
                 .lwt
-                .ask_peer(*host, PeerRequest::Register(message.clone()), until);
+                .ask_peer(*host, PeerRequest::Lwt(message.clone()), until);
             let vote = async move {
-                let Ok(PeerReply::Register(reply)) = asked.await else {
+                let Ok(PeerReply::Lwt(reply)) = asked.await else {
                     return None;
                 };
                 vote_in(&Reply::decode(&reply).ok()?)
@@ -165,7 +165,7 @@ impl<W: World> Rounds<W> {
         accepting: &Accepting,
         items: &[Item<'_>],
     ) -> Result<(), RoundError> {
-        let mut phase = AcceptPhase::new(&round_context.electors.electorate, ballot);
+        let mut phase = AcceptPhase::new(&round_context.voters.electorate, ballot);
         let votes = accepting.iter().map(|(host, vote)| {
             let (host, vote) = (*host, vote.clone());
             async move { (host, vote.await) }
@@ -190,7 +190,7 @@ impl<W: World> Rounds<W> {
         round_context: &RoundContext,
         ballot: Ballot,
         decided: EncodedMutation,
-        write: Option<&Ask>,
+        write: Option<&LeaderRequest>,
         accepting: Accepting,
         deadline: Deadline,
     ) -> Result<Commit<W>, RoundError> {
@@ -228,7 +228,7 @@ impl<W: World> Rounds<W> {
         let mut applied = Vec::new();
         for (item, reply) in items.iter().zip(replies) {
             match reply {
-                RoundReply::Applied => applied.push(Arc::clone(item.waiting)),
+                RoundReply::Applied => applied.push(Arc::clone(item.queued)),
                 other => item.reply(other),
             }
         }
@@ -248,8 +248,8 @@ fn mark_proposed(proposal: &Proposal, items: &[Item<'_>]) -> Result<(), RoundErr
     let ids = proposed_requests(proposal);
     let mut proposed = items
         .iter()
-        .filter(|item| ids.contains(&item.waiting.ask.id));
-    if proposed.all(|item| item.waiting.with_state(RequestState::propose)) {
+        .filter(|item| ids.contains(&item.queued.request.id));
+    if proposed.all(|item| item.queued.with_state(RequestState::propose)) {
         Ok(())
     } else {
         Err(RoundError::Changed)
@@ -261,7 +261,7 @@ fn mark_proposed(proposal: &Proposal, items: &[Item<'_>]) -> Result<(), RoundErr
 async fn reply_applied<W: World>(
     lwt: LwtService<W>,
     commit: Commit<W>,
-    applied: Vec<Arc<Waiting>>,
+    applied: Vec<Arc<QueuedRequest>>,
 ) {
     let running = commit.running;
     let is_level_met = running.answered().await.is_ok() && commit.can_meet_level;

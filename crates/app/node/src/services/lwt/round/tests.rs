@@ -3,8 +3,8 @@
 use super::*;
 use crate::testing::{Faults, host, with_nodes};
 use bytes::Bytes;
-use quorate_data::register::{Accepted, LwtOutcome, Register};
-use quorate_lwt::Promised;
+use quorate_data::paxos_state::{Accepted, LwtOutcome, PaxosState};
+use quorate_lwt::ReplicaPromise;
 use quorate_types::Ballot;
 use uuid::Uuid;
 
@@ -14,12 +14,12 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, 86_400).id;
         let key = Bytes::copy_from_slice(&1_i32.to_be_bytes());
-        let place = Place {
+        let instance = PaxosInstance {
             table,
             key,
             datacenter: None,
         };
-        let fate = |micros| {
+        let outcome = |micros| {
             let unique = Uuid::nil();
             (RequestId { micros, unique }, LwtOutcome::Applied)
         };
@@ -29,23 +29,23 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 proposer: host(1),
             },
             is_decided: true,
-            judged: (0..5_000).map(fate).collect(),
+            evaluated: (0..5_000).map(outcome).collect(),
             carried: Vec::new(),
             entries: Vec::new(),
         };
-        let promised = |number, accepted| Promised {
+        let promised = |number, accepted| ReplicaPromise {
             host: host(number),
-            register: Register {
+            paxos_state: PaxosState {
                 accepted,
                 promised: Ballot::NONE,
             },
             last: Vec::new(),
             rows: Vec::new(),
-            fates: Vec::new(),
+            outcomes: Vec::new(),
             remembers_since: 0,
         };
         for laggard in [2, 3] {
-            let mut rounds = Rounds::new(cluster.node(1).lwt().clone(), place.clone());
+            let mut rounds = Rounds::new(cluster.node(1).lwt().clone(), instance.clone());
             let promises = [promised(1, Some(last.clone())), promised(laggard, None)];
             let node = cluster.node(laggard);
             let engine = node.engine();
@@ -81,7 +81,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 )
                 .await;
             assert!(matches!(carried, Err(RoundError::Changed)), "{carried:?}");
-            assert_eq!(engine.count(table), 1, "the register");
+            assert_eq!(engine.count(table), 1, "the Paxos state");
         }
     });
 }

@@ -2,7 +2,7 @@
 
 use crate::replica_count;
 use quorate_cluster::{Metadata, Replica};
-use quorate_data::register::{Answer, Place};
+use quorate_data::paxos_state::{Answer, PaxosInstance};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
 use std::collections::BTreeSet;
@@ -10,25 +10,25 @@ use std::sync::Arc;
 
 /// The replicas that vote on a partition.
 #[derive(Debug)]
-pub struct Electors {
+pub struct Voters {
     /// In ring order, with pending replicas after current ones.
     pub replicas: Vec<Arc<Replica>>,
     /// The quorums of these replicas.
     pub electorate: Electorate,
 }
 
-impl Electors {
+impl Voters {
     /// Returns the replicas that vote in a Paxos instance.
     ///
     /// # Errors
     /// Fails if the table has been dropped.
-    pub fn of(metadata: &Metadata, place: &Place) -> Result<Self, RequestError> {
+    pub fn of(metadata: &Metadata, instance: &PaxosInstance) -> Result<Self, RequestError> {
         let dropped = || RequestError::Invalid("the table has been dropped".to_owned());
-        let table = metadata.table_by_id(place.table).ok_or_else(dropped)?;
+        let table = metadata.table_by_id(instance.table).ok_or_else(dropped)?;
         let keyspace = metadata.keyspace(&table.keyspace).map_err(|_| dropped())?;
-        let set = metadata.replicas(keyspace, Token::of_key(&place.key));
+        let set = metadata.replicas(keyspace, Token::of_key(&instance.key));
         let votes = |replica: &Arc<Replica>| {
-            let own = place.datacenter.as_deref();
+            let own = instance.datacenter.as_deref();
             own.is_none_or(|own| own == replica.datacenter.as_bytes())
         };
         let side = |replicas: &[Arc<Replica>]| -> BTreeSet<HostId> {
@@ -65,10 +65,15 @@ impl Electors {
     }
 
     /// Returns the answer `Unavailable` if the leader `me` and the other live replicas do not form a quorum.
-    pub fn unavailable(&self, place: &Place, me: HostId, others: &[HostId]) -> Option<Answer> {
+    pub fn unavailable(
+        &self,
+        instance: &PaxosInstance,
+        me: HostId,
+        others: &[HostId],
+    ) -> Option<Answer> {
         let is_alive = |host| host == me || others.contains(&host);
         (!self.electorate.is_enough(is_alive)).then(|| Answer::Unavailable {
-            level: match place.datacenter {
+            level: match instance.datacenter {
                 Some(_) => ConsistencyLevel::LocalSerial,
                 None => ConsistencyLevel::Serial,
             },
@@ -81,22 +86,22 @@ impl Electors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{electors, host, place};
+    use crate::test_support::{host, instance, voters};
 
     #[test]
     fn hand_over_goes_only_to_a_healthy_earlier_replica() {
-        let electors = electors(3);
-        assert!(electors.should_hand_over(host(2), host(1), |_| true));
-        assert!(!electors.should_hand_over(host(1), host(2), |_| true));
-        assert!(!electors.should_hand_over(host(2), host(1), |_| false));
-        assert!(!electors.should_hand_over(host(2), host(9), |_| true));
+        let voters = voters(3);
+        assert!(voters.should_hand_over(host(2), host(1), |_| true));
+        assert!(!voters.should_hand_over(host(1), host(2), |_| true));
+        assert!(!voters.should_hand_over(host(2), host(1), |_| false));
+        assert!(!voters.should_hand_over(host(2), host(9), |_| true));
     }
 
     #[test]
     fn minority_is_unavailable_at_the_serial_level() {
-        let electors = electors(5);
+        let voters = voters(5);
         assert_eq!(
-            electors.unavailable(&place(), host(1), &[host(2), host(3)]),
+            voters.unavailable(&instance(), host(1), &[host(2), host(3)]),
             None
         );
         let expected = Answer::Unavailable {
@@ -105,7 +110,7 @@ mod tests {
             alive: 2,
         };
         assert_eq!(
-            electors.unavailable(&place(), host(1), &[host(2)]),
+            voters.unavailable(&instance(), host(1), &[host(2)]),
             Some(expected)
         );
     }

@@ -22,7 +22,7 @@ pub struct CorruptMessage {
 
 /// Identifies a Paxos instance: a partition and, optionally, a datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct PaxosInstance {
     /// The table.
     pub table: TableId,
     /// The serialized partition key.
@@ -35,7 +35,7 @@ pub struct Place {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
     /// A request from a coordinator to the partition's leader.
-    Ask(Ask),
+    Request(LeaderRequest),
     /// Paxos phase 1, sent to a replica.
     Prepare(Prepare),
     /// Paxos phase 2, sent to a replica.
@@ -50,7 +50,7 @@ pub enum Reply {
     /// A successful reply to a prepare.
     Promise(Promise),
     /// The round is preempted by this ballot, which the next attempt must exceed.
-    Outbid(Ballot),
+    Preempted(Ballot),
     /// A successful reply to a propose: the proposal is durable, and applied if it was decided.
     Accepted,
 }
@@ -59,7 +59,7 @@ pub enum Reply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prepare {
     /// The Paxos instance.
-    pub place: Place,
+    pub instance: PaxosInstance,
     /// The epoch that the round is planned under.
     pub epoch: Epoch,
     /// The ballot.
@@ -76,13 +76,13 @@ pub struct Prepare {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promise {
     /// The fragment of the Paxos state.
-    pub register: Option<Bytes>,
+    pub paxos_state: Option<Bytes>,
     /// The stored entries that the last decided proposal wrote, unless the proposer decided it itself.
     pub last: Vec<Entry>,
     /// A data reply to each command.
     pub rows: Vec<Bytes>,
     /// The outcome of each queried request, if known.
-    pub fates: Vec<Option<LwtOutcome>>,
+    pub outcomes: Vec<Option<LwtOutcome>>,
     /// The outcomes of requests created at or before this time (in microseconds) may have been discarded.
     pub remembers_since: u64,
 }
@@ -91,7 +91,7 @@ pub struct Promise {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Propose {
     /// The Paxos instance.
-    pub place: Place,
+    pub instance: PaxosInstance,
     /// The ballot.
     pub ballot: Ballot,
     /// The encoded mutation to apply.
@@ -100,9 +100,9 @@ pub struct Propose {
 
 /// A request to the partition's leader: a read, a conditional write or an outcome query.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ask {
+pub struct LeaderRequest {
     /// The Paxos instance.
-    pub place: Place,
+    pub instance: PaxosInstance,
     /// The request ID.
     pub id: RequestId,
     /// Whether the request may have been sent before, to this leader or another.
@@ -116,14 +116,14 @@ pub struct Ask {
     /// The local datacenter for that consistency level.
     pub datacenter: Bytes,
     /// The client's timeout, in microseconds.
-    pub patience: u64,
+    pub timeout_micros: u64,
     /// The operation to perform.
-    pub wish: Wish,
+    pub kind: RequestKind,
 }
 
 /// The operation that a leader is asked to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wish {
+pub enum RequestKind {
     /// A serial read with this encoded command. It reflects every request that has already been answered.
     Read(Bytes),
     /// A conditional write: execute the statements if all their conditions hold.
@@ -151,12 +151,12 @@ pub struct Statement {
     /// The keyspace for unqualified names.
     pub keyspace: Option<String>,
     /// One value for each bind marker.
-    pub values: Vec<Given>,
+    pub values: Vec<MarkerValue>,
 }
 
 /// The value of a bind marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Given {
+pub enum MarkerValue {
     /// Not set.
     Unset,
     /// CQL's null.
@@ -167,7 +167,7 @@ pub enum Given {
 
 /// Execution details that accompany the leader's answer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Told {
+pub struct RoundReport {
     /// The ballot of the round, if there was one.
     pub ballot: Option<Ballot>,
     /// Round trips between replicas.
@@ -189,16 +189,16 @@ pub struct Told {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     /// The write was applied on as many replicas as its consistency level requires.
-    Applied(Told),
+    Applied(RoundReport),
     /// The write was applied, but too few replicas have acknowledged it.
-    AppliedLate(Told),
+    AppliedLate(RoundReport),
     /// Nothing was written. Holds an encoded data reply: the rows of a read, or those on which the conditions were
     /// evaluated.
-    Shown(Bytes, Told),
+    Shown(Bytes, RoundReport),
     /// No majority was reached in time. The write was not applied and never will be.
-    Nothing(Told),
+    Nothing(RoundReport),
     /// The outcome is unknown: the write may have been applied, or may be applied later.
-    Unknown(Told),
+    Unknown(RoundReport),
     /// The outcome can no longer be determined.
     Forgotten,
     /// Nothing was done, because the request ID is too old or too new. The request may be retried with a new ID.
@@ -245,16 +245,16 @@ macro_rules! fields {
 }
 
 fields! {
-    Place { table, key, datacenter }
+    PaxosInstance { table, key, datacenter }
     RequestId { micros, unique }
     Ballot { micros, proposer }
     Entry { suffix, fragment }
-    Prepare { place, epoch, ballot, knows, requests, reads }
-    Promise { register, last, rows, fates, remembers_since }
-    Propose { place, ballot, mutation }
-    Ask { place, id, was_sent, may_move, epoch, level, datacenter, patience, wish }
+    Prepare { instance, epoch, ballot, knows, requests, reads }
+    Promise { paxos_state, last, rows, outcomes, remembers_since }
+    Propose { instance, ballot, mutation }
+    LeaderRequest { instance, id, was_sent, may_move, epoch, level, datacenter, timeout_micros, kind }
     Statement { prepared, text, keyspace, values }
-    Told { ballot, round_trips, contentions, received, block_for, hosts, steps }
+    RoundReport { ballot, round_trips, contentions, received, block_for, hosts, steps }
 }
 
 impl Field for u64 {
@@ -397,7 +397,7 @@ as_field! {
     TableId as Uuid: |table| table.0, |id| Some(Self(id));
     Epoch as u64: |epoch| epoch.0, |number| Some(Self(number));
     NowInSeconds as u32: |now| now.0, |secs| Some(Self(secs));
-    LwtOutcome as bool: |fate| *fate == Self::Applied, |is_applied| {
+    LwtOutcome as bool: |outcome| *outcome == Self::Applied, |is_applied| {
         Some(if is_applied { Self::Applied } else { Self::Refused })
     };
     ConsistencyLevel as u32: |level| u32::from(level.code()), |code| {
@@ -405,9 +405,10 @@ as_field! {
     };
 }
 
-/// Implements `Field` for enums, which are encoded as a tag followed by the variant's fields.
+/// Implements `Field` for enums, which are encoded as a tag followed by the variant's fields. The label names
+/// the enum in decoding errors.
 macro_rules! variants {
-    ($($name:ident { $($tag:literal $variant:ident $(($($held:ident),+))? $({$($field:ident),+})?,)* })*) => {$(
+    ($($name:ident $label:literal { $($tag:literal $variant:ident $(($($held:ident),+))? $({$($field:ident),+})?,)* })*) => {$(
         impl Field for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 match self {
@@ -420,8 +421,8 @@ macro_rules! variants {
             }
 
             fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-                let error = input.error(stringify!($name));
-                match input.byte(stringify!($name))? {
+                let error = input.error($label);
+                match input.byte($label)? {
                     $($tag => {
                         $($(let $held = Field::take(input, whole)?;)+)?
                         $($(let $field = Field::take(input, whole)?;)+)?
@@ -435,33 +436,33 @@ macro_rules! variants {
 }
 
 variants! {
-    Message {
-        1 Ask(ask),
+    Message "Message" {
+        1 Request(request),
         2 Prepare(prepare),
         3 Propose(propose),
     }
-    Reply {
+    Reply "Reply" {
         1 Answer(answer),
         2 Promise(promise),
-        3 Outbid(ballot),
+        3 Preempted(ballot),
         4 Accepted,
     }
-    Wish {
+    RequestKind "Wish" {
         1 Read(command),
         2 Write { now, now_millis, is_batch, statements },
         3 Settle,
     }
-    Given {
+    MarkerValue "Given" {
         0 Unset,
         1 Null,
         2 Value(value),
     }
-    Answer {
-        1 Applied(told),
-        2 AppliedLate(told),
-        3 Shown(rows, told),
-        4 Nothing(told),
-        5 Unknown(told),
+    Answer "Answer" {
+        1 Applied(report),
+        2 AppliedLate(report),
+        3 Shown(rows, report),
+        4 Nothing(report),
+        5 Unknown(report),
         6 Forgotten,
         7 RetryWithNewId,
         8 NotLeader(host),
@@ -529,13 +530,13 @@ impl Reply {
 
 /// A ticket lets a client query the outcome of a request. It is an opaque blob of the Paxos instance and the request
 /// ID.
-impl Place {
+impl PaxosInstance {
     /// Returns the ticket of a request in this Paxos instance.
     pub fn ticket(&self, request: RequestId) -> Bytes {
         encode(&(self.clone(), request))
     }
 
-    /// Reads [`Place::ticket`].
+    /// Reads [`PaxosInstance::ticket`].
     pub fn of_ticket(ticket: &Bytes) -> Result<(Self, RequestId), CorruptMessage> {
         decode(ticket)
     }
@@ -546,8 +547,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn place() -> Place {
-        Place {
+    fn instance() -> PaxosInstance {
+        PaxosInstance {
             table: TableId(Uuid::from_u128(1)),
             key: Bytes::from_static(b"key"),
             datacenter: Some(Bytes::from_static(b"dc1")),
@@ -574,35 +575,35 @@ mod tests {
             text: "UPDATE t SET v = ? WHERE k = ? IF v = ?".to_owned(),
             keyspace: Some("ks".to_owned()),
             values: vec![
-                Given::Unset,
-                Given::Null,
-                Given::Value(Bytes::from_static(b"v")),
+                MarkerValue::Unset,
+                MarkerValue::Null,
+                MarkerValue::Value(Bytes::from_static(b"v")),
             ],
         };
-        let ask = |wish| {
-            Message::Ask(Ask {
-                place: place(),
+        let ask = |kind| {
+            Message::Request(LeaderRequest {
+                instance: instance(),
                 id: id(),
                 was_sent: true,
                 may_move: false,
                 epoch: Epoch(9),
                 level: ConsistencyLevel::Quorum,
                 datacenter: Bytes::from_static(b"dc1"),
-                patience: 2_000_000,
-                wish,
+                timeout_micros: 2_000_000,
+                kind,
             })
         };
         vec![
-            ask(Wish::Read(Bytes::from_static(b"command"))),
-            ask(Wish::Write {
+            ask(RequestKind::Read(Bytes::from_static(b"command"))),
+            ask(RequestKind::Write {
                 now: NowInSeconds(5),
                 now_millis: -5,
                 is_batch: true,
                 statements: vec![statement],
             }),
-            ask(Wish::Settle),
+            ask(RequestKind::Settle),
             Message::Prepare(Prepare {
-                place: place(),
+                instance: instance(),
                 epoch: Epoch(7),
                 ballot: ballot(),
                 knows: Ballot::NONE,
@@ -610,7 +611,7 @@ mod tests {
                 reads: vec![Bytes::new()],
             }),
             Message::Propose(Propose {
-                place: place(),
+                instance: instance(),
                 ballot: ballot(),
                 mutation: Bytes::from_static(b"mutation"),
             }),
@@ -626,32 +627,32 @@ mod tests {
                 assert!(Message::decode(&bytes.slice(..end)).is_err());
             }
         }
-        let told = Told {
+        let report = RoundReport {
             ballot: Some(ballot()),
             round_trips: 2,
             hosts: vec![HostId(Uuid::nil())],
-            ..Told::default()
+            ..RoundReport::default()
         };
         let promise = Promise {
-            register: None,
+            paxos_state: None,
             last: vec![Entry {
                 suffix: Bytes::from_static(&[0x50]),
                 fragment: Bytes::new(),
             }],
             rows: vec![Bytes::new()],
-            fates: vec![None, Some(LwtOutcome::Refused)],
+            outcomes: vec![None, Some(LwtOutcome::Refused)],
             remembers_since: 8,
         };
         for reply in [
-            Reply::Answer(Answer::Shown(Bytes::from_static(b"rows"), told.clone())),
+            Reply::Answer(Answer::Shown(Bytes::from_static(b"rows"), report.clone())),
             Reply::Answer(Answer::Unavailable {
                 level: ConsistencyLevel::Serial,
                 required: 2,
                 alive: 1,
             }),
-            Reply::Answer(Answer::Unknown(told)),
+            Reply::Answer(Answer::Unknown(report)),
             Reply::Promise(promise),
-            Reply::Outbid(ballot()),
+            Reply::Preempted(ballot()),
             Reply::Accepted,
         ] {
             assert_eq!(Reply::decode(&reply.encode()), Ok(reply));
@@ -660,8 +661,8 @@ mod tests {
 
     #[test]
     fn ticket_round_trips() {
-        let ticket = place().ticket(id());
-        assert_eq!(Place::of_ticket(&ticket), Ok((place(), id())));
+        let ticket = instance().ticket(id());
+        assert_eq!(PaxosInstance::of_ticket(&ticket), Ok((instance(), id())));
     }
 
     proptest! {

@@ -1,4 +1,4 @@
-//! Per-partition Paxos state (a register) for LWTs. Changes to the partition are decided in sequence, each under
+//! Per-partition Paxos state for LWTs. Changes to the partition are decided in sequence, each under
 //! its own ballot.
 //!
 //! Acceptors accept changes to rows, not whole values. Every chosen change must therefore stay visible: either as
@@ -38,17 +38,17 @@ pub struct Promised(pub Ballot);
 
 /// A rejection, holding the ballot that preempted the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Outbid(pub Ballot);
+pub struct Preempted(pub Ballot);
 
 impl Promised {
     /// Handles a prepare; `accepted` is the ballot of the stored entry.
     ///
     /// # Errors
     /// Returns the ballot that a retry must exceed.
-    pub fn prepare(&mut self, accepted: Ballot, ballot: Ballot) -> Result<(), Outbid> {
+    pub fn prepare(&mut self, accepted: Ballot, ballot: Ballot) -> Result<(), Preempted> {
         let known = self.0.max(accepted);
         if ballot <= known {
-            return Err(Outbid(known));
+            return Err(Preempted(known));
         }
         self.0 = ballot; // RG1
         Ok(())
@@ -58,10 +58,10 @@ impl Promised {
     ///
     /// # Errors
     /// Returns the ballot that a retry must exceed.
-    pub fn propose(&mut self, accepted: Ballot, ballot: Ballot) -> Result<(), Outbid> {
+    pub fn propose(&mut self, accepted: Ballot, ballot: Ballot) -> Result<(), Preempted> {
         let known = self.0.max(accepted);
         if ballot < known || ballot == Ballot::NONE {
-            return Err(Outbid(known)); // RG2
+            return Err(Preempted(known)); // RG2
         }
         self.0 = ballot;
         Ok(())
@@ -126,15 +126,15 @@ mod tests {
     fn a_ballot_is_promised_once_and_only_above_all_others() {
         let mut promised = Promised(ballot(3));
         let mut prepare = |accepted, number| promised.prepare(ballot(accepted), ballot(number));
-        assert_eq!(prepare(0, 3), Err(Outbid(ballot(3))), "RG1");
+        assert_eq!(prepare(0, 3), Err(Preempted(ballot(3))), "RG1");
         assert_eq!(
             prepare(7, 5),
-            Err(Outbid(ballot(7))),
+            Err(Preempted(ballot(7))),
             "the entry came from elsewhere"
         );
         assert_eq!(
             (prepare(7, 8), prepare(7, 8)),
-            (Ok(()), Err(Outbid(ballot(8))))
+            (Ok(()), Err(Preempted(ballot(8))))
         );
     }
 
@@ -143,16 +143,16 @@ mod tests {
         let mut promised = Promised(ballot(4));
         let mut propose = |accepted, number| promised.propose(ballot(accepted), ballot(number));
         assert_eq!((propose(0, 4), propose(4, 4)), (Ok(()), Ok(())));
-        assert_eq!(propose(6, 5), Err(Outbid(ballot(6))), "RG2");
+        assert_eq!(propose(6, 5), Err(Preempted(ballot(6))), "RG2");
         assert_eq!(promised.prepare(ballot(4), ballot(9)), Ok(()));
         assert_eq!(
             promised.propose(ballot(4), ballot(4)),
-            Err(Outbid(ballot(9))),
+            Err(Preempted(ballot(9))),
             "RG2"
         );
         assert_eq!(
             Promised(Ballot::NONE).propose(Ballot::NONE, Ballot::NONE),
-            Err(Outbid(Ballot::NONE))
+            Err(Preempted(Ballot::NONE))
         );
     }
 

@@ -5,7 +5,7 @@
 //! proposer must see exactly the changes chosen before, and no chosen change may be lost. The check must also
 //! detect each injected bug.
 
-use crate::register::{CarriedChanges, Entry, Promised};
+use crate::partition::{CarriedChanges, Entry, Promised};
 use crate::tests::ballot;
 use quorate_types::Ballot;
 use std::collections::BTreeSet;
@@ -301,12 +301,16 @@ impl World {
             let last = chosen.iter().filter(|place| has(seen, place.1)).max();
             let prefix = sum(&mut chosen.iter().filter(|place| Some(*place) <= last));
             if proposal.is_all_decided && (seen != prefix || below & !seen != 0) {
-                return Some("a request was judged by something else than what was chosen before");
+                return Some(
+                    "a request was evaluated on something else than what was chosen before",
+                );
             }
             let own = chosen.iter().find(|place| place.1 == request);
             let before = sum(&mut chosen.iter().filter(|place| Some(*place) < own));
             if own.is_some() && seen != before {
-                return Some("a chosen request was judged by something else than what came before");
+                return Some(
+                    "a chosen request was evaluated on something else than what came before",
+                );
             }
         }
         for (one, other) in [(0, 1), (0, 2), (1, 2)] {
@@ -374,7 +378,7 @@ fn search(rules: &Rules<'_>, copies: u8) -> Result<usize, &'static str> {
 const LEADERS: [&[usize]; 5] = [&[0, 0, 0], &[0, 0, 1], &[0, 1, 0], &[0, 1, 1], &[0, 1, 2]];
 
 #[test]
-fn register_never_loses_or_invents_changes() {
+fn partition_never_loses_or_invents_changes() {
     let three = LEADERS.map(|leaders| (leaders, 2));
     let four: [(&[usize], u8); 2] = [(&[0, 1, 0, 2], 0), (&[0, 0, 1, 1], 0)];
     let mut worlds = 0;

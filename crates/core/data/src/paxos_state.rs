@@ -1,10 +1,10 @@
-//! The per-partition Paxos state of lightweight transactions (LWTs), also called the register: the last accepted
+//! The per-partition Paxos state of lightweight transactions (LWTs): the last accepted
 //! proposal and the outcomes of its requests.
 //!
 //! This module defines the encoding (`docs/formats/register.md`) and converts a `Proposal` into a mutation. An
 //! undecided proposal is stored inside the Paxos state, where reads do not see it. A decided proposal is one mutation
 //! with the rows followed by the Paxos state. The store merges Paxos state like any row: the larger ballot wins, and
-//! for equal ballots the decided version wins. The rules for accepting a proposal are in `quorate_paxos::register`.
+//! for equal ballots the decided version wins. The rules for accepting a proposal are in `quorate_paxos::partition`.
 //!
 //! # Invariants
 //!
@@ -13,8 +13,8 @@
 mod message;
 
 pub use message::{
-    Answer, Ask, CorruptMessage, Given, Message, Place, Prepare, Promise, Propose, Reply,
-    Statement, Told, Wish,
+    Answer, CorruptMessage, LeaderRequest, MarkerValue, Message, PaxosInstance, Prepare, Promise,
+    Propose, Reply, RequestKind, RoundReport, Statement,
 };
 
 use crate::fragment::reader::{ByteReader, DecodeError};
@@ -49,11 +49,11 @@ impl fmt::Display for RequestId {
 
 /// Derives a request's UUID from the client's idempotency key and the statements, so that the same key with other
 /// statements is a different request. The result does not depend on how the statements were prepared.
-pub fn request_uuid(name: Uuid, place: &Place, statements: &[Statement]) -> Uuid {
+pub fn request_uuid(name: Uuid, instance: &PaxosInstance, statements: &[Statement]) -> Uuid {
     let mut content = Vec::new();
     name.put(&mut content);
-    place.table.put(&mut content);
-    place.key.put(&mut content);
+    instance.table.put(&mut content);
+    instance.key.put(&mut content);
     for statement in statements {
         statement.text.put(&mut content);
         statement.values.put(&mut content);
@@ -81,7 +81,7 @@ pub struct Accepted {
     /// Whether a majority has accepted it: its rows are applied.
     pub is_decided: bool,
     /// The requests that were evaluated under this ballot.
-    pub judged: LwtOutcomes,
+    pub evaluated: LwtOutcomes,
     /// The requests that were carried over from earlier ballots.
     pub carried: LwtOutcomes,
     /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
@@ -90,9 +90,11 @@ pub struct Accepted {
 
 impl Accepted {
     /// Returns the outcome that the proposal records for a request.
-    pub fn fate_of(&self, request: RequestId) -> Option<LwtOutcome> {
-        let mut fates = self.judged.iter().chain(&self.carried);
-        fates.find(|(id, _)| *id == request).map(|(_, fate)| *fate)
+    pub fn outcome_of(&self, request: RequestId) -> Option<LwtOutcome> {
+        let mut outcomes = self.evaluated.iter().chain(&self.carried);
+        outcomes
+            .find(|(id, _)| *id == request)
+            .map(|(_, outcome)| *outcome)
     }
 
     fn value(&self) -> Bytes {
@@ -101,7 +103,7 @@ impl Accepted {
         self.ballot.proposer.put(&mut out);
         // The greater value wins a merge, so for equal ballots the decided version is kept.
         self.is_decided.put(&mut out);
-        self.judged.put(&mut out);
+        self.evaluated.put(&mut out);
         self.carried.put(&mut out);
         self.entries.put(&mut out);
         out.into()
@@ -116,7 +118,7 @@ impl Accepted {
                 proposer: Field::take(input, value)?,
             },
             is_decided: Field::take(input, value)?,
-            judged: Field::take(input, value)?,
+            evaluated: Field::take(input, value)?,
             carried: Field::take(input, value)?,
             entries: Field::take(input, value)?,
         };
@@ -127,14 +129,14 @@ impl Accepted {
 
 /// The stored Paxos state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Register {
+pub struct PaxosState {
     /// The last accepted proposal.
     pub accepted: Option<Accepted>,
     /// The durable promise. No ballot at or below it may be promised, regardless of other state.
     pub promised: Ballot,
 }
 
-impl Register {
+impl PaxosState {
     /// The state of a partition without any accepted proposal.
     pub const NEW: Self = Self {
         accepted: None,
@@ -143,7 +145,7 @@ impl Register {
 
     /// Decodes the Paxos state from its fragment. Each datacenter may have a separate state.
     pub fn read(fragment: &Bytes, datacenter: Option<&Bytes>) -> Result<Self, CorruptFragment> {
-        let mut register = Self::NEW;
+        let mut paxos_state = Self::NEW;
         for cell in Row::decode_shared(fragment)?.cells {
             let CellState::Live(value) = &cell.state else {
                 continue;
@@ -157,13 +159,13 @@ impl Register {
                 what: error.what,
             };
             if cell.column == ACCEPTED {
-                register.accepted = Some(Accepted::read(micros, value).map_err(corrupt)?);
+                paxos_state.accepted = Some(Accepted::read(micros, value).map_err(corrupt)?);
             } else {
                 let proposer = Field::take(&mut ByteReader::new(value), value).map_err(corrupt)?;
-                register.promised = Ballot { micros, proposer };
+                paxos_state.promised = Ballot { micros, proposer };
             }
         }
-        Ok(register)
+        Ok(paxos_state)
     }
 
     /// Returns the ballot of the last accepted proposal.
@@ -202,7 +204,7 @@ pub struct Proposal {
     /// The datacenter for `LOCAL_SERIAL`, or `None` for the Paxos state that all replicas share.
     pub datacenter: Option<Bytes>,
     /// The requests that were evaluated under this ballot.
-    pub judged: LwtOutcomes,
+    pub evaluated: LwtOutcomes,
     /// The requests that were carried over from earlier ballots.
     pub carried: LwtOutcomes,
     /// The rows to write, without the Paxos state.
@@ -212,7 +214,7 @@ pub struct Proposal {
 impl Proposal {
     /// Returns the mutation that stores the proposal as accepted but undecided. It writes only the Paxos state.
     pub fn undecided(&self) -> Mutation {
-        self.with_register(false, Vec::new(), self.rows.entries.clone())
+        self.with_paxos_state(false, Vec::new(), self.rows.entries.clone())
     }
 
     /// Returns the mutation that commits the proposal after a majority has accepted it: the rows, and Paxos state that
@@ -222,14 +224,19 @@ impl Proposal {
             suffix: entry.suffix.clone(),
             fragment: Bytes::new(),
         });
-        self.with_register(true, self.rows.entries.clone(), names.collect())
+        self.with_paxos_state(true, self.rows.entries.clone(), names.collect())
     }
 
-    fn with_register(&self, is_decided: bool, rows: Vec<Entry>, entries: Vec<Entry>) -> Mutation {
+    fn with_paxos_state(
+        &self,
+        is_decided: bool,
+        rows: Vec<Entry>,
+        entries: Vec<Entry>,
+    ) -> Mutation {
         let accepted = Accepted {
             ballot: self.ballot,
             is_decided,
-            judged: self.judged.clone(),
+            evaluated: self.evaluated.clone(),
             carried: self.carried.clone(),
             entries,
         };
@@ -251,14 +258,14 @@ impl Proposal {
 
 /// Returns the outcomes that become final when the mutation is applied.
 pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
-    let Some(register) = mutation
+    let Some(paxos_state) = mutation
         .entries
         .last()
         .filter(|_| mutation.has_paxos_state())
     else {
         return Vec::new();
     };
-    let cells = Row::decode_shared(&register.fragment).map(|row| row.cells);
+    let cells = Row::decode_shared(&paxos_state.fragment).map(|row| row.cells);
     let decided = cells.unwrap_or_default().into_iter().filter_map(|cell| {
         let CellState::Live(value) = &cell.state else {
             return None;
@@ -266,8 +273,9 @@ pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
         let accepted = (cell.column == ACCEPTED).then(|| Accepted::read(0, value).ok())??;
         accepted.is_decided.then_some(accepted)
     });
-    let fates = decided.flat_map(|accepted| accepted.judged.into_iter().chain(accepted.carried));
-    fates.collect()
+    let outcomes =
+        decided.flat_map(|accepted| accepted.evaluated.into_iter().chain(accepted.carried));
+    outcomes.collect()
 }
 
 #[cfg(test)]
@@ -309,7 +317,7 @@ mod tests {
         Proposal {
             ballot: ballot(micros),
             datacenter: datacenter.map(|name| Bytes::from_static(name.as_bytes())),
-            judged: vec![(id, LwtOutcome::Applied)],
+            evaluated: vec![(id, LwtOutcome::Applied)],
             carried: Vec::new(),
             rows,
         }
@@ -323,18 +331,18 @@ mod tests {
             ("undecided", proposal.undecided()),
             ("decided", proposal.decided()),
         ] {
-            let bytes = register(&mutation);
+            let bytes = paxos_state(&mutation);
             assert_eq!(bytes, &example(format, name), "{name}: {:02x?}", &bytes[..]);
         }
     }
 
-    fn register(mutation: &Mutation) -> &Bytes {
+    fn paxos_state(mutation: &Mutation) -> &Bytes {
         assert!(mutation.has_paxos_state());
         &mutation.entries.last().unwrap().fragment
     }
 
     fn merged(a: &Mutation, b: &Mutation) -> Bytes {
-        merge_or_quarantine(Some(register(a)), std::iter::once(&register(b)[..])).into()
+        merge_or_quarantine(Some(paxos_state(a)), std::iter::once(&paxos_state(b)[..])).into()
     }
 
     #[test]
@@ -343,13 +351,13 @@ mod tests {
         for (mutation, is_decided) in [(proposal.undecided(), false), (proposal.decided(), true)] {
             assert_eq!(Mutation::decode(mutation.encode()), Ok(mutation.clone()));
             assert_eq!(mutation.entries.len(), 1 + usize::from(is_decided));
-            let read = Register::read(register(&mutation), None).unwrap();
+            let read = PaxosState::read(paxos_state(&mutation), None).unwrap();
             let accepted = read.accepted.unwrap();
             assert_eq!(
                 (accepted.ballot, accepted.is_decided),
                 (ballot(50), is_decided)
             );
-            assert_eq!(accepted.judged, proposal.judged);
+            assert_eq!(accepted.evaluated, proposal.evaluated);
             let fragment = &accepted.entries[0].fragment;
             assert_eq!(fragment.is_empty(), is_decided);
             assert_eq!(outcomes_in(&mutation).len(), usize::from(is_decided));
@@ -362,7 +370,7 @@ mod tests {
         let kept = |a: &Mutation, b: &Mutation| {
             let merged = merged(a, b);
             assert_eq!(merged, self::merged(b, a));
-            let accepted = Register::read(&merged, None).unwrap().accepted.unwrap();
+            let accepted = PaxosState::read(&merged, None).unwrap().accepted.unwrap();
             (accepted.ballot.micros, accepted.is_decided)
         };
         assert_eq!(kept(&old.decided(), &new.undecided()), (60, false));
@@ -375,8 +383,8 @@ mod tests {
         let merged = merged(&all.decided(), &own.undecided());
         let read = |datacenter: Option<&'static str>| {
             let datacenter = datacenter.map(|name| Bytes::from_static(name.as_bytes()));
-            let register = Register::read(&merged, datacenter.as_ref()).unwrap();
-            register.accepted_ballot().micros
+            let paxos_state = PaxosState::read(&merged, datacenter.as_ref()).unwrap();
+            paxos_state.accepted_ballot().micros
         };
         assert_eq!(
             (read(None), read(Some("dc1")), read(Some("dc2"))),
@@ -388,9 +396,9 @@ mod tests {
     fn promise_is_stored_alongside_accepted_proposal() {
         let mut mutation = proposal(50, None).decided();
         write_promise(&mut mutation, None, ballot(99));
-        let register = Register::read(register(&mutation), None).unwrap();
+        let paxos_state = PaxosState::read(paxos_state(&mutation), None).unwrap();
         assert_eq!(
-            (register.accepted_ballot(), register.promised),
+            (paxos_state.accepted_ballot(), paxos_state.promised),
             (ballot(50), ballot(99))
         );
     }
