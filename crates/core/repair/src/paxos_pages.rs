@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::testing::{TABLE, host, range};
     use quorate_data::PartitionData;
-    use quorate_data::register::write_promise;
+    use quorate_data::paxos_state::write_promise;
     use quorate_types::Ballot;
 
     fn promise(key: &Bytes, micros: u16) -> PartitionData {

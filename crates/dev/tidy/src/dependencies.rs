@@ -43,7 +43,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-paxos", &["quorate-types", "quorate-random"]),
     ("quorate-gossip", &["quorate-types", "quorate-random"]),
     (
-        "quorate-coordinator",
+        "quorate-lwt",
         &[
             "quorate-types",
             "quorate-data",
@@ -59,6 +59,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-cluster",
             "quorate-engine",
         ],
+    ),
+    (
+        "quorate-coordinator",
+        &["quorate-types", "quorate-data", "quorate-cluster"],
     ),
     ("quorate-cql", &["quorate-types"]),
     (

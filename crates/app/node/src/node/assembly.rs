@@ -101,7 +101,7 @@ impl<W: World> Services<W> {
         let base = BaseServices::new(
             &context,
             log,
-            stored.registers,
+            stored.acceptor,
             stored.repair_state,
             stored.peer_progress,
             &counters,

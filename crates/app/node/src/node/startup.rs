@@ -336,7 +336,7 @@ impl<W: World> Node<W> {
         let stored = StoredState {
             fence: fence?,
             counters: Counters::open(&world).await?,
-            registers: Acceptor::open(&world).map_err(replica_error)?,
+            acceptor: Acceptor::open(&world).map_err(replica_error)?,
             repair_state: RepairState::load(&world, config.purge_delay).map_err(replica_error)?,
             peer_progress: PeerProgress::load(&world),
         };

@@ -321,7 +321,7 @@ impl<W: World> Recovery<W> {
     async fn persist_recovery(&self, attempt: u64) -> Result<(), StorageError> {
         let (service, replica) = (&self.service, self.service.replica());
         service.engine().flush(None).await?;
-        replica.registers().assume_lost_promises(replica).await?;
+        replica.acceptor().assume_lost_promises(replica).await?;
         let generation = service
             .generation_of(service.me())
             .unwrap_or(Generation::NONE);

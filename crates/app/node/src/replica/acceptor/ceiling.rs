@@ -3,6 +3,7 @@
 
 use super::unix_micros;
 use crate::World;
+use crate::context::world::BlobError;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +14,17 @@ const AHEAD_MICROS: u64 = 2_000_000;
 /// The remaining margin, in microseconds, below which the bound is raised in the background.
 const LEFT_MICROS_MIN: u64 = 1_000_000;
 
+/// A failure to read or write the upper bound on promised ballots.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CeilingError {
+    /// The file cannot be read or written.
+    #[error(transparent)]
+    Blob(#[from] BlobError),
+    /// The file does not contain a bound.
+    #[error("the file {BLOB} is corrupt")]
+    Corrupt,
+}
+
 /// The durable upper bound on promised ballots.
 #[derive(Debug)]
 pub(super) struct Ceiling {
@@ -20,25 +32,25 @@ pub(super) struct Ceiling {
     known: AtomicU64,
     at_start: u64,
     /// Held while the blob is written.
-    turn: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
 }
 
 impl Ceiling {
     /// Ballots that are further ahead of the clock than this are stored in their partition instead.
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
-    pub(super) fn open<W: World>(world: &W) -> Result<Self, String> {
-        let known = match world.load_blob(BLOB).map_err(|error| error.to_string())? {
+    pub(super) fn open<W: World>(world: &W) -> Result<Self, CeilingError> {
+        let known = match world.load_blob(BLOB)? {
             None => 0,
             Some(bytes) => {
                 let micros = <[u8; 8]>::try_from(&bytes[..]);
-                u64::from_be_bytes(micros.map_err(|_| format!("the file {BLOB} is corrupt"))?)
+                u64::from_be_bytes(micros.map_err(|_| CeilingError::Corrupt)?)
             }
         };
         Ok(Self {
             known: AtomicU64::new(known),
             at_start: known,
-            turn: tokio::sync::Mutex::new(()),
+            write_lock: tokio::sync::Mutex::new(()),
         })
     }
 
@@ -61,18 +73,19 @@ impl Ceiling {
         &self,
         replica: &LocalReplica<W>,
         micros: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), CeilingError> {
         if micros.saturating_add(LEFT_MICROS_MIN) <= self.known() {
             return Ok(());
         }
         if micros > self.known() {
             return self.raise(replica, micros).await;
         }
-        if self.turn.try_lock().is_ok() {
+        if self.write_lock.try_lock().is_ok() {
             let replica = replica.clone();
             replica.world().clone().spawn(async move {
-                let ceiling = &replica.inner().registers.ceiling;
-                if let Err(why) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
+                let ceiling = &replica.inner().acceptor.ceiling;
+                if let Err(error) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
+                    let why = error.to_string();
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
                 }
             });
@@ -80,8 +93,12 @@ impl Ceiling {
         Ok(())
     }
 
-    async fn raise<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> Result<(), String> {
-        let _turn = self.turn.lock().await;
+    async fn raise<W: World>(
+        &self,
+        replica: &LocalReplica<W>,
+        micros: u64,
+    ) -> Result<(), CeilingError> {
+        let _guard = self.write_lock.lock().await;
         if micros <= self.known() {
             return Ok(());
         }
@@ -89,11 +106,7 @@ impl Ceiling {
             .max(unix_micros(replica))
             .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
-        replica
-            .world()
-            .persist_blob(BLOB, bytes)
-            .await
-            .map_err(|error| error.to_string())?;
+        replica.world().persist_blob(BLOB, bytes).await?;
         self.known.store(next, Ordering::Release);
         Ok(())
     }

@@ -338,7 +338,7 @@ impl<W: World> RepairSession<'_, W> {
         after: Option<Position>,
         partitions: u32,
     ) -> Result<PaxosPage, PeerFailure> {
-        let mut command = self.command(ReadTarget::Registers(range));
+        let mut command = self.command(ReadTarget::PaxosStates(range));
         command.after = after;
         command.limits.rows = partitions;
         self.read(&command).await.map(PaxosPage::new)

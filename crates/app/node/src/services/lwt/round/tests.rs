@@ -2,8 +2,10 @@
 
 use super::*;
 use crate::testing::{Faults, host, with_nodes};
-use quorate_coordinator::conditional::Promised;
-use quorate_data::register::{Accepted, LwtOutcome, Register};
+use bytes::Bytes;
+use quorate_data::paxos_state::{Accepted, LwtOutcome, PaxosState};
+use quorate_lwt::ReplicaPromise;
+use quorate_types::Ballot;
 use uuid::Uuid;
 
 /// Otherwise no round would finish while the nearest replica cannot write.
@@ -12,12 +14,12 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, 86_400).id;
         let key = Bytes::copy_from_slice(&1_i32.to_be_bytes());
-        let place = Place {
+        let instance = PaxosInstance {
             table,
             key,
             datacenter: None,
         };
-        let fate = |micros| {
+        let outcome = |micros| {
             let unique = Uuid::nil();
             (RequestId { micros, unique }, LwtOutcome::Applied)
         };
@@ -27,23 +29,23 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 proposer: host(1),
             },
             is_decided: true,
-            judged: (0..5_000).map(fate).collect(),
+            evaluated: (0..5_000).map(outcome).collect(),
             carried: Vec::new(),
             entries: Vec::new(),
         };
-        let promised = |number, accepted| Promised {
+        let promised = |number, accepted| ReplicaPromise {
             host: host(number),
-            register: Register {
+            paxos_state: PaxosState {
                 accepted,
                 promised: Ballot::NONE,
             },
             last: Vec::new(),
             rows: Vec::new(),
-            fates: Vec::new(),
+            outcomes: Vec::new(),
             remembers_since: 0,
         };
         for laggard in [2, 3] {
-            let mut rounds = Rounds::new(cluster.node(1).lwt().clone(), place.clone());
+            let mut rounds = Rounds::new(cluster.node(1).lwt().clone(), instance.clone());
             let promises = [promised(1, Some(last.clone())), promised(laggard, None)];
             let node = cluster.node(laggard);
             let engine = node.engine();
@@ -66,7 +68,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 panic!("its disk is full: {carried:?}")
             };
             assert_eq!(hosts, [host(laggard)]);
-            rounds.behind = hosts.into_iter().collect();
+            rounds.state.on_error(RoundError::Behind(hosts), 1);
             let asked = rounds.round_context().unwrap().others;
             assert_eq!(asked.last(), Some(&host(laggard)));
             set_full(false);
@@ -79,7 +81,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 )
                 .await;
             assert!(matches!(carried, Err(RoundError::Changed)), "{carried:?}");
-            assert_eq!(engine.count(table), 1, "the register");
+            assert_eq!(engine.count(table), 1, "the Paxos state");
         }
     });
 }
