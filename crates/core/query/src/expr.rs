@@ -172,26 +172,7 @@ impl Expr {
                 function,
                 name,
                 arguments,
-            } => {
-                let arguments = arguments
-                    .iter()
-                    .map(
-                        |argument| match argument.evaluate(scope, row, aggregates)? {
-                            Bound::Value(bytes) => Ok(Some(bytes)),
-                            Bound::Null => Ok(None),
-                            Bound::Unset => Err(invalid(format!(
-                                "Invalid unset value for argument in call to function {name}"
-                            ))),
-                        },
-                    )
-                    .collect::<Result<Vec<_>, _>>()?;
-                match function {
-                    Function::User(routine) => {
-                        Runner::required(scope.runner.as_deref_mut())?.call(routine, &arguments)?
-                    }
-                    native => native.call(name, &arguments, scope.now_millis, scope.ids)?,
-                }
-            }
+            } => Self::call(function, name, arguments, scope, row, aggregates)?,
             Self::Cast { of, target } => match of.expr.value(scope, row, aggregates)? {
                 Some(wire) => Some(cast(of.scalar()?, *target, &wire).map_err(of_value)?),
                 None => None,
@@ -238,24 +219,64 @@ impl Expr {
                     _ => None,
                 }
             }
-            Self::Slice { of, bounds } => {
-                let Some(whole) = of.expr.value(scope, row, aggregates)? else {
-                    return Ok(Bound::Null);
-                };
-                let mut bound = |bound: &Option<Self>| match bound {
-                    Some(bound) => bound.value(scope, row, aggregates),
-                    None => Ok(None),
-                };
-                let (first, last) = (bound(&bounds.0)?, bound(&bounds.1)?);
-                let parts = slice(&of.cql_type, &whole, first.as_ref(), last.as_ref())?;
-                // An empty slice of a non-frozen collection is null; that of a frozen one is an empty
-                // collection.
-                let is_null = parts.is_empty() && of.cql_type.is_multi_cell();
-                (!is_null).then(|| encode_parts(&of.cql_type, &parts))
-            }
+            Self::Slice { of, bounds } => Self::slice_of(of, bounds, scope, row, aggregates)?,
             Self::Aggregate(index) => aggregates.get(*index).cloned().flatten(),
         };
         Ok(value.into())
+    }
+
+    /// Evaluates the arguments of a function, and calls it.
+    #[inline]
+    fn call(
+        function: &Function,
+        name: &str,
+        arguments: &[Self],
+        scope: &mut Scope<'_>,
+        row: &RowValues,
+        aggregates: &[Option<Bytes>],
+    ) -> Result<Option<Bytes>, RequestError> {
+        let arguments = arguments
+            .iter()
+            .map(
+                |argument| match argument.evaluate(scope, row, aggregates)? {
+                    Bound::Value(bytes) => Ok(Some(bytes)),
+                    Bound::Null => Ok(None),
+                    Bound::Unset => Err(invalid(format!(
+                        "Invalid unset value for argument in call to function {name}"
+                    ))),
+                },
+            )
+            .collect::<Result<Vec<_>, _>>()?;
+        match function {
+            Function::User(routine) => {
+                Runner::required(scope.runner.as_deref_mut())?.call(routine, &arguments)
+            }
+            native => native.call(name, &arguments, scope.now_millis, scope.ids),
+        }
+    }
+
+    /// Evaluates a slice of the collection `of`. A missing bound leaves that end open.
+    #[inline]
+    fn slice_of(
+        of: &Typed,
+        bounds: &(Option<Self>, Option<Self>),
+        scope: &mut Scope<'_>,
+        row: &RowValues,
+        aggregates: &[Option<Bytes>],
+    ) -> Result<Option<Bytes>, RequestError> {
+        let Some(whole) = of.expr.value(scope, row, aggregates)? else {
+            return Ok(None);
+        };
+        let mut bound = |bound: &Option<Self>| match bound {
+            Some(bound) => bound.value(scope, row, aggregates),
+            None => Ok(None),
+        };
+        let (first, last) = (bound(&bounds.0)?, bound(&bounds.1)?);
+        let parts = slice(&of.cql_type, &whole, first.as_ref(), last.as_ref())?;
+        // An empty slice of a non-frozen collection is null; that of a frozen one is an empty
+        // collection.
+        let is_null = parts.is_empty() && of.cql_type.is_multi_cell();
+        Ok((!is_null).then(|| encode_parts(&of.cql_type, &parts)))
     }
 
     /// Like [`Self::evaluate`], for a subexpression, where unset is an error.

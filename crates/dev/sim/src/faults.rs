@@ -105,15 +105,7 @@ impl Nemesis {
             }
             FaultKind::Split => {
                 let left: Vec<bool> = cluster.indices().map(|_| rng.chance(0.5)).collect();
-                let side = |node: NodeIndex| left.get(node).copied();
-                let every = cluster
-                    .indices()
-                    .flat_map(|from| cluster.indices().map(move |to| (from, to)));
-                self.cut(
-                    every
-                        .filter(|(from, to)| side(*from) != side(*to))
-                        .collect(),
-                )
+                self.partition(|node| left.get(node).copied())
             }
             FaultKind::Weather => {
                 let weather = Weather::stormy(rng);
@@ -139,8 +131,7 @@ impl Nemesis {
                     slowness,
                     ..cluster.plan().disk
                 };
-                cluster.set_disk_profile(node, profile);
-                Undo::Disk(node)
+                self.degrade_disk(node, profile)
             }
             FaultKind::StalledDisk => {
                 cluster.executor().note(format_args!("n{node} disk stalls"));
@@ -148,21 +139,11 @@ impl Nemesis {
                     is_stalled: true,
                     ..cluster.plan().disk
                 };
-                cluster.set_disk_profile(node, profile);
-                Undo::Disk(node)
+                self.degrade_disk(node, profile)
             }
             FaultKind::IsolateDatacenter => {
-                let is_inside = |other| {
-                    cluster.plan().datacenter_of(other) == cluster.plan().datacenter_of(node)
-                };
-                let every = cluster
-                    .indices()
-                    .flat_map(|from| cluster.indices().map(move |to| (from, to)));
-                self.cut(
-                    every
-                        .filter(|(from, to)| is_inside(*from) != is_inside(*to))
-                        .collect(),
-                )
+                let plan = cluster.plan();
+                self.partition(|other| plan.datacenter_of(other) == plan.datacenter_of(node))
             }
             FaultKind::FullDisk => {
                 cluster
@@ -172,10 +153,27 @@ impl Nemesis {
                     is_full: true,
                     ..cluster.plan().disk
                 };
-                cluster.set_disk_profile(node, profile);
-                Undo::Disk(node)
+                self.degrade_disk(node, profile)
             }
         }
+    }
+
+    /// Cuts every link between two nodes that are on different sides.
+    fn partition<S: PartialEq>(&self, side: impl Fn(NodeIndex) -> S) -> Undo {
+        let cluster = &self.cluster;
+        let links = cluster
+            .indices()
+            .flat_map(|from| cluster.indices().map(move |to| (from, to)));
+        self.cut(
+            links
+                .filter(|(from, to)| side(*from) != side(*to))
+                .collect(),
+        )
+    }
+
+    fn degrade_disk(&self, node: NodeIndex, profile: DiskProfile) -> Undo {
+        self.cluster.set_disk_profile(node, profile);
+        Undo::Disk(node)
     }
 
     fn cut(&self, links: Vec<(NodeIndex, NodeIndex)>) -> Undo {

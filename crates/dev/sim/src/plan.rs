@@ -221,9 +221,6 @@ impl Plan {
             .into_iter()
             .filter(|_| rng.chance(0.5))
             .collect();
-        let millis = |rng: &mut Rng, low: u64, high: u64| {
-            Duration::from_millis(rng.log_uniform(low as f64, high as f64) as u64)
-        };
         let plan = Self {
             seed,
             nodes: nodes + late.unwrap_or(0),
@@ -255,22 +252,10 @@ impl Plan {
                 * Rng::stream(seed, "counters", 0).unit(),
             write_share: 0.35 + 0.4 * rng.unit(),
             ledger_share: 0.4 * rng.unit(),
-            delete_share: if rng.chance(0.3) {
-                0.0
-            } else {
-                0.4 * rng.unit()
-            },
-            batch_share: if rng.chance(0.4) {
-                0.0
-            } else {
-                0.3 * rng.unit()
-            },
+            delete_share: optional_share(rng, 0.3, 0.4),
+            batch_share: optional_share(rng, 0.4, 0.3),
             client_timestamp_share: if rng.chance(0.3) { 0.0 } else { rng.unit() },
-            hang_up_share: if rng.chance(0.5) {
-                0.0
-            } else {
-                0.15 * rng.unit()
-            },
+            hang_up_share: optional_share(rng, 0.5, 0.15),
             write_levels: write_levels(rng),
             read_levels: read_levels(rng),
             truncations: Rng::stream(seed, "truncations", 0).chance(0.5),
@@ -285,45 +270,34 @@ impl Plan {
             request_timeout: millis(rng, 500, 2_500),
             hint_interval: millis(rng, 500, 3_000),
             sweep_interval: millis(rng, 2_000, 20_000),
-            repair_interval: {
-                let mut rng = Rng::stream(seed, "repairs", 0);
-                let repairs = rng.chance(0.2);
-                repairs.then(|| millis(&mut rng, 1_000, 20_000))
-            },
+            repair_interval: repair_interval(&mut Rng::stream(seed, "repairs", 0)),
             gc_grace: Duration::from_hours(240),
             hint_window: Duration::from_hours(3),
-            disk: DiskProfile {
-                sync_micros: rng.log_uniform(100.0, 5_000.0),
-                read_micros: rng.log_uniform(20.0, 2_000.0),
-                hiccup_chance: if rng.chance(0.5) {
-                    0.0
-                } else {
-                    rng.log_uniform(0.001, 0.02)
-                },
-                hiccup_micros_max: rng.log_uniform(10_000.0, 1_500_000.0) as u64,
-                slowness: 1.0,
-                is_full: false,
-                is_stalled: false,
-            },
+            disk: disk_profile(rng),
             // A node with an empty disk needs another seed to learn that a cluster exists.
             seeds: rng.between(if loses_disk { 2 } else { 1 }, 3) as usize,
             disaster,
         };
-        if disaster == Some(Disaster::LongAbsence) {
-            let mut plan = plan.with_short_memory();
+        plan.with_retention()
+    }
+
+    /// Shortens the retention of tombstones and hints for a long absence, and for some other seeds.
+    fn with_retention(self) -> Self {
+        if self.disaster == Some(Disaster::LongAbsence) {
+            let mut plan = self.with_short_memory();
             // Reverting these faults would restart the absent node.
             let starts = [FaultKind::Crash, FaultKind::CrashAll];
             plan.faults.retain(|kind| !starts.contains(kind));
             plan
-        } else if matches!(disaster, None | Some(Disaster::WrongClock))
-            && Rng::stream(seed, "memory", 0).chance(0.4)
+        } else if matches!(self.disaster, None | Some(Disaster::WrongClock))
+            && Rng::stream(self.seed, "memory", 0).chance(0.4)
         {
-            let mut plan = plan.with_short_memory();
+            let mut plan = self.with_short_memory();
             // Without hints, only repair delivers missed writes.
             plan.hint_window = Duration::ZERO;
             plan
         } else {
-            plan
+            self
         }
     }
 
@@ -377,6 +351,40 @@ impl Plan {
         self.ledger_share = self.ledger_share.max(0.5);
         self.delete_share = self.delete_share.max(0.4);
         self
+    }
+}
+
+/// Draws a duration between `low` and `high` milliseconds, uniformly on a logarithmic scale.
+fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
+    Duration::from_millis(rng.log_uniform(low as f64, high as f64) as u64)
+}
+
+/// Draws a share of requests: zero with probability `zero_chance`, and otherwise up to `max`.
+fn optional_share(rng: &mut Rng, zero_chance: f64, max: f64) -> f64 {
+    if rng.chance(zero_chance) {
+        0.0
+    } else {
+        max * rng.unit()
+    }
+}
+
+fn repair_interval(rng: &mut Rng) -> Option<Duration> {
+    rng.chance(0.2).then(|| millis(rng, 1_000, 20_000))
+}
+
+fn disk_profile(rng: &mut Rng) -> DiskProfile {
+    DiskProfile {
+        sync_micros: rng.log_uniform(100.0, 5_000.0),
+        read_micros: rng.log_uniform(20.0, 2_000.0),
+        hiccup_chance: if rng.chance(0.5) {
+            0.0
+        } else {
+            rng.log_uniform(0.001, 0.02)
+        },
+        hiccup_micros_max: rng.log_uniform(10_000.0, 1_500_000.0) as u64,
+        slowness: 1.0,
+        is_full: false,
+        is_stalled: false,
     }
 }
 

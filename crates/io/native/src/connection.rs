@@ -83,8 +83,7 @@ pub(crate) async fn run<F: Frontend>(
     shared: &Arc<Shared<F>>,
 ) -> io::Result<()> {
     let mut connection = Connection::new(Arc::new(session), visitor.clone(), Arc::clone(shared));
-    let known: Weak<Session> = Arc::downgrade(&connection.session);
-    shared.frontend.track_connection(known);
+    connection.track();
     let mut events = shared.events.subscribe();
     let mut stops = shared.stops.clone();
     let mut stops_later = stops.clone();
@@ -98,35 +97,15 @@ pub(crate) async fn run<F: Frontend>(
     });
     let mut executor = Executor::new();
     let mut arrived = VecDeque::new();
-    let handshake = tokio::time::sleep(LOGIN_TIMEOUT);
-    let mut deadline = pin!(handshake);
+    let mut deadline = pin!(tokio::time::sleep(LOGIN_TIMEOUT));
     let mut sending = Sending::default();
     let outcome: io::Result<()> = async {
         loop {
             let was_ready = connection.phase == Phase::Ready;
             // Release the memory of the bytes that were sent.
             connection.outgoing.count();
-            if connection.has_due(executor.len()) {
-                arrived.extend(connection.take_next(executor.len()));
-            }
-            for _ in 0..READS_MAX {
-                while connection.may_begin(executor.len() + arrived.len())
-                    && let Some(request) = connection.take_next(executor.len() + arrived.len())
-                {
-                    arrived.push_back(request);
-                }
-                let is_late = connection.throws_on_overload && connection.incoming.may_have_more;
-                if !is_late || !connection.may_begin(executor.len() + arrived.len()) {
-                    break;
-                }
-                connection.incoming.reserve(false);
-                let reading = reader.read_buf(&mut connection.incoming.received);
-                match reading.now_or_never() {
-                    // End of file is detected again by the read below.
-                    None | Some(Ok(0)) => break,
-                    Some(received) => connection.note_received(received?),
-                }
-            }
+            let (running, take_next) = (executor.len(), Connection::take_next);
+connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
             let sleeping = || visitor.idle_runtimes();
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
@@ -141,10 +120,7 @@ pub(crate) async fn run<F: Frontend>(
             let is_decompressing = connection.decompressor.is_busy();
             let is_idle = executor.is_empty() && !is_decompressing;
             let is_over = connection.phase == Phase::Closing && is_idle;
-            if is_over && !owes {
-                break;
-            }
-            if connection.is_slow_consumer() {
+            if (is_over && !owes) || connection.is_slow_consumer() {
                 break;
             }
             let has_large_backlog = owes && !connection.pace.share().is_within_free_allowance();
@@ -281,6 +257,46 @@ impl<F: Frontend> Connection<F> {
             outgoing: Outgoing::new(share.nothing()),
             pace: Pace::new(share),
         }
+    }
+
+    /// Registers the session with the frontend, which lists the connected clients.
+    fn track(&self) {
+        let session: Weak<Session> = Arc::downgrade(&self.session);
+        self.shared.frontend.track_connection(session);
+    }
+
+    /// Moves the requests that may start to `arrived`, while `running` others are in progress. Never
+    /// waits for the socket. `take_next` is [`Self::take_next`], whose result type cannot be named.
+    #[inline]
+    fn take_requests<R>(
+        &mut self,
+        reader: &mut (impl AsyncRead + Unpin),
+        running: usize,
+        arrived: &mut VecDeque<R>,
+        take_next: impl Fn(&mut Self, usize) -> Option<R>,
+    ) -> io::Result<()> {
+        if self.has_due(running) {
+            arrived.extend(take_next(self, running));
+        }
+        for _ in 0..READS_MAX {
+            while self.may_begin(running + arrived.len())
+                && let Some(request) = take_next(self, running + arrived.len())
+            {
+                arrived.push_back(request);
+            }
+            let is_late = self.throws_on_overload && self.incoming.may_have_more;
+            if !is_late || !self.may_begin(running + arrived.len()) {
+                break;
+            }
+            self.incoming.reserve(false);
+            let reading = reader.read_buf(&mut self.incoming.received);
+            match reading.now_or_never() {
+                // End of file is detected again by the read below.
+                None | Some(Ok(0)) => break,
+                Some(received) => self.note_received(received?),
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether another request may start (**NC3**), and so whether the socket should be

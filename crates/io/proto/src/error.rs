@@ -14,7 +14,6 @@ impl From<&RequestError> for v1::Error {
             message: error.to_string(),
             ..Self::default()
         };
-        let level = |level: ConsistencyLevel| v1::Consistency::from(level).into();
         match error {
             RequestError::Server(_)
             | RequestError::Protocol(_)
@@ -25,102 +24,17 @@ impl From<&RequestError> for v1::Error {
             | RequestError::Unauthorized(_)
             | RequestError::Invalid(_)
             | RequestError::Config(_) => base,
-            RequestError::Unavailable {
-                level: at,
-                required,
-                alive,
-                datacenter,
-            } => Self {
-                consistency: level(*at),
-                required: *required,
-                received: *alive,
-                datacenter: datacenter.clone(),
-                ..base
-            },
             RequestError::Truncate(cause) => Self {
                 cause: cause.clone(),
                 ..base
             },
-            RequestError::WriteTimeout {
-                level: at,
-                received,
-                block_for,
-                write_type,
-            } => Self {
-                consistency: level(*at),
-                required: *block_for,
-                received: *received,
-                write_type: write_type.name().to_owned(),
-                ..base
-            },
-            RequestError::ConditionalTimeout {
-                level: at,
-                received,
-                block_for,
-                contentions,
-                is_applied,
-            } => Self {
-                consistency: level(*at),
-                required: *block_for,
-                received: *received,
-                write_type: WriteType::Cas.name().to_owned(),
-                contentions: Some(*contentions),
-                applied: *is_applied,
-                ..base
-            },
-            RequestError::ConditionalUnknown {
-                level: at,
-                received,
-                block_for,
-                ticket,
-            } => Self {
-                consistency: level(*at),
-                required: *block_for,
-                received: *received,
-                write_type: WriteType::Cas.name().to_owned(),
-                ticket: ticket.clone(),
-                ..base
-            },
-            RequestError::ReadTimeout {
-                level: at,
-                received,
-                block_for,
-                data_present,
-            } => Self {
-                consistency: level(*at),
-                required: *block_for,
-                received: *received,
-                data_present: *data_present,
-                ..base
-            },
-            RequestError::ReadFailure {
-                level: at,
-                received,
-                block_for,
-                data_present,
-                failures,
-            } => Self {
-                consistency: level(*at),
-                required: *block_for,
-                received: *received,
-                data_present: *data_present,
-                failures: failures.iter().map(failure_to_proto).collect(),
-                ..base
-            },
-            RequestError::WriteFailure {
-                level: at,
-                received,
-                block_for,
-                write_type,
-                failures,
-            } => Self {
-                consistency: level(*at),
-                required: *block_for,
-                received: *received,
-                write_type: write_type.name().to_owned(),
-                failures: failures.iter().map(failure_to_proto).collect(),
-                ..base
-            },
+            RequestError::Unavailable { .. }
+            | RequestError::WriteTimeout { .. }
+            | RequestError::ConditionalTimeout { .. }
+            | RequestError::ConditionalUnknown { .. }
+            | RequestError::ReadTimeout { .. }
+            | RequestError::ReadFailure { .. }
+            | RequestError::WriteFailure { .. } => with_replica_details(base, error),
             RequestError::FunctionFailure {
                 keyspace,
                 function,
@@ -142,6 +56,98 @@ impl From<&RequestError> for v1::Error {
                 ..base
             },
         }
+    }
+}
+
+/// Adds the fields of an error that reports too few live or responding replicas.
+fn with_replica_details(base: v1::Error, error: &RequestError) -> v1::Error {
+    match error {
+        RequestError::Unavailable {
+            level,
+            required,
+            alive,
+            datacenter,
+        } => v1::Error {
+            datacenter: datacenter.clone(),
+            ..with_counts(base, *level, *required, *alive)
+        },
+        RequestError::WriteTimeout {
+            level,
+            received,
+            block_for,
+            write_type,
+        } => v1::Error {
+            write_type: write_type.name().to_owned(),
+            ..with_counts(base, *level, *block_for, *received)
+        },
+        RequestError::ConditionalTimeout {
+            level,
+            received,
+            block_for,
+            contentions,
+            is_applied,
+        } => v1::Error {
+            write_type: WriteType::Cas.name().to_owned(),
+            contentions: Some(*contentions),
+            applied: *is_applied,
+            ..with_counts(base, *level, *block_for, *received)
+        },
+        RequestError::ConditionalUnknown {
+            level,
+            received,
+            block_for,
+            ticket,
+        } => v1::Error {
+            write_type: WriteType::Cas.name().to_owned(),
+            ticket: ticket.clone(),
+            ..with_counts(base, *level, *block_for, *received)
+        },
+        RequestError::ReadTimeout {
+            level,
+            received,
+            block_for,
+            data_present,
+        } => v1::Error {
+            data_present: *data_present,
+            ..with_counts(base, *level, *block_for, *received)
+        },
+        RequestError::ReadFailure {
+            level,
+            received,
+            block_for,
+            data_present,
+            failures,
+        } => v1::Error {
+            data_present: *data_present,
+            failures: failures.iter().map(failure_to_proto).collect(),
+            ..with_counts(base, *level, *block_for, *received)
+        },
+        RequestError::WriteFailure {
+            level,
+            received,
+            block_for,
+            write_type,
+            failures,
+        } => v1::Error {
+            write_type: write_type.name().to_owned(),
+            failures: failures.iter().map(failure_to_proto).collect(),
+            ..with_counts(base, *level, *block_for, *received)
+        },
+        _ => base,
+    }
+}
+
+fn with_counts(
+    base: v1::Error,
+    level: ConsistencyLevel,
+    required: u32,
+    received: u32,
+) -> v1::Error {
+    v1::Error {
+        consistency: v1::Consistency::from(level).into(),
+        required,
+        received,
+        ..base
     }
 }
 

@@ -60,17 +60,11 @@ impl From<&RequestError> for ErrorDetail {
                 block_for,
                 contentions,
                 is_applied,
-            } => {
-                let acks = acks(*level, *received, *block_for);
-                if *is_applied {
-                    return Self::AppliedLate(acks);
-                }
-                Self::WriteTimeout {
-                    acks,
-                    write_type: WriteType::Cas.name().to_owned(),
-                    contentions: u16::try_from(*contentions).unwrap_or(u16::MAX),
-                }
-            }
+            } => conditional_timeout(
+                acks(*level, *received, *block_for),
+                *contentions,
+                *is_applied,
+            ),
             RequestError::ConditionalUnknown {
                 level,
                 received,
@@ -124,6 +118,18 @@ impl From<&RequestError> for ErrorDetail {
             },
             RequestError::Unprepared(id) => Self::Unprepared { id: id.clone() },
         }
+    }
+}
+
+/// Returns the detail for an LWT that timed out, either before or after it was applied.
+fn conditional_timeout(acks: Acks, contentions: u32, is_applied: bool) -> ErrorDetail {
+    if is_applied {
+        return ErrorDetail::AppliedLate(acks);
+    }
+    ErrorDetail::WriteTimeout {
+        acks,
+        write_type: WriteType::Cas.name().to_owned(),
+        contentions: u16::try_from(contentions).unwrap_or(u16::MAX),
     }
 }
 

@@ -21,7 +21,7 @@ use super::filter::{BoundFilter, accept_partition, accept_row};
 use super::group::{Collector, OutputRow, SortKey, SortedPage};
 use super::message_limit::{MessageBudget, MessageLimit};
 use super::nearest::{Filters, NearestCollector};
-use super::paging::{PagingState, refused};
+use super::paging::PagingState;
 use super::rows::corrupt_fragment;
 use super::{Grouping, RowLimits, Shape, pushdown};
 use crate::ResultSet;
@@ -35,6 +35,7 @@ use quorate_data::read::{ReplicaFilter, live_rows};
 use quorate_data::{PartitionData, Position, Row};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use reader::Reader;
+use resumption::ResumedQuery;
 use std::sync::Arc;
 
 /// A running SELECT. The caller performs the reads from `next_reads` and passes the replies to `feed`, until
@@ -183,34 +184,18 @@ impl SelectExecution {
         let nearest_rows =
             wanted.map(|it| NearestCollector::new(&shape, it, std::mem::take(&mut filters), now));
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
-        let resumed = paging_state
-            .filter(|state| !state.is_empty())
-            .map(|state| resumption::decode(&shape, state, fingerprint))
-            .transpose()?;
-        let (mut current, mut after, mut aggregate_states) = (None, None, None);
-        match resumed {
-            Some(state) if is_sorted => {
-                limits.total = state.rows_left;
-                let index = reader.find_partition(state.index, &state.position.key);
-                after = Some(SortKey {
-                    values: state.carried.unwrap_or_default(),
-                    index: index.ok_or_else(refused)?,
-                    suffix: state.position.suffix,
-                });
-            }
+        let ResumedQuery {
+            current,
+            after,
+            aggregate_states,
+        } = match paging_state.filter(|state| !state.is_empty()) {
             Some(state) => {
+                let state = resumption::decode(&shape, state, fingerprint)?;
                 limits.total = state.rows_left;
-                if let Some((index, position)) = reader.resume(state.index, state.position)?
-                    && position.suffix != Position::END
-                {
-                    let mut resumed_partition = CurrentPartition::at(&shape, index, &position)?;
-                    resumed_partition.taken = state.taken;
-                    current = Some(resumed_partition);
-                }
-                aggregate_states = state.carried;
+                resumption::restore(&shape, &mut reader, state)?
             }
-            None => {}
-        }
+            None => ResumedQuery::default(),
+        };
         let rows_max = limits
             .total
             .min(page_rows.map_or(u64::MAX, |rows| rows + 1));

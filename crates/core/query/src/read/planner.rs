@@ -74,24 +74,6 @@ pub(crate) fn select(
             Some((slot, mask))
         })
         .collect();
-    let conditions = || {
-        let searched = select.order_by.iter().filter(|one| one.ann_of.is_some());
-        let tested = select.where_clause.iter().flat_map(ast::Relation::columns);
-        tested.chain(searched.map(|one| &one.column))
-    };
-    let masked_columns = table
-        .columns()
-        .iter()
-        .filter(|column| column.mask.is_some());
-    // The order of a view and its paging states reveal a key column that is a regular column in the base
-    // table.
-    let regular_key_column =
-        ViewMapping::of(names.metadata, table.id).and_then(|view| view.regular_key_column());
-    let masked_conditions = masked_columns
-        .filter(|column| {
-            Some(column.id) == regular_key_column || conditions().any(|name| *name == column.name)
-        })
-        .map(|column| column.name.clone());
     Ok(SelectPlan {
         shape: Arc::new(Shape {
             table: Arc::clone(table),
@@ -109,7 +91,7 @@ pub(crate) fn select(
             sort: ordering.sort,
             search,
             masks,
-            masked_conditions: masked_conditions.collect(),
+            masked_conditions: masked_conditions(names, table, select),
             grouping,
             group_function,
             limit,
@@ -118,6 +100,29 @@ pub(crate) fn select(
             text: select.to_string(),
         }),
     })
+}
+
+/// Returns the names of the masked columns whose values the query's conditions or order would reveal.
+fn masked_conditions(names: &Names<'_>, table: &TableSchema, select: &ast::Select) -> Vec<String> {
+    let conditions = || {
+        let searched = select.order_by.iter().filter(|one| one.ann_of.is_some());
+        let tested = select.where_clause.iter().flat_map(ast::Relation::columns);
+        tested.chain(searched.map(|one| &one.column))
+    };
+    let masked_columns = table
+        .columns()
+        .iter()
+        .filter(|column| column.mask.is_some());
+    // The order of a view and its paging states reveal a key column that is a regular column in the base
+    // table.
+    let regular_key_column =
+        ViewMapping::of(names.metadata, table.id).and_then(|view| view.regular_key_column());
+    masked_columns
+        .filter(|column| {
+            Some(column.id) == regular_key_column || conditions().any(|name| *name == column.name)
+        })
+        .map(|column| column.name.clone())
+        .collect()
 }
 
 type Outputs = (Vec<Typed>, Vec<String>, Selected);

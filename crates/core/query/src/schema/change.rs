@@ -125,32 +125,8 @@ pub(crate) fn compile(
 fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
     let keyspace_of = |name: &QualifiedName| names.keyspace(name).map(str::to_owned);
     Ok(match statement {
-        SchemaStatement::CreateKeyspace(create) => {
-            let read = keyspace_properties(&properties(&create.properties)).map_err(refused)?;
-            of_keyspace(
-                &create.name,
-                Permission::Create,
-                SchemaChange::CreateKeyspace {
-                    name: create.name.clone(),
-                    replication: read.replication,
-                    durable_writes: read.durable_writes.unwrap_or(true),
-                    if_not_exists: create.if_not_exists,
-                },
-            )
-        }
-        SchemaStatement::AlterKeyspace(alter) => {
-            let read = keyspace_properties(&properties(&alter.properties)).map_err(refused)?;
-            of_keyspace(
-                &alter.name,
-                Permission::Alter,
-                SchemaChange::AlterKeyspace {
-                    name: alter.name.clone(),
-                    replication: read.replication,
-                    durable_writes: read.durable_writes,
-                    if_exists: alter.if_exists,
-                },
-            )
-        }
+        SchemaStatement::CreateKeyspace(create) => create_keyspace(create)?,
+        SchemaStatement::AlterKeyspace(alter) => alter_keyspace(alter)?,
         SchemaStatement::DropKeyspace(drop) => of_keyspace(
             &drop.name,
             Permission::Drop,
@@ -200,31 +176,8 @@ fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, Re
         SchemaStatement::DropAggregate(drop) => {
             of_routine(routines::drop_routine(RoutineKind::Aggregate, drop, names)?)
         }
-        SchemaStatement::CreateType(create) => {
-            let keyspace = keyspace_of(&create.name)?;
-            let fields = create.fields.iter().map(|(field, type_name)| {
-                let cql_type = names.cql_type(type_name, &keyspace)?;
-                Ok((field.clone(), cql_type))
-            });
-            let template = SchemaChange::CreateType {
-                keyspace: keyspace.clone(),
-                name: create.name.name.clone(),
-                fields: fields.collect::<Result<_, RequestError>>()?,
-                if_not_exists: create.if_not_exists,
-            };
-            of_type(keyspace, Permission::Create, template)
-        }
-        SchemaStatement::AlterType(alter) => {
-            let keyspace = keyspace_of(&alter.name)?;
-            let change = type_change(&alter.operation, &keyspace, names)?;
-            let template = SchemaChange::AlterType {
-                keyspace: keyspace.clone(),
-                name: alter.name.name.clone(),
-                change,
-                if_exists: alter.if_exists,
-            };
-            of_type(keyspace, Permission::Alter, template)
-        }
+        SchemaStatement::CreateType(create) => create_type(create, names)?,
+        SchemaStatement::AlterType(alter) => alter_type(alter, names)?,
         SchemaStatement::DropType(drop) => {
             let keyspace = keyspace_of(&drop.name)?;
             let template = SchemaChange::DropType {
@@ -243,6 +196,61 @@ fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, Re
             return Err(unsupported("statement", statement.name()));
         }
     })
+}
+
+fn create_keyspace(create: &ast::CreateKeyspace) -> Result<SchemaPlan, RequestError> {
+    let read = keyspace_properties(&properties(&create.properties)).map_err(refused)?;
+    Ok(of_keyspace(
+        &create.name,
+        Permission::Create,
+        SchemaChange::CreateKeyspace {
+            name: create.name.clone(),
+            replication: read.replication,
+            durable_writes: read.durable_writes.unwrap_or(true),
+            if_not_exists: create.if_not_exists,
+        },
+    ))
+}
+
+fn alter_keyspace(alter: &ast::AlterKeyspace) -> Result<SchemaPlan, RequestError> {
+    let read = keyspace_properties(&properties(&alter.properties)).map_err(refused)?;
+    Ok(of_keyspace(
+        &alter.name,
+        Permission::Alter,
+        SchemaChange::AlterKeyspace {
+            name: alter.name.clone(),
+            replication: read.replication,
+            durable_writes: read.durable_writes,
+            if_exists: alter.if_exists,
+        },
+    ))
+}
+
+fn create_type(create: &ast::CreateType, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
+    let keyspace = names.keyspace(&create.name)?.to_owned();
+    let fields = create.fields.iter().map(|(field, type_name)| {
+        let cql_type = names.cql_type(type_name, &keyspace)?;
+        Ok((field.clone(), cql_type))
+    });
+    let template = SchemaChange::CreateType {
+        keyspace: keyspace.clone(),
+        name: create.name.name.clone(),
+        fields: fields.collect::<Result<_, RequestError>>()?,
+        if_not_exists: create.if_not_exists,
+    };
+    Ok(of_type(keyspace, Permission::Create, template))
+}
+
+fn alter_type(alter: &ast::AlterType, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
+    let keyspace = names.keyspace(&alter.name)?.to_owned();
+    let change = type_change(&alter.operation, &keyspace, names)?;
+    let template = SchemaChange::AlterType {
+        keyspace: keyspace.clone(),
+        name: alter.name.name.clone(),
+        change,
+        if_exists: alter.if_exists,
+    };
+    Ok(of_type(keyspace, Permission::Alter, template))
 }
 
 /// Index statements require ALTER permission on the table.

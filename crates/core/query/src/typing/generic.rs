@@ -114,13 +114,32 @@ pub(super) fn signature(
         types.push(cql_type);
     }
     let first = types.first().ok_or_else(|| invalid("no argument"))?;
+    let returns = return_type(function, name, first, receiver)?;
+    Ok(Signature {
+        arguments: types.clone(),
+        returns: returns.clone(),
+        function: Function::Generic(Box::new(GenericCall {
+            function,
+            arguments: types,
+            returns,
+        })),
+    })
+}
+
+/// Returns the result type of a call whose first argument has the type `first`.
+fn return_type(
+    function: Generic,
+    name: &str,
+    first: &CqlType,
+    receiver: Option<Receiver<'_>>,
+) -> Result<CqlType, RequestError> {
     let element = |index| {
         first
             .part_type(index)
             .cloned()
             .unwrap_or(Scalar::Int.into())
     };
-    let returns = match function {
+    Ok(match function {
         Generic::MapKeys => CqlType::set(element(0)).frozen(),
         Generic::MapValues => CqlType::list(element(1)).frozen(),
         Generic::CollectionCount => Scalar::Int.into(),
@@ -146,15 +165,6 @@ pub(super) fn signature(
         | Generic::MaskReplace
         | Generic::MaskInner
         | Generic::MaskOuter => first.clone(),
-    };
-    Ok(Signature {
-        arguments: types.clone(),
-        returns: returns.clone(),
-        function: Function::Generic(Box::new(GenericCall {
-            function,
-            arguments: types,
-            returns,
-        })),
     })
 }
 

@@ -203,67 +203,20 @@ impl Change {
                     .push(stamp.cell(column, Some(path_of(key_type, &key)), value));
             }
             Self::Counted { delta, is_less } => {
-                let delta = match delta.term(scope)? {
-                    Bound::Unset => return Ok(()),
-                    Bound::Null => {
-                        return Err(invalid(
-                            "Invalid null value for counter increment/decrement",
-                        ));
-                    }
-                    Bound::Value(delta) => delta[..].try_into().map_or(0, i64::from_be_bytes),
-                };
-                let delta = if *is_less {
-                    delta.checked_neg().ok_or_else(|| {
-                        invalid(format!(
-                            "The negation of {delta} overflows supported counter precision (signed 8 bytes integer)"
-                        ))
-                    })?
-                } else {
-                    delta
-                };
-                let delta = Bytes::copy_from_slice(&delta.to_be_bytes());
-                row.cells.push(stamp.cell(column, None, Some(delta)));
+                if let Some(delta) = counter_delta(delta.term(scope)?, *is_less)? {
+                    row.cells.push(stamp.cell(column, None, Some(delta)));
+                }
             }
             Self::At { index, value } => {
                 let value = value.term(scope)?;
-                let index = match (index.term(scope)?, &value) {
-                    // A deletion with an unset index does nothing.
-                    (Bound::Unset, Bound::Null) => return Ok(()),
-                    (index, _) => list_index(index)?,
-                };
-                let elements = list_elements(column, before);
-                if elements.is_empty() {
-                    return Err(invalid(match value {
-                        Bound::Null => "Attempted to delete an element from a list which is null",
-                        _ => "Attempted to set an element on a list which is null",
-                    }));
+                if let Some((path, value)) = list_update(index.term(scope)?, value, column, before)?
+                {
+                    row.cells.push(stamp.cell(column, Some(path), value));
                 }
-                let found = usize::try_from(index).ok();
-                let Some((path, _)) = found.and_then(|index| elements.get(index)) else {
-                    return Err(invalid(format!(
-                        "List index {index} out of bound, list has size {}",
-                        elements.len()
-                    )));
-                };
-                let value = match value {
-                    Bound::Unset => return Ok(()),
-                    Bound::Null => None,
-                    Bound::Value(value) => Some(value),
-                };
-                row.cells
-                    .push(stamp.cell(column, Some(path.clone()), value));
             }
             Self::Discarded(cql_type, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
-                    let gone = parts(cql_type, &value).map_err(of_value)?;
-                    let equals = |element: &Bytes| {
-                        let mut gone = gone.iter();
-                        gone.any(|(of, part)| {
-                            part.is_some_and(|part| of.compare(part, element).is_eq())
-                        })
-                    };
-                    let elements = list_elements(column, before).into_iter();
-                    for (path, _) in elements.filter(|(_, element)| equals(element)) {
+                    for path in discarded_paths(cql_type, &value, column, before)? {
                         row.cells.push(stamp.cell(column, Some(path), None));
                     }
                 }
@@ -280,6 +233,79 @@ impl Change {
         }
         Ok(())
     }
+}
+
+/// Returns the encoded amount to add to a counter, or `None` if it is unset.
+#[inline]
+fn counter_delta(delta: Bound, is_less: bool) -> Result<Option<Bytes>, RequestError> {
+    let delta = match delta {
+        Bound::Unset => return Ok(None),
+        Bound::Null => {
+            return Err(invalid(
+                "Invalid null value for counter increment/decrement",
+            ));
+        }
+        Bound::Value(delta) => delta[..].try_into().map_or(0, i64::from_be_bytes),
+    };
+    let delta = if is_less {
+        delta.checked_neg().ok_or_else(|| {
+            invalid(format!(
+                "The negation of {delta} overflows supported counter precision (signed 8 bytes integer)"
+            ))
+        })?
+    } else {
+        delta
+    };
+    Ok(Some(Bytes::copy_from_slice(&delta.to_be_bytes())))
+}
+
+/// Returns the path and the new value of the list element at `index`, or `None` if nothing changes.
+fn list_update(
+    index: Bound,
+    value: Bound,
+    column: ColumnId,
+    before: Option<&Row>,
+) -> Result<Option<(Bytes, Option<Bytes>)>, RequestError> {
+    let index = match (index, &value) {
+        // A deletion with an unset index does nothing.
+        (Bound::Unset, Bound::Null) => return Ok(None),
+        (index, _) => list_index(index)?,
+    };
+    let elements = list_elements(column, before);
+    if elements.is_empty() {
+        return Err(invalid(match value {
+            Bound::Null => "Attempted to delete an element from a list which is null",
+            _ => "Attempted to set an element on a list which is null",
+        }));
+    }
+    let found = usize::try_from(index).ok();
+    let Some((path, _)) = found.and_then(|index| elements.get(index)) else {
+        return Err(invalid(format!(
+            "List index {index} out of bound, list has size {}",
+            elements.len()
+        )));
+    };
+    Ok(match value {
+        Bound::Unset => None,
+        Bound::Null => Some((path.clone(), None)),
+        Bound::Value(value) => Some((path.clone(), Some(value))),
+    })
+}
+
+/// Returns the paths of the existing list elements that equal an element of `discarded`.
+fn discarded_paths(
+    cql_type: &CqlType,
+    discarded: &Bytes,
+    column: ColumnId,
+    before: Option<&Row>,
+) -> Result<impl Iterator<Item = Bytes>, RequestError> {
+    let discarded = parts(cql_type, discarded).map_err(of_value)?;
+    let is_discarded = move |element: &Bytes| {
+        let mut discarded = discarded.iter();
+        discarded.any(|(of, part)| part.is_some_and(|part| of.compare(part, element).is_eq()))
+    };
+    let elements = list_elements(column, before).into_iter();
+    Ok(elements.filter_map(move |(path, element)| is_discarded(&element).then_some(path)))
 }
 
 fn list_index(index: Bound) -> Result<i32, RequestError> {

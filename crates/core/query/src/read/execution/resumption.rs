@@ -1,4 +1,4 @@
-//! Decides whether a query can continue from a paging state.
+//! Decides whether a query can continue from a paging state, and restores its position.
 //!
 //! As in Cassandra, a state stays valid when bound values, restrictions or the selection change.
 //! Applications depend on this when they keep a state between requests and a bound such as "before
@@ -6,10 +6,13 @@
 //! aggregates.
 
 use super::super::Shape;
+use super::super::group::SortKey;
 use super::super::paging::{PagingState, refused};
+use super::CurrentPartition;
+use super::reader::Reader;
 use crate::expr::RowValues;
 use bytes::Bytes;
-use quorate_data::EntryKind;
+use quorate_data::{EntryKind, Position};
 use quorate_types::RequestError;
 use quorate_value::partition_key_components;
 
@@ -25,6 +28,45 @@ pub(super) fn decode(
     } else {
         Err(refused())
     }
+}
+
+/// The state that a page takes over from the previous one. It is empty for the first page.
+#[derive(Default)]
+pub(super) struct ResumedQuery {
+    /// The partition in which the previous page ended, if it may have more rows.
+    pub(super) current: Option<CurrentPartition>,
+    /// For a sorted result, the sort key of the last row that was returned.
+    pub(super) after: Option<SortKey>,
+    /// The partial aggregates.
+    pub(super) aggregate_states: Option<Vec<Option<Bytes>>>,
+}
+
+/// Continues after the position in `state`. A sorted result is read again from its start, so only
+/// an unsorted one moves the reader.
+pub(super) fn restore(
+    shape: &Shape,
+    reader: &mut Reader,
+    state: PagingState,
+) -> Result<ResumedQuery, RequestError> {
+    let mut resumed = ResumedQuery::default();
+    if !shape.sort.is_empty() {
+        let index = reader.find_partition(state.index, &state.position.key);
+        resumed.after = Some(SortKey {
+            values: state.carried.unwrap_or_default(),
+            index: index.ok_or_else(refused)?,
+            suffix: state.position.suffix,
+        });
+        return Ok(resumed);
+    }
+    if let Some((index, position)) = reader.resume(state.index, state.position)?
+        && position.suffix != Position::END
+    {
+        let mut partition = CurrentPartition::at(shape, index, &position)?;
+        partition.taken = state.taken;
+        resumed.current = Some(partition);
+    }
+    resumed.aggregate_states = state.carried;
+    Ok(resumed)
 }
 
 fn is_transferable(shape: &Shape, state: &PagingState) -> bool {
