@@ -15,6 +15,7 @@ pub mod key;
 pub mod memory;
 pub mod mutation;
 pub mod partition;
+mod range_tombstones;
 pub mod read;
 pub mod reconcile;
 pub mod register;

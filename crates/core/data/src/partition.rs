@@ -12,7 +12,6 @@
 mod estimate;
 mod filter;
 mod indexed;
-mod range_tombstones;
 mod raw_scan;
 mod scan;
 mod vector_search;
@@ -26,9 +25,9 @@ use quorate_types::{Token, TokenRange};
 use quorate_value::CorruptKey;
 use scan::{PartitionScan, Scan};
 
+pub use crate::range_tombstones::RangeTombstones;
 pub use estimate::{PartitionEstimate, estimate_partitions};
 pub use indexed::{Built, is_stale};
-pub use range_tombstones::RangeTombstones;
 
 /// A sorted store of merged fragments: one table of one replica.
 pub trait Pairs {

@@ -22,10 +22,10 @@ use bytes::Bytes;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
+pub use crate::fragment::codec::QUARANTINED;
 pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
 pub use overwrite::{Versions, newest_timestamp};
-pub(crate) use quarantine::QUARANTINE_VERSION;
-pub use quarantine::{QUARANTINED, Quarantined, merge_or_quarantine};
+pub use quarantine::{Quarantined, merge_or_quarantine};
 
 /// Returns the winner of two versions of a cell (semantics 1.2).
 #[inline]

@@ -4,7 +4,7 @@
 //!   lz4:     uncompressed length 4 │ block        snappy: the raw format, which knows its length
 //! ```
 
-use crate::Header;
+use crate::{CompressionError, Header};
 use bytes::Bytes;
 use quorate_types::RequestError;
 
@@ -17,25 +17,6 @@ pub enum Compression {
     /// LZ4 blocks.
     Lz4,
     /// Snappy's raw format; not in version 5.
-    Snappy,
-}
-
-/// A body that cannot be decompressed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CompressionError {
-    /// The declared uncompressed length exceeds the limit.
-    #[error("Request is too big: length {claimed} exceeds maximum allowed length {bytes_max}.")]
-    TooLong {
-        /// The declared length.
-        claimed: usize,
-        /// The limit.
-        bytes_max: usize,
-    },
-    /// The declared length is impossible, or the body is not an LZ4 block of that length.
-    #[error("Provided frame does not appear to be LZ4 compressed")]
-    Lz4,
-    /// The body is not valid Snappy data.
-    #[error("Provided frame does not appear to be Snappy compressed")]
     Snappy,
 }
 

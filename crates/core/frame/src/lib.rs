@@ -39,16 +39,17 @@ mod tests;
 mod type_option;
 mod version;
 mod violation;
+mod wire_value;
 mod writer;
 
-pub use compression::{Compression, CompressionError};
+pub use compression::Compression;
 pub use envelope::{EnvelopeReader, split_envelope};
 pub use error_body::{Acks, ErrorBody, ErrorDetail, Failures};
 pub use event::{
     Event, EventKind, SchemaChange, SchemaChangeKind, SchemaTarget, StatusChange, TopologyChange,
 };
 pub use header::{HEADER_BYTES, Header, Opcode};
-pub use parameters::{QueryParameters, WireValue};
+pub use parameters::QueryParameters;
 pub use request::{
     Batch, BatchKind, BatchQuery, BatchStatement, Request, RequestFrame, Unencodable,
     decode_request, encode_request,
@@ -59,4 +60,5 @@ pub use response::{
 };
 pub use rows::{ColumnRef, ColumnSpec, Columns, Prepared, Rows, RowsMetadata, RowsRef};
 pub use version::Version;
-pub use violation::ProtocolViolation;
+pub use violation::{CompressionError, ProtocolViolation};
+pub use wire_value::WireValue;

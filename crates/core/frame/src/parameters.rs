@@ -11,7 +11,7 @@
 
 use crate::reader::Reader;
 use crate::writer::Writer;
-use crate::{ProtocolViolation, Version};
+use crate::{ProtocolViolation, Version, WireValue};
 use bytes::Bytes;
 use quorate_types::ConsistencyLevel;
 
@@ -24,17 +24,6 @@ const TIMESTAMP: u32 = 0x20;
 const NAMES: u32 = 0x40;
 const KEYSPACE: u32 = 0x80;
 const NOW_IN_SECONDS: u32 = 0x100;
-
-/// A bound value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WireValue {
-    /// Null; writing it creates a tombstone.
-    Null,
-    /// Not set; the existing value is left unchanged. Not in version 3.
-    Unset,
-    /// A value of the marker's type; a slice of the message.
-    Bytes(Bytes),
-}
 
 /// The bound values and execution options of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Decoding errors. The messages are Cassandra's where it has one, because drivers match on some.
 
-use crate::{CompressionError, Version};
+use crate::Version;
 use quorate_types::{RequestError, UnknownConsistencyCode};
 
 /// Bytes that are not a valid protocol message. The request was not executed.
@@ -143,4 +143,23 @@ impl From<ProtocolViolation> for RequestError {
     fn from(violation: ProtocolViolation) -> Self {
         Self::Protocol(violation.to_string())
     }
+}
+
+/// A body that cannot be decompressed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CompressionError {
+    /// The declared uncompressed length exceeds the limit.
+    #[error("Request is too big: length {claimed} exceeds maximum allowed length {bytes_max}.")]
+    TooLong {
+        /// The declared length.
+        claimed: usize,
+        /// The limit.
+        bytes_max: usize,
+    },
+    /// The declared length is impossible, or the body is not an LZ4 block of that length.
+    #[error("Provided frame does not appear to be LZ4 compressed")]
+    Lz4,
+    /// The body is not valid Snappy data.
+    #[error("Provided frame does not appear to be Snappy compressed")]
+    Snappy,
 }

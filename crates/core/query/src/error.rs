@@ -1,5 +1,6 @@
 //! Constructors for the errors that this crate returns.
 
+use quorate_cluster::Refused;
 use quorate_types::RequestError;
 use quorate_value::InvalidValue;
 
@@ -17,4 +18,18 @@ pub(crate) fn of_value(error: InvalidValue) -> RequestError {
 /// partially.
 pub(crate) fn unsupported(what: &str, thing: impl std::fmt::Display) -> RequestError {
     RequestError::Invalid(format!("This {what} is not supported yet: {thing}"))
+}
+
+/// Converts a rejected metadata transformation into a client error.
+pub fn refused(refused: Refused) -> RequestError {
+    match refused {
+        Refused::AlreadyExists { keyspace, table } => {
+            RequestError::AlreadyExists { keyspace, table }
+        }
+        Refused::Config(message) => RequestError::Config(message),
+        Refused::Syntax(message) => RequestError::Syntax(message),
+        Refused::Unauthorized(message) => RequestError::Unauthorized(message),
+        Refused::SyntaxUnknownProperty(_) => RequestError::Syntax(refused.to_string()),
+        Refused::Invalid(message) | Refused::Node(message) => RequestError::Invalid(message),
+    }
 }

@@ -48,6 +48,7 @@ mod expr;
 mod function;
 mod names;
 mod plan;
+mod prepared_calls;
 mod read;
 mod restrict;
 mod result;
@@ -58,6 +59,7 @@ mod typing;
 pub mod view;
 mod write;
 
+pub use error::refused;
 pub use explanation::explanation;
 pub use function::{Instance, Sandbox};
 pub use names::ColumnSpec;
@@ -65,7 +67,7 @@ pub use plan::{Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_statement};
 pub use quorate_cql::ast::BatchKind;
 pub use read::{Filters, MessageLimit, SelectExecution, SelectPlan};
 pub use result::ResultSet;
-pub use schema::{MetadataQueryPlan, RolePlan, SchemaPlan, refused};
+pub use schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 pub use term::{BoundValue, Context, TimestampLimits};
 pub use write::{
     BatchPlan, Conditional, Found, ModifyPlan, StatementWithValues, Writes, batch, batch_reads,

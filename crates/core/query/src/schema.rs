@@ -5,13 +5,14 @@ mod describe;
 mod index;
 mod listing;
 mod mask;
+mod options;
 mod roles;
 mod routines;
 mod view;
 mod warnings;
 
+pub use change::SchemaPlan;
 pub(crate) use change::compile as change;
-pub use change::{SchemaPlan, refused};
 use describe::DescribePlan;
 use listing::RoleListPlan;
 pub use roles::RolePlan;

@@ -9,7 +9,6 @@ mod call;
 mod composite;
 mod generic;
 mod inference;
-mod title;
 mod user;
 
 pub(crate) use inference::InferredExpr;

@@ -4,11 +4,14 @@
 //! implies. Comparison, printing and the ordered encoding work on the digits alone, and arithmetic
 //! rejects operands whose scales are too far apart ([`TooLarge`]).
 
-use crate::scalar::NUMBER_BYTES_MAX;
 use bytes::Bytes;
 use num_bigint::{BigInt, Sign};
 use std::cmp::Ordering;
 use std::fmt;
+
+/// Maximum length of a varint or of a decimal's unscaled value. A longer number could not be a key,
+/// and converting it to decimal digits would take seconds.
+pub(crate) const NUMBER_BYTES_MAX: usize = 65_535;
 
 /// Maximum number of decimal digits in a number.
 const DIGITS_MAX: usize = 157_825;

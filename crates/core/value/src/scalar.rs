@@ -1,14 +1,12 @@
 //! The scalar CQL types: their names and codes, and the validation and order of their values.
 
-use crate::text::Hex;
+use crate::decimal::NUMBER_BYTES_MAX;
+use crate::hex::Hex;
 use crate::time::NANOS_PER_DAY;
-use crate::{Duration, decimal, ordered};
+use crate::uuid_order::{timeuuid_sort_key, uuid_sort_key};
+use crate::{Duration, InvalidValue, decimal};
 use std::cmp::Ordering;
 use std::fmt;
-
-/// Maximum length of a varint or of a decimal's unscaled value. A longer number could not be a key,
-/// and converting it to decimal digits would take seconds.
-pub(crate) const NUMBER_BYTES_MAX: usize = 65_535;
 
 const NUMBER_TOO_LONG: &str = "Expected at most 65535 bytes for a number";
 const UUID_LENGTH: &str = "UUID should be 16 or 0 bytes";
@@ -57,11 +55,6 @@ pub enum Scalar {
     /// Months, days and nanoseconds; has no order.
     Duration,
 }
-
-/// The error for bytes or text that are not a valid value of a type. The message is Cassandra's.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct InvalidValue(pub String);
 
 /// The classification of wire bytes by their length alone. The variants are in sort order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -230,8 +223,8 @@ impl Scalar {
             Self::Float | Self::Double => float_of(a).total_cmp(&float_of(b)),
             Self::Varint => compare_varints(a, b),
             Self::Decimal => decimal::compare_wire(a, b),
-            Self::Uuid => ordered::uuid_sort_key(a).cmp(&ordered::uuid_sort_key(b)),
-            Self::Timeuuid => ordered::timeuuid_sort_key(a).cmp(&ordered::timeuuid_sort_key(b)),
+            Self::Uuid => uuid_sort_key(a).cmp(&uuid_sort_key(b)),
+            Self::Timeuuid => timeuuid_sort_key(a).cmp(&timeuuid_sort_key(b)),
             Self::Ascii
             | Self::Text
             | Self::Blob

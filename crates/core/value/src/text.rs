@@ -12,6 +12,7 @@ mod zone;
 
 use crate::composite::parts;
 use crate::decimal::{Decimal, parse_digits};
+pub use crate::hex::Hex;
 use crate::name::quoted_name;
 use crate::time::{NANOS_PER_DAY, date_of_days, days_of_date};
 use crate::{CqlType, Duration, InvalidValue, Scalar, Value};
@@ -23,16 +24,6 @@ use std::fmt;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use uuid::Uuid;
-
-/// Bytes in hexadecimal digits, lower case.
-#[derive(Debug, Clone, Copy)]
-pub struct Hex<'a>(pub &'a [u8]);
-
-impl fmt::Display for Hex<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
 
 fn invalid(message: &str, text: &str) -> InvalidValue {
     // Limit the excerpt: the value may be megabytes long.

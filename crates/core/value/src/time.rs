@@ -124,7 +124,8 @@ pub(crate) fn date_of_days(days: i64) -> Option<u32> {
 /// Milliseconds since 1970 of a version 1 UUID.
 pub(crate) fn millis_of_timeuuid(uuid: uuid::Uuid) -> i64 {
     // The 60 bits of time, and the 4 of the version above them.
-    let steps = (crate::ordered::timeuuid_sort_key(uuid.as_bytes()) >> 64) as i64 & (i64::MAX >> 3);
+    let steps =
+        (crate::uuid_order::timeuuid_sort_key(uuid.as_bytes()) >> 64) as i64 & (i64::MAX >> 3);
     (steps - UUID_EPOCH_STEPS).div_euclid(10_000)
 }
 

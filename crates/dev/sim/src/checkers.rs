@@ -30,7 +30,10 @@ mod samples;
 
 use crate::history::History;
 use lww::Timeline;
+use quorate_data::{Limits, ReadCommand, ReadTarget, Slice};
+use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
 use std::fmt;
+use std::time::Duration;
 
 /// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,4 +69,26 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     violations.extend(metadata_log_agreement::check(&history.metadata));
     violations.extend(no_lost_schema_change::check(history));
     violations
+}
+
+/// Returns a command that reads a whole table, except for purgeable tombstones.
+pub(crate) fn everything_of(table: TableId, now: u32, gc_grace: Duration) -> ReadCommand {
+    ReadCommand {
+        choice: None,
+        table,
+        epoch: Epoch::NONE,
+        now: NowInSeconds(now),
+        // Some replicas have already purged tombstones that others still have.
+        purge_before_secs: now.saturating_sub(gc_grace.as_secs() as u32),
+        target: ReadTarget::Range(TokenRange::FULL),
+        slices: vec![Slice::everything()],
+        reversed: false,
+        limits: Limits {
+            rows: u32::MAX,
+            rows_per_partition: u32::MAX,
+            reply_bytes: u32::MAX,
+            tombstones: u32::MAX,
+        },
+        after: None,
+    }
 }

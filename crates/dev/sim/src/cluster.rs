@@ -1,15 +1,17 @@
 //! The simulated cluster. It starts, crashes, pauses and stops nodes, and routes client requests to them. A
 //! node's disk and clock persist across its incarnations.
 
+pub(crate) mod convergence;
 mod losses;
 
 use crate::checkers::stored_hints_arrive::HintRecord;
 use crate::disk::Disk;
-use crate::engine::{DiskProfile, EngineParts, SimEngine};
+use crate::disk_profile::DiskProfile;
+use crate::engine::{EngineParts, SimEngine};
 use crate::executor::{Executor, Group};
 use crate::history::{History, MetadataSeen};
-use crate::network::{CLUSTER_NAME, Network, NodeIndex, Sender};
-use crate::plan::{Disaster, Plan};
+use crate::network::{CLUSTER_NAME, Network, Sender};
+use crate::plan::{Disaster, NodeIndex, Plan};
 use crate::planted::PlantedBug;
 use crate::rng::Rng;
 use crate::world::{Life, SimWorld, WallClock};

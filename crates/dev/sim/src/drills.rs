@@ -5,11 +5,9 @@
 mod machine_faults;
 
 use crate::cluster::Cluster;
-use crate::network::NodeIndex;
-use crate::plan::Plan;
+use crate::cluster::convergence::{all_together, until};
+use crate::plan::{NodeIndex, Plan, replication};
 use crate::planted::PlantedBug;
-use crate::scenario::{all_together, until};
-use crate::schema_work::replication;
 use crate::workload::{execute, summary};
 use clap::ValueEnum;
 use futures_util::StreamExt;
@@ -116,7 +114,7 @@ impl Drill {
             repair_interval: None,
             gc_grace: GRACE,
             hint_window: if has_hints { GRACE } else { Duration::ZERO },
-            disk: crate::engine::DiskProfile::CALM,
+            disk: crate::disk_profile::DiskProfile::CALM,
             disaster: None,
             ..Plan::draw(seed)
         }

@@ -6,11 +6,11 @@
 //! them on the disk. **E1** holds as in the real storage engine.
 
 mod lanes;
-mod profile;
 
 use crate::checkers::proofs_hold::Held;
 use crate::checkers::stored_hints_arrive::HintRecord;
 use crate::disk::Disk;
+use crate::disk_profile::DiskProfile;
 use crate::executor::{Executor, Group};
 use crate::history::History;
 use crate::planted::PlantedBug;
@@ -31,8 +31,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-pub use profile::DiskProfile;
 
 /// The storage engine of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]

@@ -1,10 +1,10 @@
 //! Injects faults. Their kinds, times and durations are drawn from a separate random stream.
 
 use crate::cluster::Cluster;
-use crate::engine::DiskProfile;
+use crate::disk_profile::DiskProfile;
 use crate::executor::Group;
-use crate::network::{NodeIndex, Weather};
-use crate::plan::FaultKind;
+use crate::network::Weather;
+use crate::plan::{FaultKind, NodeIndex};
 use crate::rng::Rng;
 use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};

@@ -8,12 +8,12 @@
 mod forgery;
 mod weather;
 
-use crate::checkers::Violation;
 use crate::checkers::proofs_hold::{Held, Process, Witnesses};
+use crate::checkers::{Violation, everything_of};
 use crate::executor::{Executor, Group};
+use crate::plan::NodeIndex;
 use crate::planted::PlantedBug;
 use crate::rng::Rng;
-use crate::scenario::everything_of;
 use crate::trace::hash_bytes;
 use crate::world::{SimWorld, WALL_BEGIN_MICROS};
 use futures_util::future::{Either, pending, select};
@@ -36,9 +36,6 @@ pub use weather::Weather;
 
 /// The cluster's name.
 pub(crate) const CLUSTER_NAME: &str = "sim";
-
-/// The index of a node in the simulation.
-pub type NodeIndex = usize;
 
 /// The network. Clones share the same state.
 #[derive(Clone)]

@@ -1,10 +1,13 @@
 //! The parameters of a run: cluster size, tables, request mix, and the kinds and rates of faults. They are
 //! all drawn from the seed at the start, so that runs differ widely.
 
-use crate::engine::DiskProfile;
+use crate::disk_profile::DiskProfile;
 use crate::rng::Rng;
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
+
+/// The index of a node in the simulation.
+pub type NodeIndex = usize;
 
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -323,7 +326,7 @@ impl Plan {
     /// Returns the replication property of the keyspace in the beginning.
     pub(crate) fn replication(&self) -> String {
         if self.datacenters == 1 {
-            return crate::schema_work::replication(self.replication_factor.into());
+            return replication(self.replication_factor.into());
         }
         let others: Vec<String> = (2..=self.datacenters)
             .map(|number| format!("'dc{number}': 1"))
@@ -445,4 +448,9 @@ fn read_levels(rng: &mut Rng) -> Vec<ConsistencyLevel> {
         }
     }
     levels
+}
+
+/// Returns the replication property for `factor` replicas.
+pub(crate) fn replication(factor: u64) -> String {
+    format!("replication = {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}")
 }

@@ -7,20 +7,21 @@
 
 use crate::checkers::replicas_equal_after_healing::{Holdings, PartitionName};
 use crate::checkers::{
-    Violation, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
+    Violation, everything_of, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
 };
+use crate::cluster::convergence::{all_together, until};
 use crate::cluster::{Cluster, DiskCopy};
 use crate::disasters;
-use crate::engine::DiskProfile;
+use crate::disk_profile::DiskProfile;
 use crate::executor::Group;
 use crate::faults::Nemesis;
 use crate::history::{Register, WriteOutcome};
-use crate::network::NodeIndex;
+use crate::plan::{NodeIndex, replication};
 use crate::planted::PlantedBug;
 use crate::rng::Rng;
-use crate::schema_work::{PATIENCE, change_schema, replication, statement};
 use crate::statements::Statements;
-use crate::topology_work::{change_topology, strike_movers};
+use crate::workload::schema::{PATIENCE, change_schema, statement};
+use crate::workload::topology::{change_topology, strike_movers};
 use crate::workload::{
     Client, counting, deciding, emptying, execute, read_finally, searching, summary, viewing,
 };
@@ -43,8 +44,6 @@ const FORMING_MAX: Duration = Duration::from_mins(1);
 const CONVERGING_MAX: Duration = Duration::from_mins(3);
 /// The same timeout for runs in which a movement may wait for a dead node.
 const MOVING_MAX: Duration = Duration::from_mins(45);
-/// The interval at which a condition is polled.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The delay between the workload and the final reads. It covers the replay of logged batches and several
 /// rounds of hint delivery after that.
 const SETTLING: Duration = Duration::from_secs(25);
@@ -257,77 +256,6 @@ fn joined(
         let _ = done.send(());
     });
     ended
-}
-
-/// Polls a condition until it holds or `limit` expires.
-pub(crate) async fn until(
-    cluster: &Cluster,
-    limit: Duration,
-    what: &str,
-    holds: impl Fn(&Cluster) -> Result<(), String>,
-) -> Result<(), String> {
-    let executor = cluster.executor();
-    let ends = executor.now_micros() + limit.as_micros() as u64;
-    loop {
-        match holds(cluster) {
-            Ok(()) => return Ok(()),
-            Err(why) if executor.now_micros() >= ends => {
-                return Err(format!("{what} in {limit:?}: {why}"));
-            }
-            Err(_) => executor.sleep(LOOK_INTERVAL).await,
-        }
-    }
-}
-
-/// Checks that every member serves, sees all others as up and has the same epoch, and that no movement is in
-/// progress.
-pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
-    let mut epochs = Vec::new();
-    let members = cluster.members();
-    let gone = cluster.indices().filter(|index| cluster.has_left(*index));
-    let present = cluster
-        .indices()
-        .filter(|index| cluster.has_come(*index))
-        .count()
-        - gone.count();
-    for index in members.iter().copied() {
-        let node = cluster.node(index);
-        let node = node.filter(Node::is_serving);
-        let node = node.ok_or_else(|| format!("node {index} does not serve"))?;
-        if cluster
-            .disk(index)
-            .is_some_and(|disk| !lock(&disk).corrupt.is_empty())
-        {
-            return Err(format!("node {index} has a corrupt file"));
-        }
-        let metadata = node.metadata();
-        if metadata.present_nodes().count() - strangers(cluster, &metadata) != present {
-            return Err(format!("node {index} does not know all nodes"));
-        }
-        if let Some(movement) = &metadata.movement {
-            return Err(format!("ranges move: {movement:?}"));
-        }
-        for other in members.iter().copied() {
-            if !node.is_up(cluster.host(other)) {
-                return Err(format!("node {index} thinks node {other} down"));
-            }
-        }
-        epochs.push(metadata.epoch);
-    }
-    epochs.dedup();
-    if epochs.len() > 1 {
-        return Err(format!("epochs differ: {epochs:?}"));
-    }
-    Ok(())
-}
-
-/// Counts the nodes that lost their disk at an address that the others did not know yet. Each appears as an
-/// additional node, and correctly waits to join while its former identity is down.
-fn strangers(cluster: &Cluster, metadata: &Metadata) -> usize {
-    let others = cluster.indices().filter(|index| !cluster.is_member(*index));
-    others
-        .filter(|index| metadata.waiting.contains_key(&cluster.host(*index)))
-        .count()
 }
 
 /// Returns true if the replication factor exceeds the number of remaining nodes, so that requests at ALL must
@@ -587,26 +515,4 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
             .is_natural(host)
     }));
     violations
-}
-
-/// Returns a command that reads a whole table, except for purgeable tombstones.
-pub(crate) fn everything_of(table: TableId, now: u32, gc_grace: Duration) -> ReadCommand {
-    ReadCommand {
-        choice: None,
-        table,
-        epoch: Epoch::NONE,
-        now: NowInSeconds(now),
-        // Some replicas have already purged tombstones that others still have.
-        purge_before_secs: now.saturating_sub(gc_grace.as_secs() as u32),
-        target: ReadTarget::Range(TokenRange::FULL),
-        slices: vec![Slice::everything()],
-        reversed: false,
-        limits: Limits {
-            rows: u32::MAX,
-            rows_per_partition: u32::MAX,
-            reply_bytes: u32::MAX,
-            tombstones: u32::MAX,
-        },
-        after: None,
-    }
 }

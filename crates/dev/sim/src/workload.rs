@@ -4,13 +4,14 @@
 pub(crate) mod counting;
 pub(crate) mod deciding;
 pub(crate) mod emptying;
+pub(crate) mod schema;
 pub(crate) mod searching;
+pub(crate) mod topology;
 pub(crate) mod viewing;
 
 use crate::cluster::{Cluster, NoAnswer};
 use crate::history::{Read, Seen, Stamp, Write, WriteOutcome, integer};
-use crate::network::NodeIndex;
-use crate::plan::Plan;
+use crate::plan::{NodeIndex, Plan};
 use crate::rng::Rng;
 use crate::statements::{Modification, Selection, Statements};
 use crate::world::{CLOCK_ERROR_MAX, SimWorld, WALL_BEGIN_MICROS};

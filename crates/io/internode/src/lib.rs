@@ -10,10 +10,13 @@
 //! Start with [`PeerRequest`], then [`Peers`].
 
 mod codec;
+mod config;
 mod data;
 mod error;
 mod introduction;
+mod limits;
 mod message;
+mod outages;
 mod peers;
 #[allow(
     missing_docs,
@@ -27,15 +30,19 @@ mod peers;
 mod proto;
 mod secret;
 mod server;
+mod shutdown;
 #[cfg(test)]
 mod tests;
 
+pub use config::PeersConfig;
 pub use error::CallError;
+pub use limits::PAYLOAD_BYTES_MAX;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
-    RangeCommand, RangeState, WatermarkMessage,
+    RangeCommand, RangeState, Wanted, WatermarkMessage,
 };
-pub use peers::{PAYLOAD_BYTES_MAX, Peers, PeersConfig, Suspicion, Wanted, thread_number};
+pub use outages::Suspicion;
+pub use peers::{Peers, thread_number};
 pub use quorate_net::Certificate;
 pub use secret::Secret;
 pub use server::{Listener, ServeError, serve};

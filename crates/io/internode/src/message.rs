@@ -10,6 +10,7 @@ use quorate_types::{
     TokenRange, WriteTimestamp,
 };
 use std::future::Future;
+use std::sync::Weak;
 use std::time::Duration;
 
 /// The target of a message. Addresses can be reassigned, so the identity of the node at the address
@@ -257,6 +258,10 @@ pub trait Handler: Clone + Send + Sync + 'static {
     /// Returns the epoch and clock to send with replies.
     fn standing(&self) -> MessageHeader;
 }
+
+/// A weak reference to the owner of a request. The request is not sent once its owner has been
+/// dropped. A request without an owner is always sent.
+pub type Wanted = Weak<dyn Send + Sync>;
 
 #[cfg(test)]
 mod tests {

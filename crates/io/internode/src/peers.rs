@@ -17,8 +17,11 @@
 //! * **N3** A stream opened by DNS name does not stay connected to a node with a different name. A
 //!   pod's name can resolve to its former address for a while.
 
+use crate::config::{DATA_CONNECTIONS_MAX, PeersConfig};
 use crate::error::CallError;
-use crate::message::{Answered, Destination, Introduction, MessageHeader, PeerRequest};
+use crate::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::message::{Answered, Destination, Introduction, MessageHeader, PeerRequest, Wanted};
+use crate::outages::{ConnectError, Outages, Suspicion};
 use crate::proto::internode_client::InternodeClient;
 use crate::secret::{Nonce, Secret, Side, Transcript};
 use crate::{codec, data, introduction, proto, secret};
@@ -38,10 +41,6 @@ use tonic::Code;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
-/// Maximum number of data connections to one peer. They count against the peer's connection limit
-/// and this node's file limit.
-const DATA_CONNECTIONS_MAX: usize = 4;
-
 thread_local! {
     static NUMBER: usize = {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
@@ -56,62 +55,11 @@ pub fn thread_number() -> usize {
 
 /// Requests sent in one message.
 const BATCH_COUNT_MAX: usize = 512;
-/// Bytes after which a batch is sent even if more is queued.
-const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Capacity of the channel for reports of suspected peers.
 const SUSPICIONS_MAX: usize = 1_024;
-/// Minimum interval between warnings that the same peer rejects this node.
-const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Lifetime of a stream whose DNS name led to a node with a different name; the name is then
 /// resolved again. The stream is used meanwhile, because the name may be an alias of a seed.
 const MISROUTED_STREAM_LIFETIME: Duration = Duration::from_secs(3);
-/// Largest message of a stream.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of a request or reply. It still fits in a message behind a full batch.
-pub const PAYLOAD_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 2 * BATCH_BYTES_MAX;
-
-/// Configuration for connections to peers.
-#[derive(Debug, Clone)]
-pub struct PeersConfig {
-    /// This node's host id.
-    pub me: HostId,
-    /// This node's advertised address.
-    pub address: Endpoint,
-    /// The name of the cluster.
-    pub cluster_name: String,
-    /// Time limit for establishing a connection.
-    pub connect_timeout: Duration,
-    /// Requests that may queue for one connection.
-    pub queue_count_max: usize,
-    /// Bytes that may queue for one peer's stream; its data connections may hold as much again.
-    pub queue_bytes_max: usize,
-    /// The cluster's shared secret, or `None` to skip authentication by secret.
-    pub secret: Option<Secret>,
-    /// This node's TLS identity, or `None` for plaintext.
-    pub identity: Option<Identity>,
-}
-
-impl PeersConfig {
-    /// Returns the identity that this node presents to `to`.
-    pub(crate) fn introduction(&self, to: &Destination) -> Introduction {
-        Introduction {
-            from: self.me,
-            address: self.address.clone(),
-            cluster_name: self.cluster_name.clone(),
-            host: to.host,
-            cluster: to.cluster,
-        }
-    }
-
-    /// Bytes that may queue for one data connection.
-    pub(crate) const fn data_queue_bytes_max(&self) -> usize {
-        self.queue_bytes_max / DATA_CONNECTIONS_MAX
-    }
-}
-
-/// A weak reference to the owner of a request. The request is not sent once its owner has been
-/// dropped. A request without an owner is always sent.
-pub type Wanted = Weak<dyn Send + Sync>;
 
 /// The connections to all peers. Clones share the same state.
 #[derive(Debug, Clone)]
@@ -125,15 +73,6 @@ struct Inner {
     /// need not change threads.
     data: Mutex<BTreeMap<(usize, HostId), data::PeerConnection>>,
     outages: Arc<Outages>,
-}
-
-/// A report that a peer may be down: a connection to it broke or could not be made.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Suspicion {
-    /// The peer's address.
-    pub at: Endpoint,
-    /// Whether the connection was refused, which means that nothing listens at the address.
-    pub is_refused: bool,
 }
 
 /// A handle to the gRPC stream to one peer.
@@ -181,7 +120,7 @@ impl Peers {
     /// Subscribes to reports of peers that may be down. Replaces any earlier subscriber.
     pub fn suspicions(&self) -> mpsc::Receiver<Suspicion> {
         let (suspicions, receiver) = mpsc::channel(SUSPICIONS_MAX);
-        lock(&self.0.outages.watcher).replace(suspicions);
+        self.0.outages.subscribe(suspicions);
         receiver
     }
 
@@ -468,125 +407,6 @@ fn authenticate(
         return Err(secret_mismatch());
     }
     Ok(secret.proof(Side::Client, &stream))
-}
-
-/// An error in connecting to a peer, or on an open connection.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub(crate) struct ConnectError {
-    message: String,
-    cause: Cause,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    /// One node rejected the other. The peer is up, and the error is not transient.
-    Rejected,
-    /// Nothing listens at the address.
-    Refused,
-    /// The network failed, or the peer is slow or down.
-    Broken,
-}
-
-impl ConnectError {
-    pub(crate) fn rejected(message: &str) -> Self {
-        Self {
-            message: message.to_owned(),
-            cause: Cause::Rejected,
-        }
-    }
-
-    /// Classifies a transport error by its source chain.
-    fn broken(error: &(dyn Error + 'static)) -> Self {
-        let behind = std::iter::successors(Some(error), |&error| error.source());
-        let is_refused = behind.clone().any(|error| {
-            let error = error.downcast_ref::<io::Error>();
-            error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-        });
-        Self {
-            message: behind.last().map_or_else(String::new, ToString::to_string),
-            cause: if is_refused {
-                Cause::Refused
-            } else {
-                Cause::Broken
-            },
-        }
-    }
-}
-
-impl From<io::Error> for ConnectError {
-    fn from(error: io::Error) -> Self {
-        quorate_net::refusal_of(&error)
-            .map_or_else(|| Self::broken(&error), |refusal| Self::rejected(&refusal))
-    }
-}
-
-impl From<tonic::transport::Error> for ConnectError {
-    fn from(error: tonic::transport::Error) -> Self {
-        quorate_net::refusal_of(&error)
-            .map_or_else(|| Self::broken(&error), |refusal| Self::rejected(&refusal))
-    }
-}
-
-impl From<tonic::Status> for ConnectError {
-    fn from(status: tonic::Status) -> Self {
-        if let Some(refusal) = quorate_net::refusal_of(&status) {
-            return Self::rejected(&refusal);
-        }
-        let rejected = [Code::PermissionDenied, Code::FailedPrecondition];
-        if rejected.contains(&status.code()) {
-            return Self::rejected(&format!(
-                "the peer rejected this node: {}",
-                status.message()
-            ));
-        }
-        Self::broken(&status)
-    }
-}
-
-/// Tracks connection failures: logs them with rate limiting, and reports suspected peers to the
-/// subscriber.
-#[derive(Debug, Default)]
-pub(crate) struct Outages {
-    /// For each peer, when its last failure was logged and whether it was a rejection.
-    logged: Mutex<HashMap<Endpoint, (Instant, bool)>>,
-    watcher: Mutex<Option<mpsc::Sender<Suspicion>>>,
-}
-
-impl Outages {
-    /// Records a failure. An outage is logged once, when it begins; a rejection is logged
-    /// periodically.
-    pub(crate) fn note(&self, peer: &Endpoint, error: &ConnectError) {
-        let is_rejected = error.cause == Cause::Rejected;
-        let mut logged = lock(&self.logged);
-        let is_logged = logged.get(peer).is_some_and(|(at, rejected)| {
-            *rejected == is_rejected && (!is_rejected || at.elapsed() < REJECTION_LOG_INTERVAL)
-        });
-        if is_logged {
-            tracing::debug!(%peer, %error, "failed to connect to a peer");
-        } else {
-            logged.insert(peer.clone(), (Instant::now(), is_rejected));
-            tracing::warn!(%peer, %error, "failed to connect to a peer");
-        }
-        drop(logged);
-        if !is_rejected {
-            self.suspect(peer, error.cause == Cause::Refused);
-        }
-    }
-
-    /// Ends an outage after a connection was made. Keeps a rejection, because the peer may still
-    /// reject the new connection.
-    pub(crate) fn end(&self, peer: &Endpoint) {
-        lock(&self.logged).retain(|one, (_, is_rejected)| one != peer || *is_rejected);
-    }
-
-    pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
-        let at = at.clone();
-        if let Some(watcher) = &*lock(&self.watcher) {
-            // If the channel is full, drop the report: the next failure repeats it.
-            let _ = watcher.try_send(Suspicion { at, is_refused });
-        }
-    }
 }
 
 /// Sends queued requests in batches. The longer a send takes, the more requests the next batch

@@ -2,10 +2,11 @@
 //! their first byte. Each stream has one task, which runs its requests concurrently and sends the
 //! replies in batches.
 
+use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::message::{Handler, Introduction, MessageHeader, PeerReply};
-use crate::peers::{MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::proto::internode_server::{Internode, InternodeServer};
 use crate::secret::{Nonce, Secret, Side, Transcript};
+use crate::shutdown::{Shutdown, until};
 use crate::{codec, data, introduction, proto, secret};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -24,8 +25,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Maximum number of concurrent requests per stream. Further ones wait unread in the stream.
-pub(crate) const IN_FLIGHT_MAX: usize = 4_096;
 /// Replies sent in one message.
 const BATCH_COUNT_MAX: usize = 512;
 /// Bytes after which a message is sent even if more replies are there.
@@ -33,10 +32,6 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum number of streams per connection. A peer needs only one.
 const STREAMS_MAX: u32 = 8;
-
-/// Delay between shutdown and closing the streams. Peers were notified earlier, so requests in
-/// transit arrive within it.
-const STREAM_GRACE: Duration = Duration::from_millis(100);
 
 /// The listener failed.
 #[derive(Debug, thiserror::Error)]
@@ -152,18 +147,6 @@ async fn receive<H: Handler>(
     }
 }
 
-/// Signals shutdown to connections.
-#[derive(Debug, Clone)]
-pub(crate) struct Shutdown(watch::Receiver<bool>);
-
-impl Shutdown {
-    /// Completes a grace period after the listener stops, so that requests in transit can arrive.
-    pub(crate) async fn grace(self) {
-        until(self.0).await;
-        tokio::time::sleep(STREAM_GRACE).await;
-    }
-}
-
 struct Service<H> {
     handler: H,
     secret: Option<Secret>,
@@ -224,11 +207,6 @@ impl<H: Handler> Internode for Service<H> {
         });
         Ok(response)
     }
-}
-
-/// Completes when the listener stops or is dropped.
-async fn until(mut stops: watch::Receiver<bool>) {
-    let _ = stops.wait_for(|stops| *stops).await;
 }
 
 /// The identity of the node that opened a stream.

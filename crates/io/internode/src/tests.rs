@@ -175,7 +175,7 @@ async fn many_large_replies_at_once_do_not_break_the_stream() {
 async fn a_reply_may_be_larger_than_any_request() {
     let _clock = hold_clock();
     let (_, to, peers) = start().await;
-    let too_many = crate::peers::MESSAGE_BYTES_MAX;
+    let too_many = crate::limits::MESSAGE_BYTES_MAX;
     let (large, small) = tokio::join!(read(&peers, &to, too_many), read(&peers, &to, 10));
     assert!(large == Ok(data(too_many)));
     assert_eq!(small, Ok(data(10)));

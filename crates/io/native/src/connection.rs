@@ -23,8 +23,8 @@ use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
 use crate::outgoing::Outgoing;
 use crate::requests::{Answer, RequestContext};
-use crate::server::Shared;
 use crate::session::Session;
+use crate::shared::Shared;
 use crate::{convert, operation, receipt};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -119,8 +119,7 @@ connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
             let owes = sending.owes(&connection.outgoing.ready);
             let is_decompressing = connection.decompressor.is_busy();
             let is_idle = executor.is_empty() && !is_decompressing;
-            let is_over = connection.phase == Phase::Closing && is_idle;
-            if (is_over && !owes) || connection.is_slow_consumer() {
+            if (connection.phase == Phase::Closing && is_idle && !owes) || connection.is_slow_consumer() {
                 break;
             }
             let has_large_backlog = owes && !connection.pace.share().is_within_free_allowance();

@@ -18,5 +18,7 @@ mod receipt;
 mod requests;
 mod server;
 mod session;
+mod shared;
 
-pub use server::{Listener, NativeConfig, serve};
+pub use server::{Listener, serve};
+pub use shared::NativeConfig;

@@ -4,6 +4,7 @@
 use crate::outgoing::Outgoing;
 use crate::requests::Answer;
 use crate::session::Session;
+use crate::shared::{NativeConfig, Shared};
 use crate::{connection, convert, events};
 use quorate_frame::{Event, ResponseFrame, Version};
 use quorate_net::{
@@ -26,27 +27,6 @@ const EVENTS_MAX: usize = 1_024;
 /// The first byte of the HTTP/2 preface (RFC 9113, 3.4), which is not a native protocol version.
 const HTTP_2: u8 = b'P';
 
-/// Limits on native protocol connections.
-#[derive(Debug, Clone)]
-pub struct NativeConfig {
-    /// Maximum size of a frame's body, in bytes.
-    pub frame_bytes_max: u32,
-    /// Maximum number of established connections. Further ones are rejected.
-    pub connections_max: usize,
-    /// Idle time after which a connection is closed, or `None` for no limit.
-    pub idle_timeout: Option<Duration>,
-}
-
-impl Default for NativeConfig {
-    fn default() -> Self {
-        Self {
-            frame_bytes_max: 16 << 20,
-            connections_max: 10_000,
-            idle_timeout: None,
-        }
-    }
-}
-
 /// The socket, TLS configuration and limits of the native protocol server.
 #[derive(Debug)]
 pub struct Listener {
@@ -60,16 +40,6 @@ pub struct Listener {
     pub memory: Arc<Memory>,
     /// The worker threads that serve the connections.
     pub cores: Cores,
-}
-
-/// State shared by all connections of a listener.
-pub(crate) struct Shared<F> {
-    pub(crate) frontend: F,
-    pub(crate) config: NativeConfig,
-    pub(crate) events: broadcast::Sender<Event>,
-    pub(crate) memory: Arc<Memory>,
-    /// Becomes true when the listener stops.
-    pub(crate) stops: watch::Receiver<bool>,
 }
 
 /// Serves drivers until `stop` completes. Then finishes the requests in progress, and closes each

@@ -13,15 +13,17 @@
 
 mod control;
 
+use crate::dirty::{DirtyTables, note_dirty};
 use crate::error;
 use crate::index::{Derived, put_all};
-use crate::trim::{RESUME_PERIOD, resume_after_full_disk};
-pub(crate) use control::{Control, WriterContext, mark_clean, run_on_writer, submit_control};
+use crate::state::{RESUME_PERIOD, resume_after_full_disk};
+pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
 use quorate_types::sync::lock;
 use std::time::{Duration, Instant};
 
+use crate::health::Health;
 use crate::rocks::{POSITION_KEY, position_value, write_options};
-use crate::state::{Health, State};
+use crate::state::State;
 use crate::sweep::SweepWatch;
 use crate::table::Table;
 use quorate_commitlog::{Applied, CommitLog, LogError, LogPosition, Sink};
@@ -194,42 +196,6 @@ impl Ack {
             }
         }
     }
-}
-
-/// The log range of a table's unflushed writes.
-#[derive(Debug, Clone)]
-pub(crate) struct Dirty {
-    pub(crate) table: Arc<Table>,
-    /// A position at or before the oldest unflushed record.
-    pub(crate) from: LogPosition,
-    /// The position that the table's newest batch stored.
-    pub(crate) applied: LogPosition,
-}
-
-/// The tables that have unflushed writes.
-pub(crate) type DirtyTables = BTreeMap<TableId, Dirty>;
-
-/// Records that a table's memtable holds the records from `from` on, and the position `applied`.
-pub(crate) fn note_dirty(
-    dirty: &mut DirtyTables,
-    table: &Arc<Table>,
-    from: LogPosition,
-    applied: LogPosition,
-) {
-    dirty
-        .entry(table.id)
-        .and_modify(|known| {
-            assert!(known.applied <= applied, "E2: positions only rise");
-            known.applied = applied;
-        })
-        .or_insert_with(|| {
-            table.set_dirty_segment(from.segment);
-            Dirty {
-                table: Arc::clone(table),
-                from,
-                applied,
-            }
-        });
 }
 
 /// Applies the commit log's batches to RocksDB.

@@ -7,7 +7,6 @@
 //! file = bytes · crc32(bytes) (4, big endian)
 //! ```
 
-use crate::config::blobs_directory;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -127,6 +126,10 @@ pub(crate) fn read_checked(path: &Path) -> io::Result<Option<Vec<u8>>> {
 /// Makes a directory's entries durable.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
+}
+
+pub(crate) fn blobs_directory(directory: &Path) -> PathBuf {
+    directory.join("blobs")
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The storage engine's settings, and the layout of its directory.
 
-use crate::blob::sync_directory;
+use crate::blob::{blobs_directory, sync_directory};
 use quorate_commitlog::LogConfig;
 use std::path::{Path, PathBuf};
 use std::{fs, io, thread};
@@ -159,10 +159,6 @@ impl EngineConfig {
     pub(crate) fn truncations_file(&self) -> PathBuf {
         self.directory.join("truncations")
     }
-}
-
-pub(crate) fn blobs_directory(directory: &Path) -> PathBuf {
-    directory.join("blobs")
 }
 
 /// Describes the durability guarantee of a sync mode, as a sentence for the log.

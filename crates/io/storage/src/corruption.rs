@@ -7,40 +7,13 @@
 use crate::apply::WriterContext;
 use crate::state::State;
 use crate::table::{Table, table_of_family};
-use crate::truncation::{Truncation, empty};
+use crate::truncation::empty;
+use crate::truncation_file::Truncation;
 use quorate_engine::EngineError;
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Mutex;
-
-/// RocksDB's error messages by the name of the corrupt file, until [`isolate`] assigns them to tables.
-#[derive(Debug, Default)]
-pub(crate) struct CorruptFiles(Mutex<BTreeMap<String, String>>);
-
-impl CorruptFiles {
-    /// Records an error message if it is about a corrupt SST file, and returns whether it is.
-    pub(crate) fn report(&self, message: &str) -> bool {
-        let Some(name) = corrupt_file_name(message) else {
-            return false;
-        };
-        let mut reports = lock(&self.0);
-        reports.insert(name, message.to_owned());
-        true
-    }
-
-    fn take(&self) -> BTreeMap<String, String> {
-        std::mem::take(&mut lock(&self.0))
-    }
-}
-
-/// RocksDB identifies the file only in the text of its error.
-fn corrupt_file_name(message: &str) -> Option<String> {
-    let (_, detail) = message.split_once("Corruption")?;
-    let (path, _) = detail.rsplit_once(".sst")?;
-    let (_, number) = path.rsplit_once('/')?;
-    Some(format!("{number}.sst"))
-}
 
 /// Marks the tables of the reported files as corrupt, and pauses their compactions.
 pub(crate) fn isolate(state: &State) {

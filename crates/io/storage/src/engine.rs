@@ -4,10 +4,11 @@
 //! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
 use crate::apply::{
-    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, mark_clean,
-    run_on_writer,
+    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, run_on_writer,
 };
 use crate::clear::{clear, compact_soon, drop_files};
+use crate::counts::SAMPLE_PERIOD;
+use crate::dirty::mark_clean;
 use crate::hints::Hints;
 use crate::index::spawn_indexer;
 use crate::open::{OpenReport, Opened, open_files};
@@ -16,7 +17,7 @@ use crate::rocks::changeable_options;
 use crate::signal::Signal;
 use crate::space::{check_space_for_schema_change, spawn_watcher};
 use crate::state::State;
-use crate::stats::{Figures, SAMPLE_PERIOD, engine_stats, estimate_partitions, table_stats};
+use crate::stats::{Figures, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{Counts, EngineConfig, Space, corruption, error, index, sweep};

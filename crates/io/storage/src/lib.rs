@@ -27,8 +27,11 @@ mod blob;
 mod clear;
 mod config;
 mod corruption;
+mod counts;
+mod dirty;
 mod engine;
 mod error;
+mod health;
 mod hints;
 mod index;
 mod open;
@@ -43,13 +46,15 @@ mod sweep;
 mod table;
 mod trim;
 mod truncation;
+mod truncation_file;
 mod write_tracker;
 
 pub use blob::BlobStore;
 pub use config::{
     CorruptionPolicy, EngineConfig, HintSettings, LogSettings, MemorySettings, SyncMode,
 };
+pub use counts::Counts;
 pub use engine::DiskEngine;
 pub use open::OpenReport;
 pub use space::Space;
-pub use stats::{Counts, Figures};
+pub use stats::Figures;

@@ -4,17 +4,20 @@
 //! that are neither in the schema nor on disk are skipped and counted. A table on disk is kept, even if it is not in
 //! the schema, until [`DiskEngine::set_tables`](quorate_engine::Engine::set_tables) drops it.
 
-use crate::apply::{DirtyTables, PreparedEntries, note_dirty};
+use crate::apply::PreparedEntries;
 use crate::blob::{read_checked, write_checked};
 use crate::config::guarantee;
+use crate::dirty::{DirtyTables, note_dirty};
+use crate::health::Health;
 use crate::rocks::{
     BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
 };
 use crate::signal::Signal;
 use crate::space::free_space_for_start;
-use crate::state::{Health, LogState, State};
+use crate::state::{LogState, State};
 use crate::table::{Table, table_of_family};
-use crate::truncation::{Truncation, Truncations, truncate};
+use crate::truncation::truncate;
+use crate::truncation_file::{Truncation, Truncations};
 use crate::{EngineConfig, error, index};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{

@@ -4,9 +4,9 @@
 //! of read threads, which may block on the disk. Bulk reads for streaming and repair have a separate thread, so that
 //! clients never queue behind them. `quorate_data::partition` computes the reply.
 
+use crate::counts::SAMPLE_PERIOD;
 use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::state::State;
-use crate::stats::SAMPLE_PERIOD;
 use crate::table::Table;
 use bytes::Bytes;
 use quorate_data::partition::ReadError;

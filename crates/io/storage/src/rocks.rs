@@ -13,7 +13,7 @@
 
 use crate::MemorySettings;
 use crate::error::is_disk_full;
-use crate::state::Health;
+use crate::health::Health;
 use crate::table::{AllVersions, Table};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;

@@ -1,12 +1,12 @@
 //! The state that the engine's threads share: the database, the table map and the engine's health.
 //!
-//! `State` looks up, creates and flushes tables. `Health` determines whether writes are accepted.
+//! `State` looks up, creates and flushes tables.
 
-use crate::corruption::CorruptFiles;
+use crate::health::Health;
 use crate::rocks::Shared;
 use crate::signal::Signal;
 use crate::table::Table;
-use crate::truncation::Truncations;
+use crate::truncation_file::Truncations;
 use crate::{Counts, EngineConfig, error, rocks};
 use quorate_commitlog::LogPosition;
 use quorate_engine::{DiskAdmission, EngineError};
@@ -18,11 +18,8 @@ use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::SetOnce;
-
-/// The maximum size of a write or read reply while memory is low.
-const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// One per engine, shared by its threads.
 pub(crate) struct State {
@@ -57,23 +54,6 @@ pub(crate) struct LogState {
     pub(crate) batches: AtomicU64,
     end: Mutex<Option<LogPosition>>,
     sync_began: Mutex<Option<Instant>>,
-}
-
-/// The conditions that determine whether writes are accepted.
-#[derive(Debug, Default)]
-pub(crate) struct Health {
-    poisoned: SetOnce<String>,
-    pub(crate) corrupt_files: CorruptFiles,
-    closing: AtomicBool,
-    stopped: AtomicBool,
-    /// Whether RocksDB ran out of disk space. Resuming it is attempted periodically.
-    pub(crate) disk_full: AtomicBool,
-    /// The number of write classes that are rejected for lack of disk space.
-    rejected_write_classes: AtomicU8,
-    /// Whether the process is near its memory limit.
-    pub(crate) memory_short: AtomicBool,
-    /// Whether memory is low and the memtables also exceed their budget.
-    pub(crate) memtables_full: AtomicBool,
 }
 
 impl State {
@@ -188,111 +168,13 @@ impl LogState {
     }
 }
 
-impl Health {
-    /// Checks that the engine currently accepts writes.
-    pub(crate) fn check_writable(&self) -> Result<(), EngineError> {
-        self.check_not_poisoned()?;
-        if self.closing.load(Relaxed) {
-            return Err(EngineError::Closed);
-        }
-        if self.disk_full.load(Relaxed) {
-            return Err(EngineError::DiskFull(
-                "memtables cannot be flushed".to_owned(),
-            ));
-        }
-        if self.memtables_full.load(Relaxed) {
-            return Err(EngineError::Overloaded(
-                "too many memtables are waiting to be flushed",
-            ));
-        }
-        self.room().check(DiskAdmission::Deletions)
-    }
+/// The interval between attempts to resume RocksDB.
+pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 
-    /// Rejects large requests while memory is low. This also covers requests from peers, whose clients this node's
-    /// admission control does not count.
-    pub(crate) fn check_memory(&self, bytes: impl FnOnce() -> usize) -> Result<(), EngineError> {
-        if self.memory_short.load(Relaxed) && bytes() > SMALL_BYTES_MAX {
-            return Err(EngineError::Overloaded("the node is low on memory"));
-        }
-        Ok(())
-    }
-
-    /// Returns the admission level that the disk space monitor has set.
-    pub(crate) fn room(&self) -> DiskAdmission {
-        match self.rejected_write_classes.load(Relaxed) {
-            0 => DiskAdmission::Everything,
-            1 => DiskAdmission::Repairs,
-            2 => DiskAdmission::Deletions,
-            _ => DiskAdmission::Nothing,
-        }
-    }
-
-    pub(crate) fn set_admission(&self, room: DiskAdmission) {
-        self.rejected_write_classes
-            .store(DiskAdmission::Everything as u8 - room as u8, Relaxed);
-    }
-
-    /// Checks that no failure has left the state on disk unknown.
-    pub(crate) fn check_not_poisoned(&self) -> Result<(), EngineError> {
-        match self.poisoned.get() {
-            Some(reason) => Err(EngineError::Poisoned(reason.clone())),
-            None => Ok(()),
-        }
-    }
-
-    /// Returns the error for an accepted write that was dropped without a result.
-    pub(crate) fn dropped_write_error(&self) -> EngineError {
-        match self.poisoned.get() {
-            Some(reason) => EngineError::Poisoned(reason.clone()),
-            None => EngineError::Closed,
-        }
-    }
-
-    /// Waits until the engine is poisoned, and returns the reason.
-    pub(crate) async fn poisoned(&self) -> String {
-        self.poisoned.wait().await.clone()
-    }
-
-    pub(crate) fn poison(&self, error: &EngineError) {
-        let reason = match error {
-            EngineError::Poisoned(reason) => reason.clone(),
-            other => other.to_string(),
-        };
-        if self.poisoned.set(reason).is_ok() {
-            tracing::error!("{}", self.dropped_write_error());
-        }
-    }
-
-    /// Rejects writes from now on. Returns whether this is the first call.
-    pub(crate) fn start_closing(&self) -> bool {
-        !self.closing.swap(true, Relaxed)
-    }
-
-    /// Records that the commit log accepts no more items.
-    pub(crate) fn mark_stopped(&self) {
-        self.closing.store(true, Relaxed);
-        self.stopped.store(true, Relaxed);
-    }
-
-    /// Checks that the commit log still accepts items.
-    pub(crate) fn check_running(&self) -> Result<(), EngineError> {
-        self.check_not_poisoned()?;
-        if self.stopped.load(Relaxed) {
-            return Err(EngineError::Closed);
-        }
-        Ok(())
-    }
-
-    /// Handles a failed RocksDB write. A full disk is recoverable; any other error poisons the engine.
-    pub(crate) fn rocksdb_failed(&self, action: &str, error: &rocksdb::Error) -> EngineError {
-        let error = error::rocksdb(action, error);
-        if matches!(error, EngineError::DiskFull(_)) {
-            if !self.disk_full.swap(true, Relaxed) {
-                tracing::error!(%error, "the disk is full: rejecting writes until space is freed");
-            }
-            return error;
-        }
-        self.poison(&error);
-        error
+/// Tries to resume RocksDB if it has stopped for lack of disk space.
+pub(crate) fn resume_after_full_disk(state: &State) {
+    if state.health.disk_full.load(Relaxed) && state.db.resume().is_ok() {
+        state.health.disk_full.store(false, Relaxed);
+        tracing::info!("memtables can be flushed again");
     }
 }

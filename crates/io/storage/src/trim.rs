@@ -6,7 +6,7 @@
 use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
 use crate::error;
 use crate::signal::Signal;
-use crate::state::State;
+use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::table::CLEAN;
 use quorate_commitlog::{LogPosition, LogWriter};
 use quorate_engine::{DiskAdmission, EngineError};
@@ -24,8 +24,6 @@ const PERIOD: Duration = if cfg!(test) {
 } else {
     Duration::from_secs(10)
 };
-/// The interval between attempts to resume RocksDB.
-pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 
 /// Starts the thread.
 pub(crate) fn spawn_trimmer(
@@ -49,13 +47,6 @@ pub(crate) fn spawn_trimmer(
     thread::Builder::new()
         .name("log-trim".to_owned())
         .spawn(run)
-}
-
-pub(crate) fn resume_after_full_disk(state: &State) {
-    if state.health.disk_full.load(Relaxed) && state.db.resume().is_ok() {
-        state.health.disk_full.store(false, Relaxed);
-        tracing::info!("memtables can be flushed again");
-    }
 }
 
 /// Deletes obsolete segments. If the log still exceeds its limit, flushes the tables that need the oldest segments and

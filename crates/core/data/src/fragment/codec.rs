@@ -7,6 +7,13 @@
 use super::reader::{ByteReader, DecodeError, put_sized, put_varint, unzigzag, zigzag};
 use super::{CellRef, CellStateRef, ColumnId, CorruptFragment, Expiring, Liveness, Tombstone};
 
+/// The version byte of quarantined bytes.
+pub(crate) const QUARANTINE_VERSION: u8 = 0xFF;
+
+/// The `what` of a [`crate::CorruptFragment`] for a value that [`merge_or_quarantine`](crate::reconcile::merge_or_quarantine)
+/// has quarantined.
+pub const QUARANTINED: &str = "a fragment that can be read (these bytes are quarantined)";
+
 /// The format version that is written.
 pub(crate) const VERSION: u8 = 1;
 
@@ -131,10 +138,10 @@ pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
     let mut input = ByteReader::new(bytes);
     match input.byte("a version")? {
         VERSION => {}
-        crate::reconcile::QUARANTINE_VERSION => {
+        QUARANTINE_VERSION => {
             return Err(CorruptFragment {
                 offset: 0,
-                what: crate::reconcile::QUARANTINED,
+                what: QUARANTINED,
             });
         }
         _ => {

@@ -197,6 +197,20 @@ pub(crate) const fn unzigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
 
+/// Reads a byte that must be 0 or 1.
+#[inline]
+pub(crate) fn read_bool(
+    input: &mut ByteReader<'_>,
+    what: &'static str,
+) -> Result<bool, DecodeError> {
+    let error = input.error(what);
+    match input.byte(what)? {
+        0 => Ok(false),
+        1 => Ok(true),
+        _ => Err(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,7 @@
 //! The wire encoding of read commands, replies and positions (`docs/formats/read-reply.md`).
 
 use super::{Chosen, Point, ReplicaFilter};
-use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::{
     Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadCommand, ReadTarget,
     RowDigest, Slice,
@@ -288,18 +288,6 @@ fn read_chosen(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Box<Chosen>,
         is_whole: true,
         is_keys: bytes.first() == Some(&VERSION_KEYS),
     }))
-}
-
-pub(super) fn read_bool(
-    input: &mut ByteReader<'_>,
-    what: &'static str,
-) -> Result<bool, DecodeError> {
-    let error = input.error(what);
-    match input.byte(what)? {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(error),
-    }
 }
 
 fn read_target(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<ReadTarget, DecodeError> {

@@ -8,11 +8,10 @@
 //! If the digests differ, the coordinator reads unfiltered rows. When an index serves the first predicate, which is
 //! then called the **lead**, it reads only the rows that are candidates on some replica. Otherwise it reads all rows.
 
-use super::codec::read_bool;
 use super::{Source, Test};
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
-use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::vector::Similarity;
 use crate::{CellRef, CellStateRef, ColumnId, CorruptFragment, Position, RowDigest};
 use bytes::Bytes;

@@ -1,8 +1,7 @@
 //! Single-column predicates: their evaluation on replicas and their wire encoding.
 
-use super::codec::read_bool;
 use crate::analyzer::{Analyzer, TokenSearch};
-use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::text::{Folding, Pattern};
 use crate::{ColumnId, EntryKind};
 use bytes::Bytes;

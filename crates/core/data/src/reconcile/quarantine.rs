@@ -9,14 +9,9 @@
 //! ```
 
 use super::Merger;
+use crate::fragment::codec::QUARANTINE_VERSION;
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized};
 use std::collections::BTreeSet;
-
-/// The version byte of quarantined bytes.
-pub(crate) const QUARANTINE_VERSION: u8 = 0xFF;
-
-/// The `what` of a [`crate::CorruptFragment`] for a value that [`merge_or_quarantine`] has quarantined.
-pub const QUARANTINED: &str = "a fragment that can be read (these bytes are quarantined)";
 
 /// The parts of a quarantined value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +47,7 @@ impl<'a> Quarantined<'a> {
 
 /// Merges the stored versions of one row without failing or dropping data. Unreadable fragments are kept unchanged
 /// beside the merge of the readable ones, under a special version byte. Decoding such a value fails with a
-/// [`crate::CorruptFragment`] whose `what` is [`QUARANTINED`].
+/// [`crate::CorruptFragment`] whose `what` is [`QUARANTINED`](super::QUARANTINED).
 pub fn merge_or_quarantine<'a>(
     existing: Option<&'a [u8]>,
     operands: impl Iterator<Item = &'a [u8]>,

@@ -4,19 +4,18 @@
 //! missing or duplicate primary keys, and ids of system tables. Everything else is validated when the
 //! transformation is applied, against the metadata at that time.
 
+use super::options::{check_id, properties};
 use super::{index, mask, routines, view};
-use crate::error::{invalid, unsupported};
+use crate::error::{invalid, refused, unsupported};
 use crate::function::{Runner, Sandbox};
 use crate::names::Names;
 use quorate_cluster::{
-    Column, ColumnDefinition, Property, Refused, Resource, Routine, RoutineKind, SchemaChange,
-    TableChange, TableDefinition, TableSchema, Transformation, TypeChange, ViewChange,
-    keyspace_properties,
+    Column, ColumnDefinition, Property, Resource, Routine, RoutineKind, SchemaChange, TableChange,
+    TableDefinition, TableSchema, Transformation, TypeChange, ViewChange, keyspace_properties,
 };
 use quorate_cql::ast;
 use quorate_cql::ast::{
-    AlterTableOperation, AlterTypeOperation, Direction, LiteralKind, PropertyValue, QualifiedName,
-    SchemaStatement,
+    AlterTableOperation, AlterTypeOperation, Direction, QualifiedName, SchemaStatement,
 };
 use quorate_types::{Permission, RequestError, TableId};
 use std::collections::BTreeMap;
@@ -94,20 +93,6 @@ impl SchemaPlan {
             }
             _ => Ok(()),
         }
-    }
-}
-
-/// Converts a rejected metadata transformation into a client error.
-pub fn refused(refused: Refused) -> RequestError {
-    match refused {
-        Refused::AlreadyExists { keyspace, table } => {
-            RequestError::AlreadyExists { keyspace, table }
-        }
-        Refused::Config(message) => RequestError::Config(message),
-        Refused::Syntax(message) => RequestError::Syntax(message),
-        Refused::Unauthorized(message) => RequestError::Unauthorized(message),
-        Refused::SyntaxUnknownProperty(_) => RequestError::Syntax(refused.to_string()),
-        Refused::Invalid(message) | Refused::Node(message) => RequestError::Invalid(message),
     }
 }
 
@@ -435,18 +420,6 @@ fn copied(
     })
 }
 
-/// Rejects the id of a system table. Conflicts with user tables are detected when the transformation is
-/// applied.
-pub(super) fn check_id(id: TableId) -> Result<(), RequestError> {
-    match quorate_system::table_by_id(id) {
-        None => Ok(()),
-        Some(other) => Err(invalid(format!(
-            "Table id {id} belongs to table {}",
-            other.full_name()
-        ))),
-    }
-}
-
 fn column_definition(
     column: &ast::ColumnDefinition,
     keyspace: &str,
@@ -538,23 +511,4 @@ fn alter_table(
         has_timestamp,
         ..of_table(keyspace, &alter.name, Permission::Alter, template)
     })
-}
-
-pub(super) fn properties(written: &ast::Properties) -> BTreeMap<String, Property> {
-    let property = |value: &PropertyValue| match value {
-        PropertyValue::Literal(literal) if literal.kind == LiteralKind::String => {
-            Property::quoted(&literal.text)
-        }
-        PropertyValue::Literal(literal) => Property::bare(&literal.text),
-        PropertyValue::Map(entries) => Property::Map(
-            entries
-                .iter()
-                .map(|(key, value)| (key.text.clone(), value.text.clone()))
-                .collect(),
-        ),
-    };
-    written
-        .iter()
-        .map(|(name, value)| (name.to_lowercase(), property(value)))
-        .collect()
 }

@@ -1,7 +1,7 @@
 //! Compiles CREATE INDEX and DROP INDEX into a schema change and the table that it needs permission on.
 
-use super::change::{properties, refused};
-use crate::error::invalid;
+use super::options::properties;
+use crate::error::{invalid, refused};
 use crate::names::Names;
 use quorate_cluster::{IndexDefinition, IndexTarget, Refused, Resource, SchemaChange};
 use quorate_cql::ast;

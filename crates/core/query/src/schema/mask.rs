@@ -1,7 +1,7 @@
 //! Compiles MASKED WITH into a masking function and its constant arguments. Also evaluates other constants
 //! that are stored in the schema.
 
-use crate::error::invalid;
+use crate::error::{invalid, refused};
 use crate::expr::{Expr, Scope};
 use crate::function::{AggregateKind, Generic, is_native};
 use crate::names::{Markers, Names};
@@ -120,7 +120,7 @@ fn table_of(column: &str, cql_type: &CqlType, keyspace: &str) -> Result<TableSch
         options: BTreeMap::new(),
         is_compact: false,
     };
-    TableSchema::from_definition(&definition, Epoch::NONE).map_err(super::refused)
+    TableSchema::from_definition(&definition, Epoch::NONE).map_err(refused)
 }
 
 fn no_mask(

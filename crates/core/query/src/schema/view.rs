@@ -4,8 +4,8 @@
 //! This module resolves the selected columns and evaluates the constants in WHERE. The view definition is
 //! validated when the change is applied.
 
-use super::change::{check_id, properties};
 use super::mask::NoIds;
+use super::options::{check_id, properties};
 use crate::authorize::of_table;
 use crate::error::{invalid, unsupported};
 use crate::expr::Scope;

@@ -3,7 +3,8 @@
 //! The type of each node is inferred from its children alone, so each node is visited once, however deeply it
 //! is nested. `typing` then walks the tree top-down with the expected types, and never has to backtrack.
 
-use super::title::Title;
+mod title;
+
 use super::{generic, undefined_column};
 use crate::function::{AggregateKind, Generic, Signature, is_native, signatures, user_signatures};
 use crate::names::{Names, native_type};
@@ -14,6 +15,7 @@ use quorate_cql::ast::{ArithmeticOperator, CellMetadata, Expression, LiteralKind
 use quorate_types::RequestError;
 use quorate_value::{ArithmeticOp, CqlType, Scalar, arithmetic_type};
 use std::fmt;
+use title::Title;
 
 /// The type information that follows from an expression alone, without a receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]

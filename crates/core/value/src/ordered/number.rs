@@ -1,8 +1,8 @@
 //! The order-preserving encodings of bigints, floats, varints and decimals.
 
 use super::{CorruptKey, Reader, owned};
-use crate::decimal::{Decimal, Magnitude};
-use crate::scalar::{NUMBER_BYTES_MAX, strip_sign};
+use crate::decimal::{Decimal, Magnitude, NUMBER_BYTES_MAX};
+use crate::scalar::strip_sign;
 use crate::vint;
 use bytes::Bytes;
 use num_bigint::Sign;

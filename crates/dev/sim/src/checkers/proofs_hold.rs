@@ -2,7 +2,7 @@
 //! them had when the repair began, unless it has changed since. Only then is it safe to purge tombstones.
 
 use super::Violation;
-use crate::network::NodeIndex;
+use crate::plan::NodeIndex;
 use quorate_data::memory::MemoryTable;
 use quorate_data::{Mutation, PartitionData};
 use quorate_types::{Epoch, HostId, TableId, TokenRange};

@@ -1,9 +1,9 @@
 //! Simulates data loss: lost disks and commit logs, restored copies, clones, corruption and dead nodes.
 
 use super::{Cluster, host_id};
+use crate::cluster::convergence::{all_together, until};
 use crate::disk::Disk;
-use crate::network::NodeIndex;
-use crate::scenario::{all_together, until};
+use crate::plan::NodeIndex;
 use quorate_cluster::{Metadata, NodeState};
 use quorate_request::Frontend;
 use quorate_types::sync::lock;

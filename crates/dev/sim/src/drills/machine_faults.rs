@@ -3,7 +3,7 @@
 use super::{
     DELETE, GRACE, INSERT, LAGGARD, MOMENT, NODES, PATIENCE, REQUEST_TIMEOUT, ROWS, SELECT, Stage,
 };
-use crate::engine::DiskProfile;
+use crate::disk_profile::DiskProfile;
 use futures_util::future::{join, join_all};
 use quorate_types::ConsistencyLevel::{All, LocalQuorum, One, Quorum};
 

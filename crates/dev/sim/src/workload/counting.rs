@@ -3,7 +3,7 @@
 use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
 use crate::history::{Read, Register, Seen, Stamp, Write, WriteOutcome, integer};
-use crate::network::NodeIndex;
+use crate::plan::NodeIndex;
 use quorate_query::BoundValue;
 use quorate_request::{Operation, Options};
 use quorate_types::ConsistencyLevel;

@@ -4,7 +4,7 @@
 use super::{Answer, Client, PATIENCE, execute, is_refusal, summary};
 use crate::cluster::{Cluster, NoAnswer};
 use crate::history::{Decision, LwtOperation, Partition, ROWS, Verdict, integer};
-use crate::network::NodeIndex;
+use crate::plan::NodeIndex;
 use quorate_request::{Operation, Options, Outcome, Response};
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, RequestError};

@@ -3,9 +3,9 @@
 use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
 use crate::history::{FilledRow, Read, Register, Seen, WriteOutcome, integer};
-use crate::network::NodeIndex;
+use crate::plan::NodeIndex;
 use crate::rng::Rng;
-use crate::schema_work;
+use crate::workload::schema;
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;
@@ -133,7 +133,7 @@ pub(crate) async fn empty(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
         }
         let (node, invoked) = (rng.index(cluster.plan().nodes), executor.now_micros());
         let text = "TRUNCATE ks.emptied".to_owned();
-        let truncated = schema_work::statement(&cluster, node, schema_work::PATIENCE, text);
+        let truncated = schema::statement(&cluster, node, schema::PATIENCE, text);
         if let WriteOutcome::Acknowledged(at) = truncated.await {
             lock(cluster.history()).truncated.push((invoked, at));
         }

@@ -4,9 +4,9 @@
 use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
 use crate::history::{Move, ViewRead, WriteOutcome, integer};
-use crate::network::NodeIndex;
+use crate::plan::NodeIndex;
 use crate::rng::Rng;
-use crate::schema_work;
+use crate::workload::schema;
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;
@@ -128,7 +128,7 @@ pub(crate) async fn make_view(cluster: Cluster) {
     loop {
         cluster.executor().sleep(Duration::from_micros(pause)).await;
         let (node, text) = (rng.index(cluster.plan().nodes), CREATE_VIEW.to_owned());
-        let made = schema_work::statement(&cluster, node, schema_work::PATIENCE, text);
+        let made = schema::statement(&cluster, node, schema::PATIENCE, text);
         if let WriteOutcome::Acknowledged(_) = made.await {
             return;
         }

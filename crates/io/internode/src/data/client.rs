@@ -4,9 +4,10 @@
 //! matches replies to sent calls by id, and fails the calls that time out.
 
 use super::{UNSENT_BYTES_MAX, frame, handshake};
+use crate::config::PeersConfig;
 use crate::error::CallError;
-use crate::message::{Answered, Destination, MessageHeader, PeerRequest};
-use crate::peers::{ConnectError, Outages, PeersConfig, Wanted};
+use crate::message::{Answered, Destination, MessageHeader, PeerRequest, Wanted};
+use crate::outages::{ConnectError, Outages};
 use bytes::BytesMut;
 use quorate_net::{Connection, Sending, connect, send};
 use quorate_types::sync::lock;

@@ -1,8 +1,8 @@
 //! Encodes and decodes the frames of data connections. A frame consists of its length, kind and
 //! request id, the sender's epoch and clock, and the payload.
 
+use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message::{Answered, MessageHeader, PeerReply, PeerRequest};
-use crate::peers::MESSAGE_BYTES_MAX;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_data::RowDigest;
 use quorate_types::{Epoch, FailureReason, NowInSeconds, WriteTimestamp};

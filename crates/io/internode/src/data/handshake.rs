@@ -10,8 +10,10 @@
 
 use super::FIRST_BYTE;
 use super::frame::REPLY_BYTES_MAX;
+use crate::config::PeersConfig;
+use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message::Introduction;
-use crate::peers::{ConnectError, MESSAGE_BYTES_MAX, PeersConfig};
+use crate::outages::ConnectError;
 use crate::secret::{Nonce, Secret, Side, Transcript};
 use crate::{proto, secret};
 use prost::Message;

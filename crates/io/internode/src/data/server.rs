@@ -2,10 +2,10 @@
 //! concurrently.
 
 use super::{UNSENT_BYTES_MAX, frame, handshake};
+use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX};
 use crate::message::{Handler, PeerReply};
-use crate::peers::MESSAGE_BYTES_MAX;
 use crate::secret::Secret;
-use crate::server::{IN_FLIGHT_MAX, Shutdown};
+use crate::shutdown::Shutdown;
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};

@@ -3,11 +3,13 @@
 //! A control operation may take long, so it runs only on the commit log's writer thread. This module schedules the
 //! operations; their callers define them.
 
-use super::{ApplySink, DirtyTables, Item};
+use super::{ApplySink, Item};
+use crate::dirty::DirtyTables;
 use crate::state::State;
 use crate::sweep::SweepWatch;
-use crate::table::{CLEAN, Table};
-use crate::truncation::{Truncation, truncate};
+use crate::table::Table;
+use crate::truncation::truncate;
+use crate::truncation_file::Truncation;
 use quorate_commitlog::{CommitLog, LogPosition, LogWriter};
 use quorate_engine::EngineError;
 use quorate_types::Epoch;
@@ -60,12 +62,6 @@ impl WriterContext<'_> {
         let truncation = Truncation { position, epoch };
         truncate(self.state, self.dirty, table, truncation)
     }
-}
-
-/// Marks a table as having no unflushed writes, so that its log records are no longer needed.
-pub(crate) fn mark_clean(dirty: &mut DirtyTables, table: &Table) {
-    dirty.remove(&table.id);
-    table.set_dirty_segment(CLEAN);
 }
 
 /// Queues a control operation. Blocks while the queue is full, which is acceptable because such operations are rare and

@@ -1,7 +1,7 @@
 //! Merges one partition across several replies, and computes its read repairs.
 
 use crate::key::{header_suffix, range_tombstone_suffix, split_range_tombstone, static_suffix};
-use crate::partition::RangeTombstones;
+use crate::range_tombstones::RangeTombstones;
 use crate::read::has_same_content;
 use crate::read::window::{Window, compare_suffixes};
 use crate::reconcile::{Merger, RowVerdict, normalize};

@@ -188,7 +188,7 @@ fn interrupted_truncation_is_finished_at_startup() {
     // Simulate a crash after the truncation is recorded and before the rows are deleted.
     let state = &engine.inner.state;
     run_on_writer(state, &engine.inner.writer, |_| Ok(())).unwrap();
-    let truncation = crate::truncation::Truncation {
+    let truncation = crate::truncation_file::Truncation {
         position: state.log.applied_to(),
         epoch: Epoch(1),
     };

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::apply::{
-    Ack, ApplySink, Completion, Control, DirtyTables, Item, PreparedEntries, Write, submit_control,
+    Ack, ApplySink, Completion, Control, Item, PreparedEntries, Write, submit_control,
 };
+use crate::dirty::DirtyTables;
 use quorate_commitlog::{Applied, Sink};
 use rocksdb::FlushOptions;
 

@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::executor::Group;
 use crate::history::WriteOutcome;
-use crate::network::NodeIndex;
+use crate::plan::{NodeIndex, replication};
 use crate::rng::Rng;
-use crate::schema_work::{PATIENCE, replication, statement};
+use crate::workload::schema::{PATIENCE, statement};
 use futures_util::future::{Either, select};
 use quorate_node::LayoutChange;
 use quorate_types::sync::lock;

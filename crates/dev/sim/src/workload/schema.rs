@@ -4,7 +4,7 @@
 use crate::cluster::Cluster;
 use crate::executor::Group;
 use crate::history::{SchemaAction, SchemaRequest, WriteOutcome};
-use crate::network::NodeIndex;
+use crate::plan::{NodeIndex, replication};
 use crate::rng::Rng;
 use crate::workload::{execute, summary};
 use futures_util::future::join_all;
@@ -84,11 +84,6 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
             }
         }
     }
-}
-
-/// Returns the replication property for `factor` replicas.
-pub(crate) fn replication(factor: u64) -> String {
-    format!("replication = {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}")
 }
 
 /// Returns the client's timeout. It is sometimes very short, to simulate a disconnect during the request.

@@ -1,0 +1,82 @@
+//! Waits for the nodes to agree on membership and metadata.
+
+use super::Cluster;
+use quorate_cluster::Metadata;
+use quorate_node::Node;
+use quorate_request::Frontend;
+use quorate_types::sync::lock;
+use std::time::Duration;
+
+/// The interval at which a condition is polled.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Polls a condition until it holds or `limit` expires.
+pub(crate) async fn until(
+    cluster: &Cluster,
+    limit: Duration,
+    what: &str,
+    holds: impl Fn(&Cluster) -> Result<(), String>,
+) -> Result<(), String> {
+    let executor = cluster.executor();
+    let ends = executor.now_micros() + limit.as_micros() as u64;
+    loop {
+        match holds(cluster) {
+            Ok(()) => return Ok(()),
+            Err(why) if executor.now_micros() >= ends => {
+                return Err(format!("{what} in {limit:?}: {why}"));
+            }
+            Err(_) => executor.sleep(LOOK_INTERVAL).await,
+        }
+    }
+}
+
+/// Checks that every member serves, sees all others as up and has the same epoch, and that no movement is in
+/// progress.
+pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
+    let mut epochs = Vec::new();
+    let members = cluster.members();
+    let gone = cluster.indices().filter(|index| cluster.has_left(*index));
+    let present = cluster
+        .indices()
+        .filter(|index| cluster.has_come(*index))
+        .count()
+        - gone.count();
+    for index in members.iter().copied() {
+        let node = cluster.node(index);
+        let node = node.filter(Node::is_serving);
+        let node = node.ok_or_else(|| format!("node {index} does not serve"))?;
+        if cluster
+            .disk(index)
+            .is_some_and(|disk| !lock(&disk).corrupt.is_empty())
+        {
+            return Err(format!("node {index} has a corrupt file"));
+        }
+        let metadata = node.metadata();
+        if metadata.present_nodes().count() - strangers(cluster, &metadata) != present {
+            return Err(format!("node {index} does not know all nodes"));
+        }
+        if let Some(movement) = &metadata.movement {
+            return Err(format!("ranges move: {movement:?}"));
+        }
+        for other in members.iter().copied() {
+            if !node.is_up(cluster.host(other)) {
+                return Err(format!("node {index} thinks node {other} down"));
+            }
+        }
+        epochs.push(metadata.epoch);
+    }
+    epochs.dedup();
+    if epochs.len() > 1 {
+        return Err(format!("epochs differ: {epochs:?}"));
+    }
+    Ok(())
+}
+
+/// Counts the nodes that lost their disk at an address that the others did not know yet. Each appears as an
+/// additional node, and correctly waits to join while its former identity is down.
+fn strangers(cluster: &Cluster, metadata: &Metadata) -> usize {
+    let others = cluster.indices().filter(|index| !cluster.is_member(*index));
+    others
+        .filter(|index| metadata.waiting.contains_key(&cluster.host(*index)))
+        .count()
+}

@@ -1,0 +1,49 @@
+//! The configuration of connections to peers.
+
+use crate::message::{Destination, Introduction};
+use crate::secret::Secret;
+use quorate_net::Identity;
+use quorate_types::{Endpoint, HostId};
+
+/// Maximum number of data connections to one peer. They count against the peer's connection limit
+/// and this node's file limit.
+pub(crate) const DATA_CONNECTIONS_MAX: usize = 4;
+
+/// Configuration for connections to peers.
+#[derive(Debug, Clone)]
+pub struct PeersConfig {
+    /// This node's host id.
+    pub me: HostId,
+    /// This node's advertised address.
+    pub address: Endpoint,
+    /// The name of the cluster.
+    pub cluster_name: String,
+    /// Time limit for establishing a connection.
+    pub connect_timeout: Duration,
+    /// Requests that may queue for one connection.
+    pub queue_count_max: usize,
+    /// Bytes that may queue for one peer's stream; its data connections may hold as much again.
+    pub queue_bytes_max: usize,
+    /// The cluster's shared secret, or `None` to skip authentication by secret.
+    pub secret: Option<Secret>,
+    /// This node's TLS identity, or `None` for plaintext.
+    pub identity: Option<Identity>,
+}
+
+impl PeersConfig {
+    /// Returns the identity that this node presents to `to`.
+    pub(crate) fn introduction(&self, to: &Destination) -> Introduction {
+        Introduction {
+            from: self.me,
+            address: self.address.clone(),
+            cluster_name: self.cluster_name.clone(),
+            host: to.host,
+            cluster: to.cluster,
+        }
+    }
+
+    /// Bytes that may queue for one data connection.
+    pub(crate) const fn data_queue_bytes_max(&self) -> usize {
+        self.queue_bytes_max / DATA_CONNECTIONS_MAX
+    }
+}
