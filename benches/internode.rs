@@ -120,7 +120,7 @@ impl Handler for Acknowledging {
         PeerReply::Done
     }
 
-    fn standing(&self) -> MessageHeader {
+    fn header(&self) -> MessageHeader {
         STANDING
     }
 }

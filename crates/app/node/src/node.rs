@@ -670,7 +670,7 @@ impl<W: World> Handler for Node<W> {
         self.0.peer_handler.cluster()
     }
 
-    fn standing(&self) -> MessageHeader {
+    fn header(&self) -> MessageHeader {
         self.0.context.standing()
     }
 }

@@ -191,7 +191,7 @@ impl<W: World> LocalReplica<W> {
         mutation: &Mutation,
         wanted: DiskAdmission,
     ) -> Result<(), EngineError> {
-        let room = self.engine().room();
+        let room = self.engine().disk_admission();
         let wanted = if room < wanted && mutation.only_deletes() {
             DiskAdmission::Deletions
         } else {

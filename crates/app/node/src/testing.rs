@@ -309,8 +309,8 @@ impl TestCluster {
         let answer = Box::pin(async move {
             let reply = called.handle(from, standing, timeout, request).await;
             delay.await;
-            let standing = called.context().standing();
-            drop(tell.send(Answered { standing, reply }));
+            let header = called.context().standing();
+            drop(tell.send(Answered { header, reply }));
         });
         lock(&self.0.time).spawned.push(answer);
     }

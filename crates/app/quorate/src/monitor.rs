@@ -374,7 +374,7 @@ impl Monitor {
 }
 
 fn read_engine(node: &Node<RealWorld>, samples: &mut Samples) {
-    let figures = node.engine().figures();
+    let figures = node.engine().stats();
     let mut put = |metric, labels: &[&str], value: u64| samples.put(metric, labels, value as f64);
     put(&catalogue::COMMIT_LOG_BYTES, &[], figures.log_bytes);
     put(&catalogue::MEMORY, &["cache"], figures.cache_bytes);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_internode::{
-    Answered, CallError, Destination, MessageHeader, PeerRequest, Peers, Wanted,
+    Answered, CallError, Destination, MessageHeader, PeerRequest, Peers, RequestOwner,
 };
 use quorate_node::World;
 use quorate_query::Sandbox;
@@ -103,11 +103,11 @@ impl World for RealWorld {
         standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
-        wanted: Option<Wanted>,
+        owner: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         self.peers
-            .call_then(to, standing, timeout, request, wanted, on_complete);
+            .call_then(to, standing, timeout, request, owner, on_complete);
     }
 
     fn apply_with_callback(

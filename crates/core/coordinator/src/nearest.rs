@@ -15,7 +15,7 @@
 //! * **NR1** No row is omitted for which a queried replica has a nearer vector in the lists that it read.
 
 use bytes::Bytes;
-use quorate_data::read::{Nearest, NearestRows, Ranked, ReplicaFilter, Wanted};
+use quorate_data::read::{Nearest, NearestRows, Ranked, ReadOutput, ReplicaFilter};
 use quorate_data::vector::SimilarityScore;
 use quorate_data::{DataReply, Limits, PartitionData, ReadCommand};
 use quorate_types::RequestError;
@@ -104,20 +104,20 @@ impl NearestRead {
                 count,
                 ..self.wanted.clone()
             };
-            return NearestStep::Ask(self.command_for(Wanted::Nearest(Box::new(more))));
+            return NearestStep::Ask(self.command_for(ReadOutput::Nearest(Box::new(more))));
         }
         // One replica may have a row's vector, and another the values that satisfy the filter.
         let may_be_torn = self.is_merged && farthest.is_none() && !self.choice.tests.is_empty();
         if (may_lack || may_be_torn) && !std::mem::replace(&mut self.has_scanned, true) {
             self.found.clear();
-            let mut scan = self.command_for(Wanted::Rows);
+            let mut scan = self.command_for(ReadOutput::Rows);
             scan.limits.rows = Limits::ROWS_MAX;
             return NearestStep::Scan(scan);
         }
         NearestStep::Done
     }
 
-    fn command_for(&self, wanted: Wanted) -> ReadCommand {
+    fn command_for(&self, wanted: ReadOutput) -> ReadCommand {
         let choice = ReplicaFilter {
             wanted,
             ..self.choice.clone()

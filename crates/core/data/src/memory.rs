@@ -32,7 +32,7 @@ pub struct Swept {
 
 /// The error for a corrupt entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Damaged {
+pub enum CorruptEntry {
     /// The storage key is corrupt.
     #[error(transparent)]
     Key(#[from] CorruptKey),
@@ -110,13 +110,13 @@ impl MemoryTable {
     /// no tombstone disappears before the data that it covers.
     ///
     /// # Errors
-    /// Returns [`Damaged`] for a corrupt entry. Some entries may have been lost in that case.
+    /// Returns [`CorruptEntry`] for a corrupt entry. Some entries may have been lost in that case.
     pub fn sweep(
         &mut self,
         range: TokenRange,
         now: NowInSeconds,
         purge_before_secs: u32,
-    ) -> Result<Swept, Damaged> {
+    ) -> Result<Swept, CorruptEntry> {
         let mut swept = Swept::default();
         let is_inside = is_inside(range);
         let entries = std::mem::take(&mut self.entries).into_iter();
@@ -154,7 +154,7 @@ fn sweep_partition(
     prefix_length: usize,
     now: NowInSeconds,
     purge_before_secs: u32,
-) -> Result<u64, Damaged> {
+) -> Result<u64, CorruptEntry> {
     let mut deletion: Option<Tombstone> = None;
     let mut ranges = Vec::new();
     for (key, fragment) in entries.iter() {
@@ -217,7 +217,7 @@ fn sweep_partition(
 fn clear_range_tombstone_flag(
     entries: &mut BTreeMap<Vec<u8>, Bytes>,
     prefix_length: usize,
-) -> Result<(), Damaged> {
+) -> Result<(), CorruptEntry> {
     let header = entries.iter().next().filter(|(key, _)| {
         let suffix = key.get(prefix_length..).unwrap_or_default();
         EntryKind::of_suffix(suffix) == Some(EntryKind::Header)

@@ -144,7 +144,7 @@ pub(crate) mod window;
 
 pub use codec::CorruptReadMessage;
 pub(crate) use digest::{has_same_content, put_content};
-pub use filter::{Chosen, Nearest, ReplicaFilter, Wanted};
+pub use filter::{Chosen, Nearest, ReadOutput, ReplicaFilter};
 pub use merge::{MergedRead, merge_replies};
 pub use nearest::{NearestRows, Ranked};
 pub use points::Point;

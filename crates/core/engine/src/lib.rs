@@ -29,7 +29,7 @@ pub trait Engine: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static;
 
     /// Returns the classes of writes that the free disk space allows.
-    fn room(&self) -> DiskAdmission {
+    fn disk_admission(&self) -> DiskAdmission {
         DiskAdmission::Everything
     }
 

@@ -9,7 +9,7 @@ mod memory;
 mod pace;
 
 pub use memory::{
-    FREE_BYTES, Held, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, SLOW_AFTER,
+    FREE_BYTES, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, Reservation, SLOW_AFTER,
     SLOW_BYTES, Share,
 };
 pub use pace::Pace;
@@ -127,7 +127,7 @@ pub struct Response {
     /// The trace session id, if the client requested tracing.
     pub tracing_id: Option<Uuid>,
     /// The memory reservation for the rows. The protocol server must keep it until they are sent.
-    pub held: Held,
+    pub held: Reservation,
 }
 
 impl From<Outcome> for Response {
@@ -139,7 +139,7 @@ impl From<Outcome> for Response {
             receipt: None,
             columns: None,
             tracing_id: None,
-            held: Held::default(),
+            held: Reservation::default(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Memory accounting for client requests, with a budget for the node and a share for each connection.
 //!
-//! `Memory` is the node's budget, `Share` is one connection's account, and [`Held`] is a reservation. A
+//! `Memory` is the node's budget, `Share` is one connection's account, and [`Reservation`] is a reservation. A
 //! request is counted from the moment its length is known, and its response until it is sent.
 //!
 //! A connection's first [`FREE_BYTES`] are not charged to the node, so small requests are still served when
@@ -9,7 +9,7 @@
 //!
 //! # Invariants
 //!
-//! * **H1** A reservation is released when its [`Held`] is dropped, however the request ends.
+//! * **H1** A reservation is released when its [`Reservation`] is dropped, however the request ends.
 //! * **H2** The node's counter is the sum of the connections' counters, each rounded down to a multiple of
 //!   [`FREE_BYTES`].
 
@@ -56,7 +56,7 @@ struct Account {
 
 /// A memory reservation, released on drop. The default value belongs to no connection and is not counted.
 #[derive(Debug, Default)]
-pub struct Held {
+pub struct Reservation {
     share: Option<Share>,
     bytes: usize,
 }
@@ -142,7 +142,7 @@ impl Share {
 
     /// Returns an empty reservation for a request that is still arriving. It is charged to the node but not to
     /// this connection, because the connection must still be read for the request to complete.
-    pub fn arriving(&self) -> Held {
+    pub fn arriving(&self) -> Reservation {
         self.0.memory.share().nothing()
     }
 
@@ -161,15 +161,15 @@ impl Share {
     }
 
     /// Returns an empty reservation for this connection.
-    pub fn nothing(&self) -> Held {
-        Held {
+    pub fn nothing(&self) -> Reservation {
+        Reservation {
             share: Some(self.clone()),
             bytes: 0,
         }
     }
 
     /// Reserves `bytes`, or fails if the node's budget is exhausted.
-    pub fn hold(&self, bytes: usize) -> Result<Held, MemoryExhausted> {
+    pub fn hold(&self, bytes: usize) -> Result<Reservation, MemoryExhausted> {
         let mut held = self.nothing();
         held.resize(bytes)?;
         Ok(held)
@@ -223,7 +223,7 @@ const fn round_down(bytes: usize) -> usize {
     bytes / FREE_BYTES * FREE_BYTES
 }
 
-impl Held {
+impl Reservation {
     /// Changes the reservation to `bytes`. On error, the reservation is unchanged.
     pub fn resize(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
         let Some(share) = &self.share else {
@@ -266,7 +266,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for Reservation {
     fn drop(&mut self) {
         if let Some(share) = self.share.as_ref().filter(|_| self.bytes > 0) {
             share.subtract(self.bytes);
@@ -317,7 +317,7 @@ mod tests {
     fn small_reservation_succeeds_when_node_budget_is_exhausted() {
         let memory = Memory::new(8 * MIB);
         let large: Vec<Share> = (0..4).map(|_| memory.share()).collect();
-        let held: Vec<Held> = large
+        let held: Vec<Reservation> = large
             .iter()
             .map(|share| share.hold(2 * MIB).unwrap())
             .collect();
@@ -349,8 +349,8 @@ mod tests {
 
     #[test]
     fn default_reservation_is_not_accounted() {
-        let mut held = Held::default();
+        let mut held = Reservation::default();
         held.resize(usize::MAX).unwrap();
-        held.absorb(Held::default());
+        held.absorb(Reservation::default());
     }
 }

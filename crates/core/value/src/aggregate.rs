@@ -264,7 +264,7 @@ impl Extreme {
 }
 
 /// An accumulator whose intermediate state can be serialized and later restored.
-pub trait Gathered: Sized {
+pub trait Resumable: Sized {
     /// Returns the serialized state.
     fn state(&self) -> Vec<u8>;
 
@@ -273,7 +273,7 @@ pub trait Gathered: Sized {
     fn resume(self, state: &[u8]) -> Option<Self>;
 }
 
-impl Gathered for Sum {
+impl Resumable for Sum {
     fn state(&self) -> Vec<u8> {
         self.total.state()
     }
@@ -284,7 +284,7 @@ impl Gathered for Sum {
     }
 }
 
-impl Gathered for Average {
+impl Resumable for Average {
     fn state(&self) -> Vec<u8> {
         let mut state = self.count.to_be_bytes().to_vec();
         self.scaled.put(&mut state);
@@ -302,7 +302,7 @@ impl Gathered for Average {
     }
 }
 
-impl Gathered for Extreme {
+impl Resumable for Extreme {
     fn state(&self) -> Vec<u8> {
         let found = self.found.as_ref();
         found.map_or_else(Vec::new, |found| [&[1], &found[..]].concat())

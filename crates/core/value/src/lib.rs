@@ -29,7 +29,7 @@ mod uuid_order;
 mod value;
 mod vint;
 
-pub use aggregate::{Average, Extreme, Gathered, Sum};
+pub use aggregate::{Average, Extreme, Resumable, Sum};
 pub use arithmetic::{ArithmeticError, ArithmeticOp, arithmetic, arithmetic_type, negate};
 pub use cast::{can_cast, cast};
 pub use composite::{

@@ -103,7 +103,7 @@ enum Way {
 struct Letter {
     from: Sender,
     caller: Introduction,
-    standing: MessageHeader,
+    header: MessageHeader,
     timeout: Duration,
     request: PeerRequest,
     reply: Option<Reply>,
@@ -220,7 +220,7 @@ impl Network {
         &self,
         from: &Sender,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + use<> {
@@ -229,7 +229,7 @@ impl Network {
         let letter = Letter {
             from: from.clone(),
             caller: introduction(from, to),
-            standing,
+            header,
             timeout,
             request,
             reply: Some(reply),
@@ -261,7 +261,7 @@ impl Network {
         &self,
         from: &Sender,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         request: &PeerRequest,
     ) {
         let is_gossip = matches!(request, PeerRequest::Gossip { .. });
@@ -275,7 +275,7 @@ impl Network {
             let letter = Letter {
                 from: from.clone(),
                 caller: introduction(from, to),
-                standing,
+                header,
                 timeout: Duration::from_secs(10),
                 request: request.clone(),
                 reply: None,
@@ -482,7 +482,7 @@ impl Network {
             let Letter {
                 from,
                 caller,
-                standing,
+                header,
                 timeout,
                 mut request,
                 reply,
@@ -509,7 +509,7 @@ impl Network {
             if let Some(errand) = errand {
                 network.witness(&from, (&node, index), errand, false);
             }
-            let handled = Box::pin(node.handle(from.host, standing, timeout, request));
+            let handled = Box::pin(node.handle(from.host, header, timeout, request));
             let Either::Left((said, _)) = select(handled, breaks).await else {
                 network
                     .0
@@ -522,7 +522,7 @@ impl Network {
             }
             if let Some(reply) = reply {
                 let answered = Answered {
-                    standing: Handler::standing(&node),
+                    header: Handler::header(&node),
                     reply: said,
                 };
                 network.answer(index, from.index, answered, reply);

@@ -110,17 +110,17 @@ impl World for SimWorld {
     fn call(
         &self,
         to: Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
         let life = &self.0;
         life.network
-            .call(&life.sender, &to, standing, timeout, request)
+            .call(&life.sender, &to, header, timeout, request)
     }
 
-    fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest) {
-        self.0.network.send(&self.0.sender, to, standing, &request);
+    fn send(&self, to: &Destination, header: MessageHeader, request: PeerRequest) {
+        self.0.network.send(&self.0.sender, to, header, &request);
     }
 
     fn engine(&self) -> &SimEngine {

@@ -49,7 +49,7 @@ pub enum LogError {
     },
     /// The log has corruption that a crash cannot explain. Nothing was changed.
     #[error("the commit log is corrupt at {0}")]
-    Damaged(LogCorruption),
+    Corrupt(LogCorruption),
     /// A file is of another format version. Nothing was changed.
     #[error("{path} has format version {found}, this program reads version {expected}")]
     FormatVersion {

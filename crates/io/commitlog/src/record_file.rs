@@ -46,7 +46,7 @@ pub enum RecordFileError {
     },
     /// A record is unreadable. The reader continues at `resumes_at`.
     #[error("{path} is corrupt from offset {offset} to offset {resumes_at}")]
-    Damaged {
+    Corrupt {
         /// The file.
         path: PathBuf,
         /// Where the unreadable record begins.
@@ -201,7 +201,7 @@ impl RecordFileWriter {
 
 /// Reads a record file: `(offset after the record, payload)`, oldest first.
 ///
-/// [`RecordFileError::Damaged`] does not end the iteration, any other error does. The file may grow
+/// [`RecordFileError::Corrupt`] does not end the iteration, any other error does. The file may grow
 /// meanwhile: records that were not there when the end was reached are read by a later `next`.
 #[derive(Debug)]
 pub struct RecordFileReader {
@@ -290,7 +290,7 @@ impl RecordFileReader {
         for candidate in offset + 1..file_bytes {
             if self.record_at(candidate)?.is_some() {
                 self.at = candidate;
-                let damage = RecordFileError::Damaged {
+                let damage = RecordFileError::Corrupt {
                     path: self.path.clone(),
                     offset,
                     resumes_at: candidate,

@@ -14,7 +14,7 @@
 use crate::disk::{Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, HeaderFault, Salt};
 use crate::replay::{ReplaySegment, ReplaySummary, TornTail};
-use crate::segment::{Content, Ending, FileName, PrepareError, PreparedSegment, prepare};
+use crate::segment::{Content, FileName, PrepareError, PreparedSegment, SegmentEnd, prepare};
 use crate::{CorruptionKind, CorruptionPolicy, LogConfig, LogCorruption, LogError, LogPosition};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -76,7 +76,7 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
     if config.damage_policy == CorruptionPolicy::Refuse
         && let Some(damage) = validation.damage.first()
     {
-        return Err(LogError::Damaged(damage.clone()));
+        return Err(LogError::Corrupt(damage.clone()));
     }
     report(&validation);
 
@@ -255,7 +255,7 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
                 expected: frame::FORMAT_VERSION,
             });
         }
-        if let Ending::Closed { successor } = content.ending {
+        if let SegmentEnd::Closed { successor } = content.ending {
             last_id = last_id.max(successor);
         }
         written.push(ScannedSegment {
@@ -299,9 +299,9 @@ fn split_off_empty(
     {
         // Keep the segment in which the log continued: it marks the end of the log.
         let is_the_end = match written.last().map(|last| last.content.ending) {
-            Some(Ending::Closed { successor }) => successor == first.id,
-            Some(Ending::Clean | Ending::Torn { .. }) => false,
-            Some(Ending::Damaged { .. }) | None => true,
+            Some(SegmentEnd::Closed { successor }) => successor == first.id,
+            Some(SegmentEnd::Clean | SegmentEnd::Torn { .. }) => false,
+            Some(SegmentEnd::Corrupt { .. }) | None => true,
         };
         if is_the_end {
             written.extend(empty.pop_front());
@@ -335,8 +335,8 @@ fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>)
             CorruptionKind::Header
         };
         let damage = match found.content.ending {
-            Ending::Closed { successor } if Some(successor) == next => None,
-            Ending::Closed { successor } => {
+            SegmentEnd::Closed { successor } if Some(successor) == next => None,
+            SegmentEnd::Closed { successor } => {
                 let position = LogPosition {
                     segment: successor,
                     offset: 0,
@@ -347,22 +347,22 @@ fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>)
                     records_after: 0,
                 })
             }
-            Ending::Torn { records_after } if is_last => {
+            SegmentEnd::Torn { records_after } if is_last => {
                 validation.torn_tail = Some(TornTail {
                     position,
                     records_after,
                 });
                 None
             }
-            Ending::Torn { records_after } | Ending::Damaged { records_after } => {
+            SegmentEnd::Torn { records_after } | SegmentEnd::Corrupt { records_after } => {
                 Some(LogCorruption {
                     position,
                     kind: whole,
                     records_after,
                 })
             }
-            Ending::Clean if is_last => None,
-            Ending::Clean => Some(LogCorruption {
+            SegmentEnd::Clean if is_last => None,
+            SegmentEnd::Clean => Some(LogCorruption {
                 position,
                 kind: CorruptionKind::Unclosed,
                 records_after: 0,
@@ -429,7 +429,7 @@ fn rewrite(found: &ScannedSegment) -> io::Result<()> {
 
 /// Gives the last written segment its closing mark (L2).
 fn close_last(last: &ScannedSegment, successor: u64) -> io::Result<()> {
-    if matches!(last.content.ending, Ending::Closed { .. }) {
+    if matches!(last.content.ending, SegmentEnd::Closed { .. }) {
         return Ok(());
     }
     let mut end = last.content.end;

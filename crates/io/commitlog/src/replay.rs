@@ -145,7 +145,7 @@ impl Current {
                         kind,
                         records_after: 0,
                     };
-                    return Some(Err(LogError::Damaged(damage)));
+                    return Some(Err(LogError::Corrupt(damage)));
                 }
             }
         }

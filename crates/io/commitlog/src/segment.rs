@@ -163,7 +163,7 @@ fn zero(file: &dyn DiskFile, segment_bytes: u32) -> io::Result<()> {
 
 /// The way in which a segment ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum SegmentEnd {
     /// With its closing mark.
     Closed { successor: u64 },
     /// With no data after its last record.
@@ -171,7 +171,7 @@ pub(crate) enum Ending {
     /// In the middle of a write that had not been synced.
     Torn { records_after: u64 },
     /// With unreadable bytes that had been synced.
-    Damaged { records_after: u64 },
+    Corrupt { records_after: u64 },
 }
 
 /// The result of scanning a segment.
@@ -183,14 +183,14 @@ pub(crate) struct Content {
     pub(crate) payload_bytes: u64,
     /// End of the last readable record or mark before the ending.
     pub(crate) end: u32,
-    pub(crate) ending: Ending,
+    pub(crate) ending: SegmentEnd,
 }
 
 impl Content {
     /// Returns whether the segment has a valid header and has not been written since it was
     /// prepared.
     pub(crate) fn is_pristine(&self) -> bool {
-        self.header.is_ok() && self.end == HEADER_BYTES && self.ending == Ending::Clean
+        self.header.is_ok() && self.end == HEADER_BYTES && self.ending == SegmentEnd::Clean
     }
 
     /// Returns whether the segment has no readable frames. Removing it loses nothing, unless its
@@ -199,7 +199,7 @@ impl Content {
         self.end <= HEADER_BYTES
             && matches!(
                 self.ending,
-                Ending::Clean | Ending::Torn { records_after: 0 }
+                SegmentEnd::Clean | SegmentEnd::Torn { records_after: 0 }
             )
     }
 
@@ -216,14 +216,14 @@ impl Content {
             records: 0,
             payload_bytes: 0,
             end: 0,
-            ending: Ending::Clean,
+            ending: SegmentEnd::Clean,
         };
         if header.is_err() {
             // The header was durable before the first record, so records after a bad header mean
             // corruption.
             content.ending = match ending_at(bytes, 0, true, &salt) {
-                Ending::Torn { records_after } if records_after > 0 => {
-                    Ending::Damaged { records_after }
+                SegmentEnd::Torn { records_after } if records_after > 0 => {
+                    SegmentEnd::Corrupt { records_after }
                 }
                 other => other,
             };
@@ -240,7 +240,7 @@ impl Content {
                 Frame::Synced { next } => at = next,
                 Frame::Closed { successor } => {
                     content.end = at as u32;
-                    content.ending = Ending::Closed { successor };
+                    content.ending = SegmentEnd::Closed { successor };
                     return content;
                 }
                 Frame::End => break false,
@@ -254,12 +254,12 @@ impl Content {
 }
 
 /// Distinguishes a torn write from corruption: only synced bytes have a mark after them (L2).
-fn ending_at(bytes: &[u8], at: usize, bad: bool, salt: &Salt) -> Ending {
+fn ending_at(bytes: &[u8], at: usize, bad: bool, salt: &Salt) -> SegmentEnd {
     let behind = frame::scan(bytes, at, salt);
     let records_after = behind.records;
     match (behind.synced, bad || records_after > 0) {
-        (true, _) => Ending::Damaged { records_after },
-        (false, true) => Ending::Torn { records_after },
-        (false, false) => Ending::Clean,
+        (true, _) => SegmentEnd::Corrupt { records_after },
+        (false, true) => SegmentEnd::Torn { records_after },
+        (false, false) => SegmentEnd::Clean,
     }
 }

@@ -20,7 +20,7 @@ use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use quorate_net::{Peer, Traffic, WeakConnectionPermit};
 use quorate_proto::REQUEST_BYTES_MAX;
-use quorate_request::{FREE_BYTES, Frontend, Held, Login, SLOW_AFTER, SLOW_BYTES, Share};
+use quorate_request::{FREE_BYTES, Frontend, Login, Reservation, SLOW_AFTER, SLOW_BYTES, Share};
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use std::future::Future;
@@ -98,7 +98,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Counts `held` as an unsent response until the result is dropped.
-    pub(crate) fn unsent(&self, held: Held) -> Unsent {
+    pub(crate) fn unsent(&self, held: Reservation) -> Unsent {
         self.unsent.fetch_add(held.bytes(), Ordering::Relaxed);
         Unsent {
             held,
@@ -119,7 +119,7 @@ impl Caller {
 /// empty.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
-    held: Held,
+    held: Reservation,
     /// The connection's total of unsent response bytes.
     all: Option<Arc<AtomicUsize>>,
 }
@@ -135,9 +135,9 @@ impl Drop for Unsent {
 /// The reservations of the messages that a response passes to the transport next. Stored in the
 /// response's extensions.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reservations(Arc<Mutex<Vec<Unsent>>>);
+pub(crate) struct UnsentResponses(Arc<Mutex<Vec<Unsent>>>);
 
-impl Reservations {
+impl UnsentResponses {
     fn messages(&self) -> MutexGuard<'_, Vec<Unsent>> {
         lock(&self.0)
     }
@@ -205,7 +205,7 @@ where
             if let Some(health_call) = &health_call {
                 health_call.traffic.reset_limits();
             }
-            let reservations = answer.extensions_mut().remove::<Reservations>();
+            let reservations = answer.extensions_mut().remove::<UnsentResponses>();
             if reservations.is_none() && health_call.is_none() {
                 return Ok(answer);
             }
@@ -213,7 +213,7 @@ where
                 let _until_the_last = &health_call;
                 let unsent = reservations
                     .as_ref()
-                    .map(Reservations::take)
+                    .map(UnsentResponses::take)
                     .unwrap_or_default();
                 if unsent.is_empty() {
                     return frame;
@@ -254,14 +254,14 @@ fn strip_unused_headers(mut call: Request<Body>) -> Request<Body> {
 async fn evict_slow_client(
     share: Share,
     unsent: Arc<AtomicUsize>,
-    visitor: WeakConnectionPermit,
+    permit: WeakConnectionPermit,
     traffic: Arc<Traffic>,
 ) {
     // While responses are unsent: the bytes written and the time at the start of the measurement.
     let mut backlog: Option<(usize, Instant)> = None;
     loop {
         sleep(backlog.map_or(SLOW_AFTER, |_| SLOW_CLIENT_POLL_INTERVAL)).await;
-        let Some(visitor) = visitor.upgrade() else {
+        let Some(permit) = permit.upgrade() else {
             return;
         };
         if unsent.load(Ordering::Relaxed) <= FREE_BYTES {
@@ -275,7 +275,7 @@ async fn evict_slow_client(
         }
         backlog = None;
         if now.wrapping_sub(written) < SLOW_BYTES && share.is_blocking_others() {
-            visitor.evict();
+            permit.evict();
         }
     }
 }
@@ -315,12 +315,12 @@ async fn admit<F: Frontend>(
             "this node cannot serve requests yet: {what}"
         )));
     } else {
-        let password_check = peer.visitor.proves();
+        let password_check = peer.permit.proves();
         let login = login::login_of(frontend, call.headers(), peer.address).await;
         drop(password_check);
         let login = login.map_err(|error| errors::status(&error))?;
-        let is_new = !peer.visitor.is_established();
-        if !peer.visitor.establish() {
+        let is_new = !peer.permit.is_established();
+        if !peer.permit.establish() {
             let message = "Too many clients are connected".to_owned();
             return Err(errors::status(&RequestError::Overloaded(message)));
         }
@@ -328,7 +328,7 @@ async fn admit<F: Frontend>(
             tokio::spawn(evict_slow_client(
                 share.clone(),
                 Arc::clone(&unsent),
-                peer.visitor.downgrade(),
+                peer.permit.downgrade(),
                 peer.traffic,
             ));
         }
@@ -346,7 +346,7 @@ async fn admit<F: Frontend>(
 struct MeteredBody {
     body: Body,
     /// The reservation for the message being received.
-    arriving: Held,
+    arriving: Reservation,
     waits: Arc<Semaphore>,
     /// The connection's permit to wait for memory.
     wait: Option<OwnedSemaphorePermit>,
@@ -366,7 +366,7 @@ struct MeteredBody {
 
 impl MeteredBody {
     /// Wraps `body`. `arriving` is an empty reservation, and `waits` belongs to the connection.
-    fn new(body: Body, arriving: Held, waits: Arc<Semaphore>) -> Self {
+    fn new(body: Body, arriving: Reservation, waits: Arc<Semaphore>) -> Self {
         Self {
             body,
             arriving,

@@ -1,6 +1,6 @@
 //! The `Quorate` gRPC service: passes statements, sessions and cluster watches to the frontend.
 
-use crate::admission::{Caller, Reservations, Unsent};
+use crate::admission::{Caller, Unsent, UnsentResponses};
 use crate::proto::quorate_server::Quorate;
 use crate::session::Session;
 use crate::values::ValueFormat;
@@ -8,7 +8,7 @@ use crate::{convert, errors, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
 use prost::Message;
-use quorate_request::{FREE_BYTES, Frontend, Held, Options, Pace};
+use quorate_request::{FREE_BYTES, Frontend, Options, Pace, Reservation};
 use quorate_types::RequestError;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
@@ -44,7 +44,7 @@ type Outgoing<T> = (Result<T, Status>, Unsent);
 /// A stream of responses.
 pub(crate) struct ResponseStream<T> {
     outgoing: mpsc::Receiver<Outgoing<T>>,
-    reservations: Reservations,
+    reservations: UnsentResponses,
 }
 
 impl<T> Stream for ResponseStream<T> {
@@ -65,7 +65,7 @@ impl<T> Stream for ResponseStream<T> {
 
 /// Builds the response of a streaming call.
 fn streaming_response<T>(outgoing: mpsc::Receiver<Outgoing<T>>) -> Response<ResponseStream<T>> {
-    let reservations = Reservations::default();
+    let reservations = UnsentResponses::default();
     let mut response = Response::new(ResponseStream {
         outgoing,
         reservations: reservations.clone(),
@@ -79,7 +79,7 @@ fn unary_response<T>(outcome: Outcome<T>, caller: &Caller) -> Result<Response<T>
     let (answer, held) = outcome.map_err(|error| errors::status(&error))?;
     let mut response = Response::new(answer);
     if held.bytes() > 0 {
-        let reservations = Reservations::default();
+        let reservations = UnsentResponses::default();
         reservations.add(caller.unsent(held));
         response.extensions_mut().insert(reservations);
     }
@@ -224,7 +224,7 @@ fn deadline_of(metadata: &MetadataMap) -> Option<Duration> {
 }
 
 /// A response with its memory reservation, or an error.
-type Outcome<T> = Result<(T, Held), RequestError>;
+type Outcome<T> = Result<(T, Reservation), RequestError>;
 
 async fn execute<F: Frontend>(
     frontend: &F,
@@ -245,7 +245,7 @@ fn finish(
     mut response: quorate_request::Response,
     wanted: bool,
     format: ValueFormat,
-) -> (proto::ExecuteResponse, Held) {
+) -> (proto::ExecuteResponse, Reservation) {
     let held = std::mem::take(&mut response.held);
     (convert::response(response, wanted, format), held)
 }
@@ -331,7 +331,7 @@ async fn send_pages<F: Frontend>(
         let outcome = execute(&frontend, request.clone(), &caller, None).await;
         let (page, held) = match outcome {
             Ok((page, held)) => (Ok(page), held),
-            Err(error) => (Err(errors::status(&error)), Held::default()),
+            Err(error) => (Err(errors::status(&error)), Reservation::default()),
         };
         let next = match &page {
             Ok(proto::ExecuteResponse {
@@ -415,7 +415,7 @@ async fn answer<F: Frontend>(
     frontend: &F,
     caller: &Caller,
     request: proto::SessionRequest,
-) -> (proto::SessionResponse, Held) {
+) -> (proto::SessionResponse, Reservation) {
     use proto::session_request::Request as Kind;
     use proto::session_response::Response as Answer;
     let outcome = match request.request {
@@ -435,7 +435,7 @@ async fn answer<F: Frontend>(
     let outcome = check_response_memory(outcome, caller);
     let (response, held) = outcome.unwrap_or_else(|error| {
         let error = Answer::Error(errors::detail(&error));
-        (error, Held::default())
+        (error, Reservation::default())
     });
     let response = proto::SessionResponse {
         id: request.id,

@@ -104,13 +104,13 @@ async fn serve<P: Future<Output = Page> + Send>(
     let socket = TcpListener::from_std(listener.socket)?;
     let limiter = ConnectionLimiter::new("http_port", CONNECTIONS_MAX, Cores::here());
     loop {
-        let (stream, from, visitor) = limiter.accept(&socket).await;
+        let (stream, from, permit) = limiter.accept(&socket).await;
         let (identity, show) = (listener.identity.clone(), Arc::clone(&show));
-        visitor.clone().serve(stream, async move |stream| {
-            let answering = answer(stream, from.ip(), identity, &visitor, &*show);
+        permit.clone().serve(stream, async move |stream| {
+            let answering = answer(stream, from.ip(), identity, &permit, &*show);
             tokio::select! {
                 _ = tokio::time::timeout(REQUEST_TIMEOUT, answering) => {}
-                () = visitor.wait_for_eviction() => {}
+                () = permit.wait_for_eviction() => {}
             }
         });
     }
@@ -121,7 +121,7 @@ async fn answer<P: Future<Output = Page> + Send>(
     stream: TcpStream,
     from: IpAddr,
     identity: Option<Identity>,
-    visitor: &ConnectionPermit,
+    permit: &ConnectionPermit,
     show: &impl Fn(HttpRequest) -> P,
 ) {
     let connection = match identity {
@@ -132,7 +132,7 @@ async fn answer<P: Future<Output = Page> + Send>(
         Ok(connection) => connection,
         Err(HandshakeError::Gone) => return,
         Err(error) => {
-            visitor.log_rejection(&error);
+            permit.log_rejection(&error);
             if let HandshakeError::Plaintext(stream) = error {
                 part(stream, TLS_REQUIRED).await;
             }

@@ -39,7 +39,7 @@ pub use error::CallError;
 pub use limits::PAYLOAD_BYTES_MAX;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
-    RangeCommand, RangeState, Wanted, WatermarkMessage,
+    RangeCommand, RangeState, RequestOwner, WatermarkMessage,
 };
 pub use outages::Suspicion;
 pub use peers::{Peers, thread_number};

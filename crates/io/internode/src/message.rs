@@ -221,7 +221,7 @@ impl PeerRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answered {
     /// The peer's epoch and clock when it replied.
-    pub standing: MessageHeader,
+    pub header: MessageHeader,
     /// The reply.
     pub reply: PeerReply,
 }
@@ -250,18 +250,18 @@ pub trait Handler: Clone + Send + Sync + 'static {
     fn handle(
         &self,
         from: HostId,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = PeerReply> + Send;
 
     /// Returns the epoch and clock to send with replies.
-    fn standing(&self) -> MessageHeader;
+    fn header(&self) -> MessageHeader;
 }
 
 /// A weak reference to the owner of a request. The request is not sent once its owner has been
 /// dropped. A request without an owner is always sent.
-pub type Wanted = Weak<dyn Send + Sync>;
+pub type RequestOwner = Weak<dyn Send + Sync>;
 
 #[cfg(test)]
 mod tests {

@@ -20,7 +20,9 @@
 use crate::config::{DATA_CONNECTIONS_MAX, PeersConfig};
 use crate::error::CallError;
 use crate::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
-use crate::message::{Answered, Destination, Introduction, MessageHeader, PeerRequest, Wanted};
+use crate::message::{
+    Answered, Destination, Introduction, MessageHeader, PeerRequest, RequestOwner,
+};
 use crate::outages::{ConnectError, Outages, Suspicion};
 use crate::proto::internode_client::InternodeClient;
 use crate::secret::{Nonce, Secret, Side, Transcript};
@@ -131,7 +133,7 @@ impl Peers {
     pub fn call(
         &self,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + use<> {
@@ -143,10 +145,10 @@ impl Peers {
                     self.data_connection(host, to),
                     data::Completion::Channel(answer),
                 );
-                connection.call(&self.0.config, standing, timeout, request, reply);
+                connection.call(&self.0.config, header, timeout, request, reply);
                 Ok(())
             }
-            None => self.enqueue(to, standing, timeout, request, Some(answer)),
+            None => self.enqueue(to, header, timeout, request, Some(answer)),
         };
         async move {
             queued?;
@@ -167,34 +169,34 @@ impl Peers {
     pub fn call_then(
         &self,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
-        wanted: Option<Wanted>,
+        owner: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         if let Some(host) = to.host.filter(|_| data::is_data(&request)) {
             let (connection, reply) = (
                 self.data_connection(host, to),
-                data::Completion::callback(wanted, on_complete),
+                data::Completion::callback(owner, on_complete),
             );
-            connection.call(&self.0.config, standing, timeout, request, reply);
+            connection.call(&self.0.config, header, timeout, request, reply);
         } else {
-            let call = self.call(to, standing, timeout, request);
+            let call = self.call(to, header, timeout, request);
             tokio::spawn(async move { on_complete(call.await) });
         }
     }
 
     /// Sends a one-way message, with no confirmation of delivery.
-    pub fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest) {
+    pub fn send(&self, to: &Destination, header: MessageHeader, request: PeerRequest) {
         // The protocols that use one-way messages (gossip, the metadata log) retry on their own.
-        let _ = self.enqueue(to, standing, Duration::from_secs(10), request, None);
+        let _ = self.enqueue(to, header, Duration::from_secs(10), request, None);
     }
 
     fn enqueue(
         &self,
         to: &Destination,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         reply: Option<oneshot::Sender<Result<Answered, CallError>>>,
@@ -207,8 +209,8 @@ impl Peers {
         };
         let request = proto::Request {
             id,
-            epoch: standing.epoch.0,
-            clock: standing.clock.micros(),
+            epoch: header.epoch.0,
+            clock: header.clock.micros(),
             timeout_micros: 0, // set when the request is sent
             body: Some(codec::request_to_proto(request)),
         };
@@ -475,7 +477,7 @@ fn deliver(sent_calls: &SentCalls, batch: proto::ReplyBatch) {
         };
         let outcome = match codec::reply_from_proto(reply.body) {
             Ok(body) => Ok(Answered {
-                standing: MessageHeader {
+                header: MessageHeader {
                     epoch: Epoch(reply.epoch),
                     clock: WriteTimestamp::saturating(reply.clock),
                 },

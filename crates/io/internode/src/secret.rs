@@ -69,13 +69,13 @@ pub(crate) struct Transcript<'a> {
 impl Transcript<'_> {
     fn mac_input(&self, side: Side) -> Vec<u8> {
         let id = |host: HostId| host.0.into_bytes();
-        let wanted = self.introduction.host.map(id).unwrap_or_default();
+        let owner = self.introduction.host.map(id).unwrap_or_default();
         let parts: [&[u8]; 5] = [
             &[side as u8],
             &self.client_nonce,
             &self.server_nonce,
             &id(self.introduction.from),
-            &wanted,
+            &owner,
         ];
         parts.concat()
     }

@@ -314,12 +314,12 @@ async fn answer<H: Handler>(
 ) -> Option<proto::Reply> {
     let id = request.id;
     let timeout = Duration::from_micros(request.timeout_micros);
-    let standing = MessageHeader {
+    let header = MessageHeader {
         epoch: Epoch(request.epoch),
         clock: WriteTimestamp::saturating(request.clock),
     };
     let answer = match codec::request_from_proto(request.body) {
-        Ok(body) => handler.handle(from, standing, timeout, body).await,
+        Ok(body) => handler.handle(from, header, timeout, body).await,
         Err(malformed) => {
             tracing::warn!(%from, %malformed, "failed to decode a peer's request; rejecting it");
             PeerReply::Failed {
@@ -331,7 +331,7 @@ async fn answer<H: Handler>(
     if id == 0 {
         return None;
     }
-    let MessageHeader { epoch, clock } = handler.standing();
+    let MessageHeader { epoch, clock } = handler.header();
     let reply = |reply| proto::Reply {
         id,
         epoch: epoch.0,

@@ -2,7 +2,7 @@
 
 use crate::{
     Answered, CallError, Certificate, Destination, Handler, Introduction, Listener, MessageHeader,
-    PeerReply, PeerRequest, Peers, PeersConfig, Secret, Wanted,
+    PeerReply, PeerRequest, Peers, PeersConfig, RequestOwner, Secret,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -58,7 +58,7 @@ struct Node {
 
 impl Handler for Node {
     fn admit(&self, caller: &Introduction, _: Option<&Certificate>) -> Result<(), String> {
-        if caller.host.is_some_and(|wanted| wanted != host(1)) {
+        if caller.host.is_some_and(|owner| owner != host(1)) {
             return Err("somebody else answers here".to_owned());
         }
         if !self.cluster().admits(caller.cluster) {
@@ -91,7 +91,7 @@ impl Handler for Node {
         PeerReply::Data(vec![7; bytes as usize].into())
     }
 
-    fn standing(&self) -> MessageHeader {
+    fn header(&self) -> MessageHeader {
         STANDING
     }
 }
@@ -194,7 +194,7 @@ async fn cancelled_request_is_not_sent() {
 async fn request_with_dropped_owner_is_not_sent() {
     let _clock = hold_clock();
     let (node, to, peers) = start().await;
-    let gone: Wanted = Weak::<()>::new();
+    let gone: RequestOwner = Weak::<()>::new();
     let (sender, receiver) = oneshot::channel();
     let request = PeerRequest::Read(Bytes::from_static(&[0; 4]));
     peers.call_then(&to, STANDING, TIMEOUT, request, Some(gone), |outcome| {

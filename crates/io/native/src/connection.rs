@@ -36,7 +36,7 @@ use quorate_frame::{
 use quorate_net::{
     ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, Sending, send,
 };
-use quorate_request::{Frontend, Held, Pace, SLOW_AFTER, SLOW_BYTES};
+use quorate_request::{Frontend, Pace, Reservation, SLOW_AFTER, SLOW_BYTES};
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -79,10 +79,10 @@ pub(crate) async fn run<F: Frontend>(
     mut reader: impl AsyncRead + Unpin,
     mut writer: impl AsyncWrite + Unpin,
     session: Session,
-    visitor: ConnectionPermit,
+    permit: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) -> io::Result<()> {
-    let mut connection = Connection::new(Arc::new(session), visitor.clone(), Arc::clone(shared));
+    let mut connection = Connection::new(Arc::new(session), permit.clone(), Arc::clone(shared));
     connection.track();
     let mut events = shared.events.subscribe();
     let mut stops = shared.stops.clone();
@@ -106,7 +106,7 @@ pub(crate) async fn run<F: Frontend>(
             connection.outgoing.count();
             let (running, take_next) = (executor.len(), Connection::take_next);
 connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
-            let sleeping = || visitor.idle_runtimes();
+            let sleeping = || permit.idle_runtimes();
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
             })?;
@@ -197,7 +197,7 @@ struct Completed {
 struct Connection<F> {
     shared: Arc<Shared<F>>,
     session: Arc<Session>,
-    visitor: ConnectionPermit,
+    permit: ConnectionPermit,
     /// Held while the password is being checked.
     password_check: Option<PasswordCheck>,
     /// Tracks the memory of requests and unsent responses, and limits how many more may start.
@@ -232,12 +232,12 @@ struct Connection<F> {
 }
 
 impl<F: Frontend> Connection<F> {
-    fn new(session: Arc<Session>, visitor: ConnectionPermit, shared: Arc<Shared<F>>) -> Self {
+    fn new(session: Arc<Session>, permit: ConnectionPermit, shared: Arc<Shared<F>>) -> Self {
         let share = shared.memory.share();
         Self {
             shared,
             session,
-            visitor,
+            permit,
             password_check: None,
             postponed: VecDeque::new(),
             decompressor: Decompressor::default(),
@@ -307,9 +307,9 @@ impl<F: Frontend> Connection<F> {
         if self.phase != Phase::Ready {
             return self.phase != Phase::Closing && self.outgoing.waiting() < PENDING_BYTES_MAX;
         }
-        let has_room = || in_flight < IN_FLIGHT_MAX && self.pace.has_capacity_beside(in_flight);
+        let has_capacity = || in_flight < IN_FLIGHT_MAX && self.pace.has_capacity_beside(in_flight);
         self.outgoing.waiting() <= self.pace.share().bytes_max()
-            && (self.throws_on_overload || has_room())
+            && (self.throws_on_overload || has_capacity())
     }
 
     /// Returns whether a request must start without waiting for memory (**NC1**).
@@ -323,7 +323,7 @@ impl<F: Frontend> Connection<F> {
     /// Returns whether the connection may be closed for inactivity: always if it is pending,
     /// otherwise only if the node is waiting for nothing but the client's next request.
     fn may_time_out(&self, owes: bool) -> bool {
-        !self.visitor.is_established() || (!owes && self.may_begin(0))
+        !self.permit.is_established() || (!owes && self.may_begin(0))
     }
 
     /// Returns whether this client reads so slowly that its unsent responses deprive other
@@ -362,9 +362,9 @@ impl<F: Frontend> Connection<F> {
         let held = answer.take_held();
         self.pace.note(held.bytes());
         let share = self.pace.share();
-        let has_room = share.used() <= share.bytes_max();
+        let has_capacity = share.used() <= share.bytes_max();
         // Only reads hold memory for their results, and a read is safe to run again.
-        if held.bytes() > 0 && !has_room && self.outgoing.waiting() > 0 {
+        if held.bytes() > 0 && !has_capacity && self.outgoing.waiting() > 0 {
             let (header, body) = frame;
             // The body is already allocated, as a slice of the receive buffer.
             let mut held = share.nothing();
@@ -485,7 +485,7 @@ impl<F: Frontend> Connection<F> {
             }
             (Phase::Authenticating, Request::AuthResponse(_)) => {
                 self.phase = Phase::LoggingIn;
-                self.password_check = Some(self.visitor.proves());
+                self.password_check = Some(self.permit.proves());
                 return self.begin(version, frame, received, held);
             }
             (Phase::Authenticating | Phase::LoggingIn, other) => {
@@ -533,7 +533,7 @@ impl<F: Frontend> Connection<F> {
         version: Version,
         frame: RequestFrame,
         received: (Header, Bytes),
-        held: Held,
+        held: Reservation,
     ) -> Option<impl Future<Output = Completed> + use<F>> {
         let stream = received.0.stream;
         let is_alone = self.pace.share().used() <= held.bytes();
@@ -626,7 +626,7 @@ impl<F: Frontend> Connection<F> {
 
     /// Marks the connection as established, or rejects it if the connection limit is reached.
     fn become_ready(&mut self) {
-        if self.visitor.establish() {
+        if self.permit.establish() {
             self.incoming.allow(self.shared.config.frame_bytes_max);
             self.phase = Phase::Ready;
         } else {
@@ -653,7 +653,8 @@ impl<F: Frontend> Connection<F> {
 
     fn answer(&mut self, stream: i16, response: Response) {
         let frame = ResponseFrame::new(stream, response);
-        self.outgoing.push(&Answer::Frame(frame), Held::default());
+        self.outgoing
+            .push(&Answer::Frame(frame), Reservation::default());
     }
 
     fn refuse(&mut self, stream: i16, error: &RequestError) {

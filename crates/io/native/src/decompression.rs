@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use quorate_frame::{Compression, Header, ProtocolViolation};
-use quorate_request::Held;
+use quorate_request::Reservation;
 use quorate_types::RequestError;
 use std::future::pending;
 use std::io;
@@ -15,7 +15,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// A frame's header, its decompressed body or the error, and its memory reservation.
-pub(crate) type PlainFrame = (Header, Result<Bytes, RequestError>, Held);
+pub(crate) type PlainFrame = (Header, Result<Bytes, RequestError>, Reservation);
 
 /// Decompresses the bodies of one connection, in order.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl Decompressor {
     pub(crate) fn begin(
         &mut self,
         compression: Option<Compression>,
-        (header, body, mut held): (Header, Bytes, Held),
+        (header, body, mut held): (Header, Bytes, Reservation),
         bytes_max: usize,
     ) -> Option<PlainFrame> {
         let Some(compression) = compression.filter(|_| header.is_compressed()) else {

@@ -5,7 +5,7 @@ use quorate_frame::segment::SegmentReader;
 use quorate_frame::{
     EnvelopeReader, HEADER_BYTES, Header, ProtocolViolation, Version, split_envelope,
 };
-use quorate_request::{FREE_BYTES, Held, MemoryExhausted, Share};
+use quorate_request::{FREE_BYTES, MemoryExhausted, Reservation, Share};
 use quorate_types::RequestError;
 
 /// Bounds of the socket read size. It starts small, because thousands of connections may be idle,
@@ -21,7 +21,7 @@ const HANDSHAKE_FRAME_BYTES_MAX: u32 = 64 << 10;
 #[derive(Debug)]
 pub(crate) enum Received {
     /// A complete frame with its memory reservation.
-    Frame(Header, Bytes, Held),
+    Frame(Header, Bytes, Reservation),
     /// The header of a frame for which no memory is available. The body is discarded as it arrives.
     MemoryExhausted(Header, MemoryExhausted),
     /// The header of a frame whose body is too large. The body is discarded as it arrives, and the
@@ -38,7 +38,7 @@ pub(crate) struct Incoming {
     segments: Option<(SegmentReader, EnvelopeReader)>,
     body_bytes_max: u32,
     /// Memory for the partially received frame, reserved as soon as its length is known.
-    arriving: Held,
+    arriving: Reservation,
     share: Share,
     /// The handshake is over.
     is_ready: bool,

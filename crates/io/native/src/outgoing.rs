@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use quorate_frame::{
     ColumnRef, Compression, ResponseFrame, RowsRef, Version, encode_response, encode_rows, segment,
 };
-use quorate_request::Held;
+use quorate_request::Reservation;
 
 /// Maximum buffer size that an idle connection retains.
 const IDLE_BYTES_MAX: usize = 16 << 10;
@@ -23,12 +23,12 @@ pub(crate) struct Outgoing {
     /// Whether `ready` has grown large since it was allocated.
     was_large: bool,
     /// The memory reservation for both buffers.
-    held: Held,
+    held: Reservation,
 }
 
 impl Outgoing {
     /// Creates empty buffers. `held` is an empty reservation in the connection's memory share.
-    pub(crate) fn new(held: Held) -> Self {
+    pub(crate) fn new(held: Reservation) -> Self {
         Self {
             held,
             ready: BytesMut::new(),
@@ -51,7 +51,7 @@ impl Outgoing {
     }
 
     /// Appends a response and takes over its memory reservation.
-    pub(crate) fn push(&mut self, answer: &Answer, held: Held) {
+    pub(crate) fn push(&mut self, answer: &Answer, held: Reservation) {
         self.held.absorb(held);
         let (version, compression) = (self.version, self.compression);
         if !self.in_segments {

@@ -12,7 +12,9 @@ use quorate_frame::{
     Version,
 };
 use quorate_query::ResultSet;
-use quorate_request::{Execute, Frontend, Held, Operation, Options, Outcome, Share, Statement};
+use quorate_request::{
+    Execute, Frontend, Operation, Options, Outcome, Reservation, Share, Statement,
+};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,14 +37,14 @@ pub(crate) struct RowsAnswer {
     pub(crate) new_metadata_id: Option<[u8; 16]>,
     pub(crate) tracing_id: Option<Uuid>,
     pub(crate) custom_payload: BTreeMap<String, Bytes>,
-    pub(crate) held: Held,
+    pub(crate) held: Reservation,
 }
 
 impl Answer {
     /// Takes the response's memory reservation.
-    pub(crate) fn take_held(&mut self) -> Held {
+    pub(crate) fn take_held(&mut self) -> Reservation {
         match self {
-            Self::Frame(_) => Held::default(),
+            Self::Frame(_) => Reservation::default(),
             Self::Rows(rows) => std::mem::take(&mut rows.held),
         }
     }

@@ -11,7 +11,7 @@ use quorate_net::{
     ConnectionLimiter, ConnectionPermit, Cores, HandshakeError, Identity, LOGIN_TIMEOUT, part,
     refuse_calls,
 };
-use quorate_request::{Frontend, Held, Memory, SslView};
+use quorate_request::{Frontend, Memory, Reservation, SslView};
 use quorate_types::RequestError;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -81,10 +81,10 @@ async fn accept_all<F: Frontend>(
     let limiter = ConnectionLimiter::new("native_port", connections_max, cores);
     limiter.set_backlog(&listener.socket);
     loop {
-        let (stream, peer, visitor) = limiter.accept(&listener.socket).await;
+        let (stream, peer, permit) = limiter.accept(&listener.socket).await;
         let (shared, identity) = (Arc::clone(shared), listener.identity.clone());
         let open = open.clone();
-        visitor.clone().serve(stream, async move |stream| {
+        permit.clone().serve(stream, async move |stream| {
             let serving = async {
                 match identity {
                     None => match first_byte(&stream, &shared.stops).await {
@@ -92,20 +92,20 @@ async fn accept_all<F: Frontend>(
                         Some(HTTP_2) => Box::pin(refuse_grpc(stream, &shared.frontend)).await,
                         Some(_) => {
                             let halves = stream.into_split();
-                            serve_one(halves, peer, None, visitor.clone(), &shared).await;
+                            serve_one(halves, peer, None, permit.clone(), &shared).await;
                         }
                     },
                     // Boxed, like the future above, to keep the task of a plaintext connection
                     // small.
                     Some(identity) => {
-                        let visitor = visitor.clone();
-                        Box::pin(serve_encrypted(stream, peer, &identity, visitor, &shared)).await;
+                        let permit = permit.clone();
+                        Box::pin(serve_encrypted(stream, peer, &identity, permit, &shared)).await;
                     }
                 }
             };
             tokio::select! {
                 () = serving => {}
-                () = visitor.wait_for_eviction() => {}
+                () = permit.wait_for_eviction() => {}
             }
             drop(open);
         });
@@ -138,11 +138,11 @@ async fn serve_one<F: Frontend>(
     (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
     peer: SocketAddr,
     ssl: Option<SslView>,
-    visitor: ConnectionPermit,
+    permit: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) {
     let session = Session::new(peer, ssl, shared.frontend.requires_authentication());
-    if let Err(error) = connection::run(reader, writer, session, visitor, shared).await {
+    if let Err(error) = connection::run(reader, writer, session, permit, shared).await {
         tracing::debug!(%peer, %error, "a connection broke");
     }
 }
@@ -151,7 +151,7 @@ async fn serve_encrypted<F: Frontend>(
     socket: TcpStream,
     peer: SocketAddr,
     identity: &Identity,
-    visitor: ConnectionPermit,
+    permit: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) {
     let error = match identity.accept(socket).await {
@@ -160,12 +160,12 @@ async fn serve_encrypted<F: Frontend>(
                 cipher_suite,
                 protocol,
             });
-            return serve_one(tokio::io::split(stream), peer, ssl, visitor, shared).await;
+            return serve_one(tokio::io::split(stream), peer, ssl, permit, shared).await;
         }
         Err(error) => error,
     };
     if !matches!(error, HandshakeError::Gone) {
-        visitor.log_rejection(&error);
+        permit.log_rejection(&error);
     }
     if let HandshakeError::Plaintext(socket) = error {
         refuse_plaintext(socket).await;
@@ -179,10 +179,10 @@ async fn refuse_plaintext(socket: TcpStream) {
     let _ = socket.peek(&mut first).await;
     let version = Version::from_byte(first[0]).unwrap_or(Version::HIGHEST);
     let error = RequestError::Protocol("TLS is required on this port".to_owned());
-    let mut outgoing = Outgoing::new(Held::default());
+    let mut outgoing = Outgoing::new(Reservation::default());
     outgoing.set_version(version);
     let refusal = ResponseFrame::new(0, convert::error(&error));
-    outgoing.push(&Answer::Frame(refusal), Held::default());
+    outgoing.push(&Answer::Frame(refusal), Reservation::default());
     outgoing.seal();
     part(socket, &outgoing.ready).await;
 }

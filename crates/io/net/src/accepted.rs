@@ -71,7 +71,7 @@ pub struct Peer<T> {
     /// The peer's certificate, if the port requires one.
     pub certificate: Option<Certificate>,
     /// The connection's permit. The server marks it as established after authentication.
-    pub visitor: ConnectionPermit,
+    pub permit: ConnectionPermit,
     /// The connection's write counter.
     pub traffic: Arc<Traffic>,
     /// The server's per-connection state.
@@ -82,14 +82,14 @@ impl<T> AcceptedConnection<T> {
     pub(crate) fn new(
         connection: Connection,
         certificate: Option<Certificate>,
-        visitor: ConnectionPermit,
+        permit: ConnectionPermit,
         kept: T,
     ) -> Self {
         let peer = Peer {
             address: connection.socket().peer_addr().ok(),
             encryption: connection.encryption(),
             certificate,
-            visitor,
+            permit,
             traffic: Arc::default(),
             kept,
         };
@@ -117,7 +117,7 @@ impl<T> AcceptedConnection<T> {
 
     /// Fails if the connection has been evicted, so that writes stop too.
     fn check_not_evicted(&self) -> io::Result<()> {
-        if self.peer.visitor.was_evicted() {
+        if self.peer.permit.was_evicted() {
             return Err(eviction_error());
         }
         Ok(())
@@ -135,11 +135,11 @@ impl<T> AcceptedConnection<T> {
 
     /// Returns the number of bytes that may be read now, or `None` if there is no limit.
     fn poll_allowance(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<usize>>> {
-        let visitor = &self.peer.visitor;
-        if visitor.poll_evicted(context).is_ready() {
+        let permit = &self.peer.permit;
+        if permit.poll_evicted(context).is_ready() {
             return Poll::Ready(Err(eviction_error()));
         }
-        if visitor.is_established() {
+        if permit.is_established() {
             self.deadline = None;
         }
         let Some(deadline) = &mut self.deadline else {
@@ -157,7 +157,7 @@ impl<T> AcceptedConnection<T> {
                 .reset(Instant::now() + HEALTH_CHECK_IDLE_TIMEOUT);
         }
         while deadline.as_mut().poll(context).is_ready() {
-            if !visitor.is_checking_password() {
+            if !permit.is_checking_password() {
                 let message = "the connection did not complete its handshake and login in time";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
             }

@@ -52,28 +52,28 @@ async fn accept_all<T: Send + Sync + 'static>(
     senders: &[mpsc::Sender<AcceptedConnection<T>>],
 ) {
     loop {
-        let (socket, _, visitor) = limiter.accept(&listener).await;
+        let (socket, _, permit) = limiter.accept(&listener).await;
         let kept = keep();
         let identity = identity.clone();
-        let Some(senders) = senders.get(visitor.core()).cloned() else {
+        let Some(senders) = senders.get(permit.core()).cloned() else {
             continue;
         };
-        visitor.clone().serve(socket, async move |socket| {
+        permit.clone().serve(socket, async move |socket| {
             let establishing = async {
                 let (connection, certificate) = match identity {
                     None => (Connection::Plain(socket), None),
                     Some(identity) => {
-                        let connection = handshake(&identity, socket, &visitor).await?;
+                        let connection = handshake(&identity, socket, &permit).await?;
                         let certificate = identity.peer_certificate(&connection);
                         (connection, certificate)
                     }
                 };
-                let guest = AcceptedConnection::new(connection, certificate, visitor.clone(), kept);
+                let guest = AcceptedConnection::new(connection, certificate, permit.clone(), kept);
                 // An error means that the server has stopped.
                 senders.send(guest).await.ok()
             };
             tokio::select! {
-                () = visitor.wait_for_eviction() => {}
+                () = permit.wait_for_eviction() => {}
                 _ = establishing => {}
             }
         });
@@ -83,13 +83,13 @@ async fn accept_all<T: Send + Sync + 'static>(
 async fn handshake(
     identity: &Identity,
     socket: TcpStream,
-    visitor: &ConnectionPermit,
+    permit: &ConnectionPermit,
 ) -> Option<Connection> {
     match identity.accept(socket).await {
         Ok(connection) => Some(connection),
         Err(error) => {
             if !matches!(error, HandshakeError::Gone) {
-                visitor.log_rejection(&error);
+                permit.log_rejection(&error);
             }
             if let HandshakeError::Plaintext(socket) = error {
                 let message = "TLS is required on this port (with quorate shell or quorate admin, use --tls-ca)";

@@ -360,8 +360,8 @@ mod tests {
         [10, 0, 0, last].into()
     }
 
-    fn is_evicted(visitor: &ConnectionPermit) -> bool {
-        visitor.wait_for_eviction().now_or_never().is_some()
+    fn is_evicted(permit: &ConnectionPermit) -> bool {
+        permit.wait_for_eviction().now_or_never().is_some()
     }
 
     #[tokio::test]

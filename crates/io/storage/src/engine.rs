@@ -17,7 +17,7 @@ use crate::rocks::changeable_options;
 use crate::signal::Signal;
 use crate::space::{check_space_for_schema_change, spawn_watcher};
 use crate::state::State;
-use crate::stats::{Figures, engine_stats, estimate_partitions, table_stats};
+use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{Counts, EngineConfig, Space, corruption, error, index, sweep};
@@ -241,7 +241,7 @@ impl DiskEngine {
     }
 
     /// Returns the statistics of the whole engine.
-    pub fn figures(&self) -> Figures {
+    pub fn stats(&self) -> EngineStats {
         engine_stats(&self.inner.state)
     }
 
@@ -329,12 +329,12 @@ impl Engine for DiskEngine {
         answered(answer)
     }
 
-    fn room(&self) -> DiskAdmission {
+    fn disk_admission(&self) -> DiskAdmission {
         let health = &self.inner.state.health;
         if health.disk_full.load(Relaxed) {
             DiskAdmission::Nothing
         } else {
-            health.room()
+            health.disk_admission()
         }
     }
 
@@ -504,8 +504,8 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         // Allowed on a nearly full disk, because old hints are rewritten so that their files can be deleted. The node
         // stores no new hints in that state.
-        let has_room = self.room().check(DiskAdmission::Deletions);
-        let stored = has_room.map(|()| self.inner.hints.store(target, &hint));
+        let admitted = self.disk_admission().check(DiskAdmission::Deletions);
+        let stored = admitted.map(|()| self.inner.hints.store(target, &hint));
         async move { stored?.await }
     }
 

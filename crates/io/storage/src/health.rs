@@ -46,7 +46,7 @@ impl Health {
                 "too many memtables are waiting to be flushed",
             ));
         }
-        self.room().check(DiskAdmission::Deletions)
+        self.disk_admission().check(DiskAdmission::Deletions)
     }
 
     /// Rejects large requests while memory is low. This also covers requests from peers, whose clients this node's
@@ -59,7 +59,7 @@ impl Health {
     }
 
     /// Returns the admission level that the disk space monitor has set.
-    pub(crate) fn room(&self) -> DiskAdmission {
+    pub(crate) fn disk_admission(&self) -> DiskAdmission {
         match self.rejected_write_classes.load(Relaxed) {
             0 => DiskAdmission::Everything,
             1 => DiskAdmission::Repairs,
@@ -68,9 +68,9 @@ impl Health {
         }
     }
 
-    pub(crate) fn set_admission(&self, room: DiskAdmission) {
+    pub(crate) fn set_admission(&self, admission: DiskAdmission) {
         self.rejected_write_classes
-            .store(DiskAdmission::Everything as u8 - room as u8, Relaxed);
+            .store(DiskAdmission::Everything as u8 - admission as u8, Relaxed);
     }
 
     /// Checks that no failure has left the state on disk unknown.

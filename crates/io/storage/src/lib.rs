@@ -57,4 +57,4 @@ pub use counts::Counts;
 pub use engine::DiskEngine;
 pub use open::OpenReport;
 pub use space::Space;
-pub use stats::Figures;
+pub use stats::EngineStats;

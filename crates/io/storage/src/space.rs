@@ -151,20 +151,20 @@ fn check_space(state: &State, has_reserve: &mut bool) {
     let (free, mark) = (space.free_bytes, space.mark(config));
     let for_compactions = free.saturating_sub((mark / 4).min(FLUSHED_BYTES_MAX));
     state.shared.allow_compactions(for_compactions);
-    let before = state.health.room();
-    let room = if is_compaction_starved(state, for_compactions) {
+    let before = state.health.disk_admission();
+    let admission = if is_compaction_starved(state, for_compactions) {
         DiskAdmission::Nothing
     } else {
         next_admission(before, free, mark)
     };
-    state.health.set_admission(room);
-    if room == DiskAdmission::Everything && before != room {
+    state.health.set_admission(admission);
+    if admission == DiskAdmission::Everything && before != admission {
         tracing::info!(
             free_bytes = free,
             "disk space is available again; accepting writes"
         );
-    } else if room < before {
-        let still_accepted = match room {
+    } else if admission < before {
+        let still_accepted = match admission {
             DiskAdmission::Nothing => "no writes",
             DiskAdmission::Deletions => "deletions",
             DiskAdmission::Repairs => "deletions and repairs",
@@ -178,7 +178,7 @@ fn check_space(state: &State, has_reserve: &mut bool) {
         );
     }
     let reserve = (mark / 2).min(FLUSHED_BYTES_MAX);
-    if room == DiskAdmission::Nothing {
+    if admission == DiskAdmission::Nothing {
         delete_reserve(config);
         *has_reserve = false;
     } else if !*has_reserve
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn writes_stop_at_the_threshold_and_resume_20_percent_above_it() {
-        let mut room = DiskAdmission::Everything;
+        let mut admission = DiskAdmission::Everything;
         for (free, expected) in [
             (100, DiskAdmission::Everything),
             (99, DiskAdmission::Repairs),
@@ -217,8 +217,8 @@ mod tests {
             (120, DiskAdmission::Everything),
             (101, DiskAdmission::Everything),
         ] {
-            room = next_admission(room, free, 100);
-            assert_eq!(room, expected, "{free}");
+            admission = next_admission(admission, free, 100);
+            assert_eq!(admission, expected, "{free}");
         }
     }
 

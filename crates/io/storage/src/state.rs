@@ -119,7 +119,7 @@ impl State {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         // With little disk space, the compactions that the flush would wait for may never run.
-        options.set_allow_write_stall(self.health.room() < DiskAdmission::Everything);
+        options.set_allow_write_stall(self.health.disk_admission() < DiskAdmission::Everything);
         match self.db.flush_cf_opt(&family, &options) {
             Err(error) if !table.is_dropped() => Err(self.health.rocksdb_failed("flush", &error)),
             Ok(()) | Err(_) => Ok(()),

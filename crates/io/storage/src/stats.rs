@@ -24,7 +24,7 @@ pub(crate) fn note_stall(state: &State, since: Duration) {
 
 /// Statistics of the whole engine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct EngineStats {
     /// Bytes of the commit log's files.
     pub log_bytes: u64,
     /// The memory used by the block cache, in bytes.
@@ -37,11 +37,11 @@ pub struct Figures {
     pub compaction_pending_bytes: u64,
 }
 
-pub(crate) fn engine_stats(state: &State) -> Figures {
-    let mut stats = Figures {
+pub(crate) fn engine_stats(state: &State) -> EngineStats {
+    let mut stats = EngineStats {
         log_bytes: state.log.bytes.load(Relaxed),
         cache_bytes: state.shared.cache_bytes() as u64,
-        ..Figures::default()
+        ..EngineStats::default()
     };
     let level0 = properties::num_files_at_level(0);
     for table in state.all_tables() {

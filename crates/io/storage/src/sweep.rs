@@ -59,7 +59,10 @@ pub(crate) fn sweep(
     policy: &PurgePolicy,
     range: TokenRange,
 ) -> Result<SweepReport, EngineError> {
-    state.health.room().check(DiskAdmission::Deletions)?;
+    state
+        .health
+        .disk_admission()
+        .check(DiskAdmission::Deletions)?;
     let report = sweep_entries(state, writer, table, policy, range)?;
     if report.entries_purged() > 0 {
         compact_range(state, table, Some(range))?;

@@ -55,7 +55,7 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
     discard(state, writer)?;
     let cap = state.config.log.bytes_max;
     let bytes = state.log.bytes.load(Relaxed);
-    if bytes <= cap || state.health.room() == DiskAdmission::Nothing {
+    if bytes <= cap || state.health.disk_admission() == DiskAdmission::Nothing {
         return Ok(());
     }
     // Trim to three quarters of the limit, so that not every new segment causes small flushes.

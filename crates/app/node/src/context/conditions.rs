@@ -89,7 +89,7 @@ impl<W: World> NodeContext<W> {
     /// Returns whether a node's disk is full or stalled. Such a node is the last choice for reads, for leading
     /// LWTs and increments, and is no choice for the batch log.
     pub(crate) fn is_impaired(&self, host: HostId) -> bool {
-        host == self.me() && self.engine().room() < DiskAdmission::Everything
+        host == self.me() && self.engine().disk_admission() < DiskAdmission::Everything
             || self.inner().conditions.impaired.load().contains(&host)
     }
 

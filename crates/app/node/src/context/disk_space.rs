@@ -17,7 +17,7 @@ impl<W: World> NodeContext<W> {
     /// Returns whether a node rejects new data. For a peer, the result lags by a few gossip rounds.
     pub(crate) fn is_full(&self, host: HostId) -> bool {
         if host == self.me() {
-            return self.engine().room() < DiskAdmission::Everything;
+            return self.engine().disk_admission() < DiskAdmission::Everything;
         }
         self.inner().full_peers.load().contains(&host)
     }

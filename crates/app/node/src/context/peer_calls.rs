@@ -8,7 +8,7 @@ use crate::World;
 use crate::metrics::Dropped;
 use quorate_data::CorruptMutation;
 use quorate_engine::EngineError;
-use quorate_internode::{Answered, CallError, Destination, PeerReply, PeerRequest, Wanted};
+use quorate_internode::{Answered, CallError, Destination, PeerReply, PeerRequest, RequestOwner};
 use quorate_types::{Deadline, FailureReason, HostId};
 use std::fmt::Display;
 use std::future::Future;
@@ -53,7 +53,7 @@ impl<W: World> NodeContext<W> {
         host: HostId,
         request: PeerRequest,
         deadline: Deadline,
-        wanted: Option<Wanted>,
+        wanted: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<PeerReply, PeerFailure>) + Send + 'static,
     ) {
         let Some(to) = self.route_to(host) else {
@@ -80,9 +80,8 @@ impl<W: World> NodeContext<W> {
         is_answer: fn(&PeerReply) -> bool,
         answered: Result<Answered, CallError>,
     ) -> Result<PeerReply, PeerFailure> {
-        let Answered { standing, reply } =
-            answered.map_err(|error| self.call_failed(host, error))?;
-        self.observe_header(host, standing);
+        let Answered { header, reply } = answered.map_err(|error| self.call_failed(host, error))?;
+        self.observe_header(host, header);
         match reply {
             PeerReply::Stale => Err(PeerFailure::stale()),
             PeerReply::Failed { reason, message } => Err(PeerFailure::new(reason, &message)),

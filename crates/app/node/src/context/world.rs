@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
 use quorate_engine::{Engine, EngineError};
-use quorate_internode::{Answered, CallError, Destination, MessageHeader, PeerRequest, Wanted};
+use quorate_internode::{
+    Answered, CallError, Destination, MessageHeader, PeerRequest, RequestOwner,
+};
 use quorate_query::Sandbox;
 use quorate_types::Monotonic;
 use std::future::Future;
@@ -49,11 +51,11 @@ pub trait World: Clone + Send + Sync + 'static {
         standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
-        wanted: Option<Wanted>,
+        owner: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
-        // `wanted` is only an optimization.
-        drop(wanted);
+        // `owner` is only an optimization.
+        drop(owner);
         let call = self.call(to.clone(), standing, timeout, request);
         self.spawn(async move { on_complete(call.await) });
     }

@@ -24,7 +24,7 @@ use quorate_coordinator::{Answer, Receipt, RingRead, Step};
 use quorate_data::read::ReplicaFilter;
 use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_internode::{PeerReply, PeerRequest, Wanted};
+use quorate_internode::{PeerReply, PeerRequest, RequestOwner};
 use quorate_query::Filters;
 use quorate_request::Share;
 use quorate_types::sync::lock;
@@ -141,7 +141,7 @@ impl<W: World> Reader<W> {
         let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
         command.limits.tombstones = 0;
         command.choice = Some(ReplicaFilter {
-            wanted: quorate_data::read::Wanted::Lead,
+            wanted: quorate_data::read::ReadOutput::Lead,
             ..choice.clone()
         });
         let reply = self.engine().read(command).await;
@@ -611,7 +611,7 @@ impl<W: World> Running<W> {
 
     fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
         let (asked, running) = (self.reader.now(), Arc::downgrade(self));
-        let wanted: Wanted = running.clone();
+        let wanted: RequestOwner = running.clone();
         let told = move |answered| {
             // The read has finished without this replica.
             let Some(running) = running.upgrade() else {

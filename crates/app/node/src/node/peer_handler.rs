@@ -436,7 +436,7 @@ impl<W: World> Handler for PeerHandler<W> {
         self.current_metadata().cluster_id
     }
 
-    fn standing(&self) -> MessageHeader {
+    fn header(&self) -> MessageHeader {
         NodeContext::standing(self)
     }
 }
@@ -490,7 +490,7 @@ mod tests {
     fn the_future_of_a_peer_request_stays_small() {
         with_nodes(1, async |cluster| {
             let node = cluster.node(1);
-            let standing = Handler::standing(&node);
+            let standing = Handler::header(&node);
             let request = PeerRequest::MetadataSnapshot;
             let answer = node.handle(node.me(), standing, Duration::ZERO, request);
             assert!(size_of_val(&answer) < 1_500, "{}", size_of_val(&answer));

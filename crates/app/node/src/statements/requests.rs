@@ -45,7 +45,7 @@ use quorate_data::counter::operation::named_at;
 use quorate_gossip::ApplicationState;
 use quorate_query::{BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, Connected, Execute, Frontend, Held, Login, Options, Outcome, PreparedStatement,
+    Batch, Connected, Execute, Frontend, Login, Options, Outcome, PreparedStatement, Reservation,
     Response, ResultColumns, Share, Statement, StatementId,
 };
 use quorate_types::{
@@ -299,7 +299,7 @@ impl<W: World> Executor<W> {
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let request = self.begin(&batch.options, summary)?;
         let mut prepared = Vec::with_capacity(batch.statements.len());
-        let mut computed: Vec<Held> = Vec::new();
+        let mut computed: Vec<Reservation> = Vec::new();
         for (statement, values) in &mut batch.statements {
             let cached = self.plan_of(statement, &request)?;
             self.access()
@@ -468,10 +468,10 @@ const TIMESTAMP_AHEAD_USUAL: Duration = Duration::from_hours(1);
 const COUNTED_TEXT_BYTES_MIN: usize = 1 << 10;
 
 /// Reserves memory for the plan of a text.
-fn hold_plan(share: Option<&Share>, text: &str) -> Result<Held, RequestError> {
+fn hold_plan(share: Option<&Share>, text: &str) -> Result<Reservation, RequestError> {
     let share = share.filter(|_| text.len() >= COUNTED_TEXT_BYTES_MIN);
     Ok(match share {
-        None => Held::default(),
+        None => Reservation::default(),
         Some(share) => share.hold(quorate_query::plan_bytes(text) - text.len())?,
     })
 }
@@ -480,8 +480,8 @@ fn hold_plan(share: Option<&Share>, text: &str) -> Result<Held, RequestError> {
 fn hold_plans<'a>(
     share: Option<&Share>,
     statements: impl IntoIterator<Item = &'a Statement>,
-) -> Result<Held, RequestError> {
-    let mut all = Held::default();
+) -> Result<Reservation, RequestError> {
+    let mut all = Reservation::default();
     for statement in statements {
         let Statement::Text(text) = statement else {
             continue;
@@ -716,7 +716,7 @@ impl<W: World> Executor<W> {
                 let rows = explained(&response.outcome, response.receipt.as_ref());
                 Ok(Response {
                     outcome: Outcome::Rows(rows),
-                    held: Held::default(),
+                    held: Reservation::default(),
                     ..response
                 })
             }

@@ -4,7 +4,7 @@
 use super::*;
 use bytes::Bytes;
 use quorate_data::key::row_suffix;
-use quorate_data::read::{Chosen, ReplicaFilter, Wanted};
+use quorate_data::read::{Chosen, ReadOutput, ReplicaFilter};
 use quorate_data::{
     Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadTarget, Row, Slice,
 };
@@ -338,7 +338,7 @@ fn filtering_command() -> ReadCommand {
         choice: Some(ReplicaFilter {
             tests: Vec::new(),
             indexed: 0,
-            wanted: Wanted::Rows,
+            wanted: ReadOutput::Rows,
             has_static_rows: false,
             is_compared: false,
             rows_read_max: 10,

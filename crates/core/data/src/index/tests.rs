@@ -5,7 +5,7 @@ use crate::fragment::samples::live;
 use crate::key::{partition_prefix, row_suffix};
 use crate::partition::test_support::*;
 use crate::partition::{Built, is_stale, read_indexed};
-use crate::read::{Nearest, NearestRows, ReplicaFilter, Wanted, live_rows, merge_replies};
+use crate::read::{Nearest, NearestRows, ReadOutput, ReplicaFilter, live_rows, merge_replies};
 use crate::vector::Sample;
 use crate::{Cell, CellState, ColumnId, DataReply, Limits, Mutation, ReadCommand, ReadTarget, Row};
 use bytes::Bytes;
@@ -130,7 +130,7 @@ fn choice(tests: Vec<Test>) -> ReplicaFilter {
         indexed: tests.len() as u8,
         has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
         tests,
-        wanted: Wanted::Rows,
+        wanted: ReadOutput::Rows,
         is_compared: true,
         rows_read_max: u32::MAX,
     }
@@ -362,7 +362,7 @@ fn predicate_with_fewest_entries_becomes_lead() {
     };
     for (values, best) in [(&[0, 1][..], 1), (&[1, 0], 0), (&[0, 2, 1], 1)] {
         let choice = Some(ReplicaFilter {
-            wanted: Wanted::Lead,
+            wanted: ReadOutput::Lead,
             ..choice(values.iter().copied().map(test).collect())
         });
         let (reply, _) = replica.read(&ReadCommand {
@@ -409,7 +409,7 @@ fn vector_search_matches_scan_after_reordered_overwrites() {
                 count: 10,
             };
             let choice = ReplicaFilter {
-                wanted: Wanted::Nearest(Box::new(nearest)),
+                wanted: ReadOutput::Nearest(Box::new(nearest)),
                 is_compared: false,
                 has_static_rows: false,
                 ..choice(Vec::new())

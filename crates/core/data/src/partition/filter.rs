@@ -3,7 +3,7 @@
 use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
 use crate::read::digest::murmur3;
-use crate::read::{Chosen, NearestRows, ReplicaFilter, Source, Wanted, put_content};
+use crate::read::{Chosen, NearestRows, ReadOutput, ReplicaFilter, Source, put_content};
 use crate::{CorruptFragment, PartitionData, Position, RowDigest};
 use bytes::Bytes;
 use quorate_types::{NowInSeconds, Token};
@@ -83,7 +83,7 @@ impl<'c> FilterState<'c> {
         match self.partition_matches_lead() {
             None => return Ok(true),
             Some(false) => self.skipped = self.skipped.saturating_add(1),
-            Some(true) if choice.wanted == Wanted::Keys => {
+            Some(true) if choice.wanted == ReadOutput::Keys => {
                 self.candidates = self.candidates.saturating_add(1);
             }
             Some(true) => {
@@ -157,7 +157,7 @@ impl<'c> FilterState<'c> {
     /// Returns the filter's summary. For a nearest-neighbour search, also appends the keys found to `partitions`.
     pub(super) fn finish(self, partitions: &mut Vec<PartitionData>) -> Chosen {
         let after = |(token, key)| Position::after_partition(token, key, 0);
-        let is_count = self.choice.wanted == Wanted::Count;
+        let is_count = self.choice.wanted == ReadOutput::Count;
         let rows_read = self.rows_read();
         let is_cut = self.nearest.as_ref().is_some_and(|rows| rows.is_cut);
         partitions.extend(self.nearest.into_iter().flat_map(NearestRows::into_keys));
@@ -167,7 +167,7 @@ impl<'c> FilterState<'c> {
             rows_read,
             read_to: self.last.map(after),
             is_whole: true,
-            is_keys: self.choice.wanted == Wanted::Keys,
+            is_keys: self.choice.wanted == ReadOutput::Keys,
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::key::{
     split_range_tombstone, static_suffix,
 };
 use crate::read::window::Window;
-use crate::read::{NearestRows, Wanted};
+use crate::read::{NearestRows, ReadOutput};
 use crate::reconcile::{RowVerdict, normalize};
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
@@ -89,7 +89,7 @@ impl<'c> Scan<'c> {
     }
 
     /// Returns whether the read has a filter with this kind of output.
-    pub(super) fn wants(&self, wanted: &Wanted) -> bool {
+    pub(super) fn wants(&self, wanted: &ReadOutput) -> bool {
         let filter_state = self.filter_state.as_ref();
         filter_state.is_some_and(|filter_state| filter_state.choice.wanted == *wanted)
     }
@@ -213,7 +213,7 @@ impl<'c> Scan<'c> {
             && partition.live_rows == 0
             && partition.window.rows_seen == 0
             && stopped_after.is_none();
-        let is_keys = self.wants(&Wanted::Keys);
+        let is_keys = self.wants(&ReadOutput::Keys);
         let is_candidate_partition = is_keys && self.partition_matches_lead();
         let mut is_included = has_rows;
         if is_static_only
@@ -228,7 +228,7 @@ impl<'c> Scan<'c> {
             self.live_rows = self.live_rows.saturating_add(u32::from(is_selected));
             is_included = is_selected;
         }
-        if !is_included || self.wants(&Wanted::Count) {
+        if !is_included || self.wants(&ReadOutput::Count) {
             // Drop the partition's entries, which are at the end of the buffer.
             let start = partition.spans.first().map(|span| span.suffix.start);
             self.buffer.truncate(start.unwrap_or(self.buffer.len()));
@@ -676,11 +676,11 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let is_selected = is_live && self.selects(scan, suffix, span.fragment.clone())?;
         self.live_rows = self.live_rows.saturating_add(u32::from(is_live));
         scan.live_rows = scan.live_rows.saturating_add(u32::from(is_selected));
-        if is_selected && scan.wants(&Wanted::Keys) {
+        if is_selected && scan.wants(&ReadOutput::Keys) {
             scan.buffer.truncate(span.suffix.end);
             let fragment = span.suffix.end..span.suffix.end;
             self.spans.push(Span { fragment, ..span });
-        } else if is_selected && !scan.wants(&Wanted::Count) {
+        } else if is_selected && !scan.wants(&ReadOutput::Count) {
             self.spans.push(span);
         } else {
             scan.buffer.truncate(span.suffix.start);

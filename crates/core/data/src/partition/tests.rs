@@ -439,9 +439,9 @@ fn any_choice() -> impl Strategy<Value = ReplicaFilter> {
             tests,
             indexed: 0,
             wanted: if is_count {
-                Wanted::Count
+                ReadOutput::Count
             } else {
-                Wanted::Rows
+                ReadOutput::Rows
             },
             is_compared: true,
             rows_read_max: u32::MAX,
@@ -477,7 +477,7 @@ fn digests_differ_when_row_and_static_value_are_on_different_replicas() {
             choice: Some(ReplicaFilter {
                 tests,
                 indexed: 0,
-                wanted: Wanted::Rows,
+                wanted: ReadOutput::Rows,
                 has_static_rows: false,
                 is_compared: true,
                 rows_read_max: u32::MAX,
@@ -576,7 +576,7 @@ proptest! {
     ) {
         let store = Store::of(&mutations);
         let expected = filter_naively(&store, &command, &choice);
-        let is_count = choice.wanted == Wanted::Count;
+        let is_count = choice.wanted == ReadOutput::Count;
         let command = ReadCommand {
             choice: Some(ReplicaFilter { rows_read_max, ..choice }),
             limits: Limits { rows: if is_count { u32::MAX } else { rows }, ..UNLIMITED },

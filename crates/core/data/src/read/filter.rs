@@ -26,7 +26,7 @@ pub struct ReplicaFilter {
     /// that index yet.
     pub indexed: u8,
     /// The form of the output.
-    pub wanted: Wanted,
+    pub wanted: ReadOutput,
     /// Whether a partition with nothing but static values counts as a row.
     pub has_static_rows: bool,
     /// Whether candidates will be compared with those of other replicas.
@@ -37,7 +37,7 @@ pub struct ReplicaFilter {
 
 /// The output of a filtered read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ReadOutput {
     /// The matching rows.
     Rows,
     /// The number of matching rows.
@@ -77,7 +77,7 @@ pub struct Chosen {
     pub read_to: Option<Position>,
     /// Whether the whole reply is filtered. It is not if a digest mismatch caused an unfiltered read.
     pub is_whole: bool,
-    /// Whether it answers [`Wanted::Keys`].
+    /// Whether it answers [`ReadOutput::Keys`].
     pub is_keys: bool,
 }
 
@@ -152,8 +152,8 @@ impl ReplicaFilter {
     /// Returns the search parameters if this is a nearest-neighbour search.
     pub fn nearest(&self) -> Option<&Nearest> {
         match &self.wanted {
-            Wanted::Nearest(nearest) => Some(nearest),
-            Wanted::Rows | Wanted::Count | Wanted::Keys | Wanted::Lead => None,
+            ReadOutput::Nearest(nearest) => Some(nearest),
+            ReadOutput::Rows | ReadOutput::Count | ReadOutput::Keys | ReadOutput::Lead => None,
         }
     }
 
@@ -211,11 +211,11 @@ impl ReplicaFilter {
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         let wanted = match self.wanted {
-            Wanted::Rows => ROWS,
-            Wanted::Count => COUNT,
-            Wanted::Keys => KEYS,
-            Wanted::Nearest(_) => NEAREST,
-            Wanted::Lead => LEAD,
+            ReadOutput::Rows => ROWS,
+            ReadOutput::Count => COUNT,
+            ReadOutput::Keys => KEYS,
+            ReadOutput::Nearest(_) => NEAREST,
+            ReadOutput::Lead => LEAD,
         };
         match self.indexed {
             0 => out.push(wanted),
@@ -242,11 +242,11 @@ impl ReplicaFilter {
         let indexed = (wanted & INDEXED != 0).then(|| input.byte("a predicate count"));
         let indexed = indexed.transpose()?.unwrap_or(0);
         let wanted = match wanted & !INDEXED {
-            ROWS => Wanted::Rows,
-            COUNT => Wanted::Count,
-            KEYS => Wanted::Keys,
-            NEAREST => Wanted::Nearest(read_nearest(input, bytes)?),
-            LEAD => Wanted::Lead,
+            ROWS => ReadOutput::Rows,
+            COUNT => ReadOutput::Count,
+            KEYS => ReadOutput::Keys,
+            NEAREST => ReadOutput::Nearest(read_nearest(input, bytes)?),
+            LEAD => ReadOutput::Lead,
             _ => return Err(wrong),
         };
         let has_static_rows = read_bool(input, "a boolean")?;

@@ -1,6 +1,6 @@
 //! Multi-partition point reads, which fetch the rows whose keys replicas have returned.
 
-use crate::read::Wanted;
+use crate::read::ReadOutput;
 use crate::{DataReply, EntryKind, Position, ReadCommand, ReadTarget, Slice};
 use bytes::Bytes;
 use quorate_types::{Token, TokenRange};
@@ -31,7 +31,7 @@ impl ReadCommand {
         if !is_all_wanted {
             self.limits.rows = KEYS_MAX;
         }
-        (choice.wanted, choice.is_compared, choice.indexed) = (Wanted::Keys, false, 1);
+        (choice.wanted, choice.is_compared, choice.indexed) = (ReadOutput::Keys, false, 1);
         choice.tests.truncate(1);
     }
 

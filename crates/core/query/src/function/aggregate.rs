@@ -4,7 +4,7 @@ use super::{Runner, UserAccumulator};
 use crate::error::invalid;
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::{Average, CqlType, Extreme, Gathered, Scalar, Sum};
+use quorate_value::{Average, CqlType, Extreme, Resumable, Scalar, Sum};
 
 /// A native aggregate function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

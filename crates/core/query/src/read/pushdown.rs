@@ -4,7 +4,7 @@
 use super::Shape;
 use super::filter::{BoundFilter, Test as FilterTest};
 use bytes::Bytes;
-use quorate_data::read::{Comparison, Nearest, PredicateTarget, ReplicaFilter, Test, Wanted};
+use quorate_data::read::{Comparison, Nearest, PredicateTarget, ReadOutput, ReplicaFilter, Test};
 use quorate_data::text::Folding;
 use quorate_value::ordered::encode_component;
 use quorate_value::{CqlType, Scalar};
@@ -40,7 +40,7 @@ pub(super) fn of(
     let indexed = tests.iter().filter(|(_, leads)| *leads).count() as u8;
     let is_all = tests.len() == filters.len();
     let wanted = match nearest {
-        Some(nearest) => Wanted::Nearest(nearest),
+        Some(nearest) => ReadOutput::Nearest(nearest),
         None if shape.distinct && indexed == 0 => return None,
         // Replicas would also count rows that are live only through dropped columns, which are not visible.
         None if shape.only_counts()
@@ -48,10 +48,10 @@ pub(super) fn of(
             && !shape.distinct
             && shape.table.dropped_columns.is_empty() =>
         {
-            Wanted::Count
+            ReadOutput::Count
         }
         None if tests.is_empty() => return None,
-        None => Wanted::Rows,
+        None => ReadOutput::Rows,
     };
     let choice = ReplicaFilter {
         tests: tests.into_iter().map(|(test, _)| test).collect(),

@@ -103,7 +103,7 @@ fn damage(segment: u64, offset: u32, kind: CorruptionKind, records_after: u64) -
 fn refused(disk: &SimulatedDisk) -> LogCorruption {
     let before = disk.operations();
     match open_with(disk, config(512, CorruptionPolicy::Refuse)) {
-        Err(LogError::Damaged(damage)) => {
+        Err(LogError::Corrupt(damage)) => {
             assert_eq!(disk.operations(), before, "a refusal changes nothing");
             damage
         }

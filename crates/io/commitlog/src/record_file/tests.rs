@@ -41,7 +41,7 @@ impl Scratch {
             .by_ref()
             .map(|item| match item {
                 Ok(record) => Ok(record),
-                Err(RecordFileError::Damaged {
+                Err(RecordFileError::Corrupt {
                     offset, resumes_at, ..
                 }) => Err((offset, resumes_at)),
                 Err(other) => panic!("{other}"),

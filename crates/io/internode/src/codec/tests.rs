@@ -60,7 +60,7 @@ fn requests() -> Vec<PeerRequest> {
             digests: vec![digest],
         },
         Message::Ack {
-            wanted: vec![digest],
+            owner: vec![digest],
             deltas: vec![delta()],
         },
         Message::Ack2 {

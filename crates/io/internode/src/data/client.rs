@@ -6,7 +6,7 @@
 use super::{UNSENT_BYTES_MAX, frame, handshake};
 use crate::config::PeersConfig;
 use crate::error::CallError;
-use crate::message::{Answered, Destination, MessageHeader, PeerRequest, Wanted};
+use crate::message::{Answered, Destination, MessageHeader, PeerRequest, RequestOwner};
 use crate::outages::{ConnectError, Outages};
 use bytes::BytesMut;
 use quorate_net::{Connection, Sending, connect, send};
@@ -27,7 +27,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delivers the result of a call exactly once, through a channel or a callback (**ND1**).
 pub(crate) enum Completion {
     Channel(oneshot::Sender<Result<Answered, CallError>>),
-    Callback(Option<Wanted>, Callback),
+    Callback(Option<RequestOwner>, Callback),
 }
 
 type CallbackFn = Box<dyn FnOnce(Result<Answered, CallError>) + Send>;
@@ -38,18 +38,18 @@ pub(crate) struct Callback(Option<CallbackFn>);
 
 impl Completion {
     pub(crate) fn callback(
-        wanted: Option<Wanted>,
+        owner: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) -> Self {
-        Self::Callback(wanted, Callback(Some(Box::new(on_complete))))
+        Self::Callback(owner, Callback(Some(Box::new(on_complete))))
     }
 
     fn is_wanted(&self) -> bool {
         match self {
             Self::Channel(answer) => !answer.is_closed(),
-            Self::Callback(wanted, _) => {
-                let mut wanted = wanted.iter();
-                wanted.all(|wanted| wanted.strong_count() > 0)
+            Self::Callback(owner, _) => {
+                let mut owner = owner.iter();
+                owner.all(|owner| owner.strong_count() > 0)
             }
         }
     }
@@ -105,7 +105,7 @@ struct Queue {
 
 #[derive(Debug)]
 struct Call {
-    standing: MessageHeader,
+    header: MessageHeader,
     request: PeerRequest,
     deadline: Instant,
     reply: Completion,
@@ -139,14 +139,14 @@ impl PeerConnection {
     pub(crate) fn call(
         &self,
         config: &PeersConfig,
-        standing: MessageHeader,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         reply: Completion,
     ) {
         let bytes = frame::payload_bytes(&request);
         let call = Call {
-            standing,
+            header,
             request,
             deadline: Instant::now() + timeout,
             reply,
@@ -186,7 +186,7 @@ impl PeerConnection {
                 continue;
             }
             let id = sent_calls.add(call.deadline, call.reply);
-            frame::put_request(id, call.standing, call.deadline - now, &call.request, ready);
+            frame::put_request(id, call.header, call.deadline - now, &call.request, ready);
         }
         if !queue.calls.is_empty() {
             self.0.filled.notify_one();

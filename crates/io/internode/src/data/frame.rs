@@ -41,7 +41,7 @@ pub(crate) struct Malformed(&'static str);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RequestFrame {
     pub(crate) id: u64,
-    pub(crate) standing: MessageHeader,
+    pub(crate) header: MessageHeader,
     /// The time remaining until the caller's deadline.
     pub(crate) timeout: Duration,
     pub(crate) request: PeerRequest,
@@ -71,7 +71,7 @@ pub(crate) fn payload_bytes(request: &PeerRequest) -> usize {
 /// Appends a request frame. Does nothing if the request is not a data request.
 pub(crate) fn put_request(
     id: u64,
-    standing: MessageHeader,
+    header: MessageHeader,
     timeout: Duration,
     request: &PeerRequest,
     out: &mut BytesMut,
@@ -82,7 +82,7 @@ pub(crate) fn put_request(
             _ => None,
         };
         let more_bytes = 8 + read_at.map_or(0, |_| 4) + payload.len();
-        put_head(kind, id, standing, more_bytes, out);
+        put_head(kind, id, header, more_bytes, out);
         out.put_u64(u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX));
         if let Some(second) = read_at {
             out.put_u32(second);
@@ -94,20 +94,20 @@ pub(crate) fn put_request(
 /// Appends a reply, or a failure if it exceeds `bytes_max`, which is the most that the caller accepts.
 pub(crate) fn put_reply(
     id: u64,
-    standing: MessageHeader,
+    header: MessageHeader,
     reply: &PeerReply,
     bytes_max: usize,
     out: &mut BytesMut,
 ) {
     match reply {
-        PeerReply::Done => put_head(DONE, id, standing, 0, out),
-        PeerReply::Stale => put_head(STALE, id, standing, 0, out),
+        PeerReply::Done => put_head(DONE, id, header, 0, out),
+        PeerReply::Stale => put_head(STALE, id, header, 0, out),
         PeerReply::Data(rows) | PeerReply::Register(rows)
             if rows.len() <= bytes_max - HEAD_BYTES =>
         {
             let is_data = matches!(reply, PeerReply::Data(_));
             let kind = if is_data { DATA } else { REGISTER_REPLY };
-            put_head(kind, id, standing, rows.len(), out);
+            put_head(kind, id, header, rows.len(), out);
             out.put_slice(rows);
         }
         PeerReply::Data(rows) | PeerReply::Register(rows) => {
@@ -115,40 +115,40 @@ pub(crate) fn put_reply(
                 "the reply is {} bytes, which exceeds the internode message limit",
                 rows.len()
             );
-            put_failure(id, standing, FailureReason::Unknown, &message, out);
+            put_failure(id, header, FailureReason::Unknown, &message, out);
         }
         PeerReply::Digest(digest) => {
-            put_head(DIGEST, id, standing, 16, out);
+            put_head(DIGEST, id, header, 16, out);
             out.put_u128(digest.0);
         }
-        PeerReply::Failed { reason, message } => put_failure(id, standing, *reason, message, out),
+        PeerReply::Failed { reason, message } => put_failure(id, header, *reason, message, out),
         _ => {
             let message = "internal error: this reply cannot be sent on a data connection";
-            put_failure(id, standing, FailureReason::Unknown, message, out);
+            put_failure(id, header, FailureReason::Unknown, message, out);
         }
     }
 }
 
 fn put_failure(
     id: u64,
-    standing: MessageHeader,
+    header: MessageHeader,
     reason: FailureReason,
     message: &str,
     out: &mut BytesMut,
 ) {
-    put_head(FAILED, id, standing, 2 + message.len(), out);
+    put_head(FAILED, id, header, 2 + message.len(), out);
     out.put_u16(reason as u16);
     out.put_slice(message.as_bytes());
 }
 
-fn put_head(kind: u8, id: u64, standing: MessageHeader, more_bytes: usize, out: &mut BytesMut) {
+fn put_head(kind: u8, id: u64, header: MessageHeader, more_bytes: usize, out: &mut BytesMut) {
     let bytes = HEAD_BYTES + more_bytes;
     out.reserve(LENGTH_BYTES + bytes);
     out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
     out.put_u8(kind);
     out.put_u64(id);
-    out.put_u64(standing.epoch.0);
-    out.put_i64(standing.clock.micros());
+    out.put_u64(header.epoch.0);
+    out.put_i64(header.clock.micros());
 }
 
 /// Splits the next complete frame off `received`. If there is none, reserves buffer space and
@@ -193,7 +193,7 @@ fn ensure_capacity(bytes: usize, received: &mut BytesMut) {
 struct Head {
     kind: u8,
     id: u64,
-    standing: MessageHeader,
+    header: MessageHeader,
 }
 
 fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
@@ -203,7 +203,7 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
     Ok(Head {
         kind: frame.get_u8(),
         id: frame.get_u64(),
-        standing: MessageHeader {
+        header: MessageHeader {
             epoch: Epoch(frame.get_u64()),
             clock: WriteTimestamp::saturating(frame.get_i64()),
         },
@@ -212,7 +212,7 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
 
 /// Decodes a frame written by [`put_request`].
 pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> {
-    let Head { kind, id, standing } = read_head(&mut frame)?;
+    let Head { kind, id, header } = read_head(&mut frame)?;
     if frame.len() < 8 {
         return Err(Malformed("a timeout"));
     }
@@ -230,7 +230,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> 
     };
     Ok(RequestFrame {
         id,
-        standing,
+        header,
         timeout,
         request,
     })
@@ -238,7 +238,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> 
 
 /// Decodes a frame written by [`put_reply`].
 pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed> {
-    let Head { kind, id, standing } = read_head(&mut frame)?;
+    let Head { kind, id, header } = read_head(&mut frame)?;
     let reply = match kind {
         DONE => PeerReply::Done,
         STALE => PeerReply::Stale,
@@ -251,7 +251,7 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
         },
         _ => return Err(Malformed("a reply")),
     };
-    Ok((id, Answered { standing, reply }))
+    Ok((id, Answered { header, reply }))
 }
 
 #[cfg(test)]
@@ -286,7 +286,7 @@ mod tests {
             put_request(7, STANDING, TIMEOUT, &request, &mut out);
             let decoded = RequestFrame {
                 id: 7,
-                standing: STANDING,
+                header: STANDING,
                 timeout: TIMEOUT,
                 request,
             };
@@ -305,7 +305,7 @@ mod tests {
             let mut out = BytesMut::new();
             put_reply(7, STANDING, &reply, REPLY_BYTES_MAX, &mut out);
             let answered = Answered {
-                standing: STANDING,
+                header: STANDING,
                 reply,
             };
             assert_eq!(read_reply(taken(out)), Ok((7, answered)));
@@ -324,11 +324,11 @@ mod tests {
     #[test]
     fn encoding_matches_documented_example() {
         let clock = WriteTimestamp::saturating(1_000);
-        let standing = MessageHeader { clock, ..STANDING };
+        let header = MessageHeader { clock, ..STANDING };
         let mut out = BytesMut::new();
         let request = PeerRequest::Mutate(Bytes::from_static(b"\xAB\xCD"));
-        put_request(1, standing, TIMEOUT, &request, &mut out);
-        put_reply(1, standing, &PeerReply::Done, REPLY_BYTES_MAX, &mut out);
+        put_request(1, header, TIMEOUT, &request, &mut out);
+        put_reply(1, header, &PeerReply::Done, REPLY_BYTES_MAX, &mut out);
         let document = include_str!("../../../../../docs/formats/data-frames.md");
         let example = document.split("```hex\n").nth(1).unwrap();
         let example = example.split("```").next().unwrap();

@@ -76,9 +76,9 @@ async fn serve<H: Handler>(
         tokio::select! {
             biased;
             Some(answered) = in_flight.next(), if ready.len() < UNSENT_BYTES_MAX => {
-                let standing = handler.standing();
+                let header = handler.header();
                 let put = |(id, reply): (u64, PeerReply), ready: &mut BytesMut| {
-                    frame::put_reply(id, standing, &reply, reply_bytes_max, ready);
+                    frame::put_reply(id, header, &reply, reply_bytes_max, ready);
                 };
                 put(answered, &mut ready);
                 let mut count = 1;
@@ -111,8 +111,8 @@ async fn serve<H: Handler>(
                 while let Some(frame) = frame::take(&mut received, MESSAGE_BYTES_MAX).map_err(io::Error::other)? {
                     let decoded = frame::read_request(frame).map_err(io::Error::other)?;
                     in_flight.push(async move {
-                        let (standing, timeout) = (decoded.standing, decoded.timeout);
-                        let reply = handler.handle(from, standing, timeout, decoded.request);
+                        let (header, timeout) = (decoded.header, decoded.timeout);
+                        let reply = handler.handle(from, header, timeout, decoded.request);
                         (decoded.id, reply.await)
                     });
                 }

@@ -110,13 +110,13 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let _socket = TcpStream::connect(address).await.unwrap();
-        let (_, peer, visitor) = self.door.accept(&listener).await;
+        let (_, peer, permit) = self.door.accept(&listener).await;
         let (client, server) = tokio::io::duplex(4_096);
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
             let (reader, writer) = tokio::io::split(server);
             let session = Session::new(peer, None, false);
-            Box::pin(run(reader, writer, session, visitor, &shared)).await
+            Box::pin(run(reader, writer, session, permit, &shared)).await
         });
         client
     }

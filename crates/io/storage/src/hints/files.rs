@@ -246,7 +246,7 @@ impl TargetFiles {
         let hints = reader.into_iter().flatten().filter_map(move |read| {
             let (offset, record) = match read {
                 Ok(read) => read,
-                Err(error @ RecordFileError::Damaged { .. }) => {
+                Err(error @ RecordFileError::Corrupt { .. }) => {
                     tracing::error!(%error, "skipping corrupt hints; the replica will miss their writes until it is repaired");
                     return None;
                 }

@@ -293,7 +293,10 @@ impl IndexJob<'_> {
         &self,
         act: impl FnOnce(&WriterContext<'_>, &Table) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, JobError> {
-        self.state.health.room().check(DiskAdmission::Everything)?;
+        self.state
+            .health
+            .disk_admission()
+            .check(DiskAdmission::Everything)?;
         let (table, id, table_generation) =
             (Arc::clone(self.table), self.id, self.table_generation);
         let done = run_on_writer(self.state, self.writer, move |context| {

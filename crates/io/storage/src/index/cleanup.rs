@@ -85,7 +85,7 @@ pub(super) fn clean(
         }
     }
     let mut entries = pending.entries.into_iter().peekable();
-    while entries.peek().is_some() && state.health.room() >= DiskAdmission::Deletions {
+    while entries.peek().is_some() && state.health.disk_admission() >= DiskAdmission::Deletions {
         // Check on this thread first, which saves the writer thread the valid entries and the disk reads.
         let pairs = pairs_of(state, table)?.filling_cache().within(STEPS_MAX);
         let chunk = stale(state, &pairs, table, entries.by_ref().take(CHUNK_ENTRIES))?;

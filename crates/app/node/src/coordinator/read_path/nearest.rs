@@ -10,7 +10,7 @@ use quorate_cluster::{Keyspace, ReplicaSet};
 use quorate_coordinator::{NearestRead, NearestStep, Receipt, ring_pieces};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_query::Filters;
-use quorate_request::{Held, Share};
+use quorate_request::{Reservation, Share};
 use quorate_types::sync::{IgnorePoison, lock};
 use quorate_types::{FailureReason, HostId, RequestError, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ struct Search<'a, W: World> {
     /// The number of replicas per range that the consistency level requires.
     block_for: u32,
     /// The state machine, the receipt, and the memory reserved for the rows.
-    found: Mutex<(NearestRead, Option<Receipt>, Held)>,
+    found: Mutex<(NearestRead, Option<Receipt>, Reservation)>,
 }
 
 impl<W: World> Reader<W> {
@@ -80,7 +80,7 @@ impl<W: World> Reader<W> {
 }
 
 impl<W: World> Search<'_, W> {
-    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>, Held)> {
+    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>, Reservation)> {
         lock(&self.found)
     }
 

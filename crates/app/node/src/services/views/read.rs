@@ -10,7 +10,7 @@ use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::key::row_suffix;
 use quorate_data::{DataReply, Entry, PartitionData, Position, ReadCommand, ReadTarget, Slice};
 use quorate_query::view::{RowKey, ViewEntry, ViewLookup, ViewMapping};
-use quorate_request::Held;
+use quorate_request::Reservation;
 use quorate_types::{ConsistencyLevel, NowInSeconds, RequestError, Token};
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const POINTERS_MAX: u32 = 512;
 const ENTRIES_FEW: u32 = 32;
 
 /// Returns an empty memory reservation for the request.
-type Holding<'a> = &'a (dyn Fn() -> Held + Sync);
+type Holding<'a> = &'a (dyn Fn() -> Reservation + Sync);
 
 impl<W: World> ViewService<W> {
     /// Like `Reader::read`, for a view.

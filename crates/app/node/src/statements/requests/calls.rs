@@ -4,7 +4,7 @@ use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
 use quorate_query::{BoundValue, Plan, ResultSet, RowPlan, SchemaPlan, SelectExecution};
-use quorate_request::Held;
+use quorate_request::Reservation;
 use quorate_types::{Deadline, RequestError};
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ impl<W: World> Executor<W> {
         cached: &Arc<CachedStatement>,
         values: &mut Vec<BoundValue>,
         names: Option<Vec<String>>,
-    ) -> Result<Held, RequestError> {
+    ) -> Result<Reservation, RequestError> {
         let timeout = match cached.prepared.plan {
             Plan::Rows(RowPlan::Select(_)) => self.config().read_timeout,
             _ => self.config().write_timeout,
@@ -59,7 +59,7 @@ impl<W: World> Executor<W> {
         });
         Ok(match &request.options.share {
             Some(share) => share.hold(bytes.sum())?,
-            None => Held::default(),
+            None => Reservation::default(),
         })
     }
 

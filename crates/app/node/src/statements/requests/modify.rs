@@ -8,7 +8,7 @@ use quorate_coordinator::Receipt;
 use quorate_data::counter::operation::judge;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_query::{BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
-use quorate_request::{Held, Operation, Outcome, Response, Share};
+use quorate_request::{Operation, Outcome, Reservation, Response, Share};
 use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use std::sync::Arc;
 
@@ -203,6 +203,6 @@ fn written(receipt: Option<Receipt>, warnings: Vec<String>) -> Response {
         receipt,
         columns: None,
         tracing_id: None,
-        held: Held::default(),
+        held: Reservation::default(),
     }
 }

@@ -9,7 +9,7 @@ use crate::statements::traces;
 use futures_util::future::join_all;
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_query::{BoundValue, SelectPlan};
-use quorate_request::{Held, Outcome, Response, Share};
+use quorate_request::{Outcome, Reservation, Response, Share};
 use quorate_types::RequestError;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -133,7 +133,7 @@ impl<W: World> Executor<W> {
                 break;
             }
             let mut replies = Vec::with_capacity(reads.len());
-            let mut arrived = SmallVec::<[Held; 1]>::new();
+            let mut arrived = SmallVec::<[Reservation; 1]>::new();
             for outcome in reads {
                 let (reply, part, held) = outcome?;
                 replies.push(reply);

@@ -102,7 +102,7 @@ proptest! {
         let choice = limits.rows.is_multiple_of(2).then(|| ReplicaFilter {
             tests: vec![test],
             indexed: u8::from(limits.rows > 3),
-            wanted: if limits.rows > 5 { crate::read::Wanted::Count } else { crate::read::Wanted::Keys },
+            wanted: if limits.rows > 5 { crate::read::ReadOutput::Count } else { crate::read::ReadOutput::Keys },
             has_static_rows: true,
             is_compared: true,
             rows_read_max: 300,

@@ -11,7 +11,7 @@ use crate::expr::Scope;
 use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_data::read::{ReplicaFilter, Wanted};
+use quorate_data::read::{ReadOutput, ReplicaFilter};
 use quorate_data::{DataReply, Limits, Position, ReadCommand, ReadTarget, Slice};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::VecDeque;
@@ -204,7 +204,7 @@ impl Reader {
         rows_per_partition: u64,
     ) -> Option<ReadCommand> {
         let rows = match &self.choice {
-            Some(choice) if choice.wanted != Wanted::Rows => u32::MAX,
+            Some(choice) if choice.wanted != ReadOutput::Rows => u32::MAX,
             _ => u32::try_from(rows).map_or(Limits::ROWS_MAX, |rows| rows.min(Limits::ROWS_MAX)),
         };
         Some(ReadCommand {

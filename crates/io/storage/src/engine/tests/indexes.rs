@@ -5,7 +5,7 @@ use super::*;
 use quorate_cluster::{IndexSchema, IndexTarget};
 use quorate_data::ColumnId;
 use quorate_data::index::INDEXES_START;
-use quorate_data::read::{Comparison, PredicateTarget, ReplicaFilter, Source, Test, Wanted};
+use quorate_data::read::{Comparison, PredicateTarget, ReadOutput, ReplicaFilter, Source, Test};
 use quorate_data::text::Folding;
 use quorate_value::Scalar;
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
         let choice = Some(ReplicaFilter {
             tests: vec![test],
             indexed,
-            wanted: Wanted::Rows,
+            wanted: ReadOutput::Rows,
             has_static_rows: false,
             is_compared: true,
             rows_read_max: u32::MAX,
