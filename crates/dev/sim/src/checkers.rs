@@ -19,11 +19,11 @@ pub mod no_resurrected_delete;
 pub mod no_stale_quorum_read;
 pub mod no_wrong_match;
 pub mod only_replicas_hold;
-pub mod proofs_hold;
 pub mod replicas_equal_after_healing;
 pub mod stored_hints_arrive;
 pub mod truncations_are_final;
 pub mod views_follow_their_base;
+pub mod watermarks_hold;
 
 #[cfg(test)]
 mod samples;
@@ -72,7 +72,7 @@ pub fn check_history(history: &History) -> Vec<Violation> {
 }
 
 /// Returns a command that reads a whole table, except for purgeable tombstones.
-pub(crate) fn everything_of(table: TableId, now: u32, gc_grace: Duration) -> ReadCommand {
+pub(crate) fn full_scan(table: TableId, now: u32, gc_grace: Duration) -> ReadCommand {
     ReadCommand {
         choice: None,
         table,

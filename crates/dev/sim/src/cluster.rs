@@ -4,6 +4,7 @@
 pub(crate) mod convergence;
 mod losses;
 
+use crate::bugs::InjectedBug;
 use crate::checkers::stored_hints_arrive::HintRecord;
 use crate::disk::Disk;
 use crate::disk_profile::DiskProfile;
@@ -12,9 +13,8 @@ use crate::executor::{Executor, Group};
 use crate::history::{History, MetadataSeen};
 use crate::network::{CLUSTER_NAME, Network, Sender};
 use crate::plan::{Disaster, NodeIndex, Plan};
-use crate::planted::PlantedBug;
 use crate::rng::Rng;
-use crate::world::{Life, SimWorld, WallClock};
+use crate::world::{Incarnation, SimWorld, WallClock};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 pub(crate) use losses::DiskCopy;
@@ -31,7 +31,7 @@ use tokio::sync::{Notify, oneshot};
 use uuid::Uuid;
 
 /// The time for which a stopping node waits for in-flight requests.
-const GOODBYE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The nodes of a simulation. Clones share the same state.
 #[derive(Clone)]
@@ -41,21 +41,21 @@ struct Inner {
     executor: Executor,
     network: Network,
     plan: Plan,
-    planted: Option<PlantedBug>,
+    injected: Option<InjectedBug>,
     history: Arc<Mutex<History>>,
     stored_hints: Arc<Mutex<Vec<HintRecord>>>,
-    stations: Mutex<Vec<Station>>,
+    machines: Mutex<Vec<Machine>>,
 }
 
 /// The state of one node that persists across restarts.
-struct Station {
+struct Machine {
     host: HostId,
     address: Endpoint,
     disk: Arc<Mutex<Disk>>,
     profile: Arc<Mutex<DiskProfile>>,
     clock: Arc<WallClock>,
-    lives: u64,
-    life: Option<Living>,
+    incarnations: u64,
+    incarnation: Option<RunningNode>,
     /// Whether the node has failed permanently.
     is_dead: bool,
     /// The dead node that this one replaces.
@@ -66,7 +66,7 @@ struct Station {
 
 /// One incarnation of a node, from its start to its crash.
 #[derive(Clone)]
-struct Living {
+struct RunningNode {
     group: Group,
     ended: Arc<Notify>,
     engine: SimEngine,
@@ -91,9 +91,9 @@ fn host_id(index: NodeIndex, disk: u128) -> HostId {
     ))
 }
 
-fn address(index: NodeIndex, life: u64) -> Endpoint {
+fn address(index: NodeIndex, incarnation: u64) -> Endpoint {
     Endpoint {
-        host: format!("10.0.{life}.{}", index + 1),
+        host: format!("10.0.{incarnation}.{}", index + 1),
         port: 7000,
     }
 }
@@ -103,39 +103,39 @@ impl Cluster {
         executor: Executor,
         network: Network,
         plan: Plan,
-        planted: Option<PlantedBug>,
+        injected: Option<InjectedBug>,
         history: Arc<Mutex<History>>,
     ) -> Self {
         let mut rng = Rng::stream(plan.seed, "clocks", 0);
         // The last slot is for a clone.
-        let stations = (0..=plan.nodes).map(|index| {
+        let machines = (0..=plan.nodes).map(|index| {
             let clock = WallClock::default();
             clock.set(
                 rng.between(0, 160_000) as i64 - 80_000,
                 rng.between(0, 200) as i64 - 100,
             );
-            Station {
+            Machine {
                 host: host_id(index, 0),
                 address: address(index, 0),
                 disk: Arc::default(),
                 profile: Arc::new(Mutex::new(plan.disk)),
                 clock: Arc::new(clock),
-                lives: 0,
-                life: None,
+                incarnations: 0,
+                incarnation: None,
                 is_dead: false,
                 replaces: None,
                 clone_of: None,
             }
         });
-        let stations = Mutex::new(stations.collect());
+        let machines = Mutex::new(machines.collect());
         Self(Arc::new(Inner {
             executor,
             network,
             plan,
-            planted,
+            injected,
             history,
             stored_hints: Arc::default(),
-            stations,
+            machines,
         }))
     }
 
@@ -175,22 +175,23 @@ impl Cluster {
         lock(&self.0.history).troubles.push(what);
     }
 
-    fn with<T>(&self, index: NodeIndex, act: impl FnOnce(&mut Station) -> T) -> Option<T> {
-        lock(&self.0.stations).get_mut(index).map(act)
+    fn with<T>(&self, index: NodeIndex, act: impl FnOnce(&mut Machine) -> T) -> Option<T> {
+        lock(&self.0.machines).get_mut(index).map(act)
     }
 
-    fn life(&self, index: NodeIndex) -> Option<Living> {
-        self.with(index, |station| station.life.clone()).flatten()
+    fn incarnation(&self, index: NodeIndex) -> Option<RunningNode> {
+        self.with(index, |machine| machine.incarnation.clone())
+            .flatten()
     }
 
     /// Returns a node if it accepts connections.
     pub fn node(&self, index: NodeIndex) -> Option<Node<SimWorld>> {
-        self.life(index)?.node
+        self.incarnation(index)?.node
     }
 
     /// Returns a node's host ID.
     pub fn host(&self, index: NodeIndex) -> HostId {
-        let host = self.with(index, |station| station.host);
+        let host = self.with(index, |machine| machine.host);
         host.unwrap_or_else(|| host_id(index, 0))
     }
 
@@ -203,24 +204,24 @@ impl Cluster {
 
     /// Returns a node's disk.
     pub(crate) fn disk(&self, index: NodeIndex) -> Option<Arc<Mutex<Disk>>> {
-        self.with(index, |station| station.disk.clone())
+        self.with(index, |machine| machine.disk.clone())
     }
 
     /// Sets the latency and fault state of a node's disk.
     pub fn set_disk_profile(&self, index: NodeIndex, profile: DiskProfile) {
-        self.with(index, |station| *lock(&station.profile) = profile);
+        self.with(index, |machine| *lock(&machine.profile) = profile);
     }
 
     /// Sets a node's wall clock.
     pub fn set_clock(&self, index: NodeIndex, offset_micros: i64, drift_per_million: i64) {
-        self.with(index, |station| {
-            station.clock.set(offset_micros, drift_per_million);
+        self.with(index, |machine| {
+            machine.clock.set(offset_micros, drift_per_million);
         });
     }
 
     /// Sets a node's wall clock ahead, or behind if `hours` is negative. Zero corrects it again.
     pub(crate) fn set_clock_ahead(&self, index: NodeIndex, hours: i64) {
-        self.with(index, |station| station.clock.set_hours_ahead(hours));
+        self.with(index, |machine| machine.clock.set_hours_ahead(hours));
     }
 
     /// Starts a node unless it is running or dead. If `moved` is true, it gets a new address, except that
@@ -228,22 +229,22 @@ impl Cluster {
     pub fn start(&self, index: NodeIndex, moved: bool) {
         let plan = &self.0.plan;
         let seeds = self.seeds();
-        let begun = self.with(index, |station| {
-            if station.life.is_some() || station.is_dead {
+        let begun = self.with(index, |machine| {
+            if machine.incarnation.is_some() || machine.is_dead {
                 return None;
             }
-            station.lives += 1;
+            machine.incarnations += 1;
             // With both a new disk and a new address, it would be an additional node.
-            let is_member = station.host == host_id(index, 0);
-            if moved && is_member && !seeds.contains(&station.address) {
-                station.address = address(index, station.lives);
+            let is_member = machine.host == host_id(index, 0);
+            if moved && is_member && !seeds.contains(&machine.address) {
+                machine.address = address(index, machine.incarnations);
             }
             let group = self.0.executor.new_group();
             let ended = Arc::new(Notify::new());
-            let number = index as u64 * 1_000 + station.lives;
-            let disk = station.disk.clone();
-            if self.0.planted == Some(PlantedBug::KeepShardId) {
-                let id = Bytes::copy_from_slice(station.host.0.as_bytes());
+            let number = index as u64 * 1_000 + machine.incarnations;
+            let disk = machine.disk.clone();
+            if self.0.injected == Some(InjectedBug::KeepShardId) {
+                let id = Bytes::copy_from_slice(machine.host.0.as_bytes());
                 lock(&disk).blobs.insert("counter-shard".to_owned(), id);
             }
             let tables = recorded_tables(|name| Ok(lock(&disk).blobs.get(name).cloned()));
@@ -252,40 +253,40 @@ impl Cluster {
                     executor: self.0.executor.clone(),
                     group,
                     disk: disk.clone(),
-                    profile: station.profile.clone(),
-                    planted: self.0.planted,
+                    profile: machine.profile.clone(),
+                    injected: self.0.injected,
                     rng: Rng::stream(plan.seed, "disk", number),
-                    life: number,
+                    incarnation: number,
                     stored_hints: self.0.stored_hints.clone(),
-                    host: station.host,
+                    host: machine.host,
                     history: self.0.history.clone(),
                 },
                 tables.as_deref().unwrap_or_default(),
             );
-            let world = SimWorld::new(Life {
+            let world = SimWorld::new(Incarnation {
                 executor: self.0.executor.clone(),
                 group,
                 network: self.0.network.clone(),
                 sender: Sender {
                     index,
-                    host: station.host,
+                    host: machine.host,
                     group,
                     ended: ended.clone(),
                 },
                 engine: engine.clone(),
                 disk,
-                clock: station.clock.clone(),
+                clock: machine.clock.clone(),
                 began_micros: self.0.executor.now_micros(),
                 random: Mutex::new(Rng::stream(plan.seed, "node", number)),
             });
-            let life = Living {
+            let incarnation = RunningNode {
                 group,
                 ended,
                 engine,
                 node: None,
             };
-            station.life = Some(life);
-            Some((group, world, station.address.clone(), tables.err()))
+            machine.incarnation = Some(incarnation);
+            Some((group, world, machine.address.clone(), tables.err()))
         });
         let Some(Some((group, world, address, damage))) = begun else {
             return;
@@ -304,9 +305,9 @@ impl Cluster {
 
     async fn bring_up(self, index: NodeIndex, group: Group, world: SimWorld, address: Endpoint) {
         let plan = &self.0.plan;
-        let clone_of = self.with(index, |station| station.clone_of).flatten();
-        let level = match self.0.planted {
-            Some(PlantedBug::SkipTruncatePreparation) => Level(3),
+        let clone_of = self.with(index, |machine| machine.clone_of).flatten();
+        let level = match self.0.injected {
+            Some(InjectedBug::SkipTruncatePreparation) => Level(3),
             _ => Level::NEWEST,
         };
         let identity = Identity {
@@ -325,7 +326,7 @@ impl Cluster {
             build: level.build("sim"),
         };
         let config = NodeConfig {
-            replaces: self.with(index, |station| station.replaces).flatten(),
+            replaces: self.with(index, |machine| machine.replaces).flatten(),
             ..self.config()
         };
         let node = match Node::open(world, identity, config).await {
@@ -351,9 +352,13 @@ impl Cluster {
         };
         let network = &self.0.network;
         network.listen(address, index, group, node.clone());
-        self.with(index, |station| {
-            if let Some(life) = station.life.as_mut().filter(|life| life.group == group) {
-                life.node = Some(node.clone());
+        self.with(index, |machine| {
+            if let Some(incarnation) = machine
+                .incarnation
+                .as_mut()
+                .filter(|incarnation| incarnation.group == group)
+            {
+                incarnation.node = Some(node.clone());
             }
         });
         let executor = &self.0.executor;
@@ -364,7 +369,7 @@ impl Cluster {
             Ok(()) => executor.note(format_args!("n{index} serves")),
             Err(error)
                 if self
-                    .with(index, |station| station.replaces.take())
+                    .with(index, |machine| machine.replaces.take())
                     .flatten()
                     .is_some() =>
             {
@@ -438,25 +443,25 @@ impl Cluster {
 
     /// Crashes a node as a power failure would.
     pub fn crash(&self, index: NodeIndex) {
-        let Some(Some(life)) = self.with(index, |station| station.life.take()) else {
+        let Some(Some(incarnation)) = self.with(index, |machine| machine.incarnation.take()) else {
             return;
         };
         self.0.executor.note(format_args!("n{index} crashes"));
-        life.engine.lose_power();
+        incarnation.engine.lose_power();
         self.0.network.close(index);
-        self.0.executor.kill(life.group);
+        self.0.executor.kill(incarnation.group);
         // Break its connections, which cancels its requests on other nodes.
-        life.ended.notify_waiters();
+        incarnation.ended.notify_waiters();
     }
 
     /// Shuts a node down cleanly: it finishes in-flight requests and flushes its data.
     pub async fn stop(&self, index: NodeIndex) {
         let goodbye = |node: Node<SimWorld>| async move {
             node.stop_serving();
-            node.wait_for_requests(GOODBYE).await;
+            node.wait_for_requests(DRAIN_TIMEOUT).await;
             node.drain().await
         };
-        let outcome = self.request(index, GOODBYE * 2, goodbye).await;
+        let outcome = self.request(index, DRAIN_TIMEOUT * 2, goodbye).await;
         let executor = &self.0.executor;
         executor.note(format_args!("n{index} stops: {outcome:?}"));
         self.crash(index);
@@ -464,26 +469,26 @@ impl Cluster {
 
     /// Suspends a node.
     pub fn pause(&self, index: NodeIndex) {
-        if let Some(life) = self.life(index) {
+        if let Some(incarnation) = self.incarnation(index) {
             self.0.executor.note(format_args!("n{index} stands still"));
-            self.0.executor.pause(life.group);
+            self.0.executor.pause(incarnation.group);
         }
     }
 
     /// Resumes a suspended node.
     pub fn resume(&self, index: NodeIndex) {
-        if let Some(life) = self.life(index) {
+        if let Some(incarnation) = self.incarnation(index) {
             self.0.executor.note(format_args!("n{index} goes on"));
-            self.0.executor.resume(life.group);
+            self.0.executor.resume(incarnation.group);
         }
     }
 
-    /// Sends a client request to a node and waits up to `patience` for the response. The request runs as a
+    /// Sends a client request to a node and waits up to `timeout` for the response. The request runs as a
     /// task of the node, so a crash cancels it.
     pub async fn request<T, F>(
         &self,
         index: NodeIndex,
-        patience: Duration,
+        timeout: Duration,
         ask: impl FnOnce(Node<SimWorld>) -> F,
     ) -> Result<T, NoAnswer>
     where
@@ -492,23 +497,23 @@ impl Cluster {
     {
         // Clients avoid such a node: the timestamps of the writes that it coordinates would be wrong by hours.
         let has_wrong_clock =
-            self.with(index, |station| station.clock.is_grossly_wrong()) == Some(true);
+            self.with(index, |machine| machine.clock.is_grossly_wrong()) == Some(true);
         if has_wrong_clock && self.0.plan.disaster == Some(Disaster::WrongClock) {
             return Err(NoAnswer::NotConnected);
         }
-        let life = self.life(index).ok_or(NoAnswer::NotConnected)?;
-        let node = life.node.ok_or(NoAnswer::NotConnected)?;
+        let incarnation = self.incarnation(index).ok_or(NoAnswer::NotConnected)?;
+        let node = incarnation.node.ok_or(NoAnswer::NotConnected)?;
         let (answer, answered) = oneshot::channel();
         let (waiting, gone) = oneshot::channel::<()>();
         let asked = Box::pin(ask(node));
         let executor = &self.0.executor;
-        executor.spawn(life.group, async move {
+        executor.spawn(incarnation.group, async move {
             // A client that disconnects cancels its request at any point.
-            if let Either::Left((said, _)) = select(asked, gone).await {
-                let _ = answer.send(said);
+            if let Either::Left((summary_text, _)) = select(asked, gone).await {
+                let _ = answer.send(summary_text);
             }
         });
-        let timer = executor.sleep(patience);
+        let timer = executor.sleep(timeout);
         let outcome = match select(answered, timer).await {
             Either::Left((Ok(answer), _)) => Ok(answer),
             Either::Left((Err(_), _)) | Either::Right(_) => Err(NoAnswer::Lost),
@@ -520,8 +525,8 @@ impl Cluster {
     /// Drops all running nodes and tasks, to break the reference cycles between them.
     pub(crate) fn shut_down(&self) {
         for index in 0..=self.0.plan.nodes {
-            let life = self.with(index, |station| station.life.take());
-            drop(life);
+            let incarnation = self.with(index, |machine| machine.incarnation.take());
+            drop(incarnation);
             self.0.network.close(index);
         }
         self.0.executor.shut_down();

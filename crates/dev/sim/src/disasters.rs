@@ -17,7 +17,7 @@ pub(crate) async fn prepare(cluster: &Cluster) -> Result<Option<DiskCopy>, Strin
 }
 
 /// Injects the plan's disaster at a random time in the first half of the fault phase.
-pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
+pub(crate) async fn inject(cluster: Cluster, copy: Option<DiskCopy>) {
     let plan = cluster.plan();
     let Some(disaster) = plan.disaster else {
         return;

@@ -118,7 +118,7 @@ impl Disk {
         queue.is_some_and(|queue| queue.hints.values().any(|hint| hint == wanted))
     }
 
-    pub(crate) fn forget_hints(&mut self, target: HostId, up_to: u64) {
+    pub(crate) fn delete_hints(&mut self, target: HostId, up_to: u64) {
         if let Some(queue) = self.hints.get_mut(&target) {
             queue.hints = queue.hints.split_off(&(up_to + 1));
         }

@@ -27,7 +27,7 @@ pub struct DiskProfile {
 
 impl DiskProfile {
     /// A healthy disk without latency spikes.
-    pub const CALM: Self = Self {
+    pub const HEALTHY: Self = Self {
         sync_micros: 500.0,
         read_micros: 80.0,
         hiccup_chance: 0.0,

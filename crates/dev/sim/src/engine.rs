@@ -5,18 +5,17 @@
 //! writes together, and completes them when the sync ends. A crash during a sync leaves a random prefix of
 //! them on the disk. **E1** holds as in the real storage engine.
 
-mod lanes;
+mod write_queues;
 
-use crate::checkers::proofs_hold::Held;
+use crate::bugs::InjectedBug;
 use crate::checkers::stored_hints_arrive::HintRecord;
+use crate::checkers::watermarks_hold::RangeSnapshot;
 use crate::disk::Disk;
 use crate::disk_profile::DiskProfile;
 use crate::executor::{Executor, Group};
 use crate::history::History;
-use crate::planted::PlantedBug;
 use crate::rng::Rng;
 use bytes::Bytes;
-use lanes::{Effect, Lane, Lanes};
 use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, ReadError};
@@ -31,6 +30,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use write_queues::{Effect, QueueKind, WriteQueues};
 
 /// The storage engine of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ pub(crate) struct Inner {
     group: Group,
     disk: Arc<Mutex<Disk>>,
     profile: Arc<Mutex<DiskProfile>>,
-    planted: Option<PlantedBug>,
+    injected: Option<InjectedBug>,
     stored_hints: Arc<Mutex<Vec<HintRecord>>>,
     host: HostId,
     history: Arc<Mutex<History>>,
@@ -50,15 +50,15 @@ pub(crate) struct Inner {
 
 struct State {
     rng: Rng,
-    lanes: Lanes,
+    queues: WriteQueues,
     closed: bool,
     counters: BTreeMap<TableId, Counters>,
     /// The number of writes in this incarnation.
     writes: u64,
     /// The sequence number of the last write to each token.
     written: BTreeMap<TableId, BTreeMap<Token, u64>>,
-    life: u64,
-    /// With [`PlantedBug::AckBeforeSync`], the tables that reads see, which are ahead of the disk.
+    incarnation: u64,
+    /// With [`InjectedBug::AckBeforeSync`], the tables that reads see, which are ahead of the disk.
     unsynced_view: Option<BTreeMap<TableId, MemoryTable>>,
 }
 
@@ -76,10 +76,10 @@ pub(crate) struct EngineParts {
     pub(crate) group: Group,
     pub(crate) disk: Arc<Mutex<Disk>>,
     pub(crate) profile: Arc<Mutex<DiskProfile>>,
-    pub(crate) planted: Option<PlantedBug>,
+    pub(crate) injected: Option<InjectedBug>,
     pub(crate) rng: Rng,
     /// Identifies the node's incarnation.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// Every hint that any node has ever stored.
     pub(crate) stored_hints: Arc<Mutex<Vec<HintRecord>>>,
     /// The node's host ID.
@@ -93,20 +93,20 @@ impl SimEngine {
     pub(crate) fn open(parts: EngineParts, tables: &[Arc<TableSchema>]) -> Self {
         let unsynced_view = {
             let mut disk = lock(&parts.disk);
-            disk.takes_old_plans = parts.planted == Some(PlantedBug::TakeOldPlans);
-            if parts.planted == Some(PlantedBug::TruncateAgain) {
+            disk.takes_old_plans = parts.injected == Some(InjectedBug::TakeOldPlans);
+            if parts.injected == Some(InjectedBug::TruncateAgain) {
                 disk.truncated.clear();
             }
             for schema in tables {
                 disk.follow(schema);
             }
-            if parts.planted == Some(PlantedBug::DropHints) {
+            if parts.injected == Some(InjectedBug::DropHints) {
                 disk.hints.clear();
             }
-            if parts.planted == Some(PlantedBug::ForgetPromises) {
+            if parts.injected == Some(InjectedBug::ForgetPromises) {
                 disk.blobs.remove("promises");
             }
-            let is_planted = parts.planted == Some(PlantedBug::AckBeforeSync);
+            let is_planted = parts.injected == Some(InjectedBug::AckBeforeSync);
             is_planted.then(|| disk.tables.clone())
         };
         Self(Arc::new(Inner {
@@ -114,16 +114,16 @@ impl SimEngine {
             group: parts.group,
             disk: parts.disk,
             profile: parts.profile,
-            planted: parts.planted,
+            injected: parts.injected,
             stored_hints: parts.stored_hints,
             host: parts.host,
             history: parts.history,
             state: Mutex::new(State {
                 writes: 0,
                 written: BTreeMap::new(),
-                life: parts.life,
+                incarnation: parts.incarnation,
                 rng: parts.rng,
-                lanes: Lanes::default(),
+                queues: WriteQueues::default(),
                 closed: false,
                 counters: BTreeMap::new(),
                 unsynced_view,
@@ -136,21 +136,25 @@ impl SimEngine {
         let mut state = lock(&self.0.state);
         let state = &mut *state;
         state.closed = true;
-        for jobs in state.lanes.take_syncing() {
+        for jobs in state.queues.take_syncing() {
             let survivors = state.rng.index(jobs.len() + 1);
             let mut disk = lock(&self.0.disk);
             for job in jobs.into_iter().take(survivors) {
-                drop(job.effect.carry_out(&mut disk));
+                drop(job.effect.apply_effect(&mut disk));
             }
         }
     }
 
     /// Returns the durable data of a token range.
-    pub(crate) fn held(&self, table: TableId, range: TokenRange) -> Option<Held> {
+    pub(crate) fn range_snapshot(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> Option<RangeSnapshot> {
         let disk = lock(&self.0.disk);
         let mut entries = disk.tables.get(&table)?.clone();
         entries.keep(range);
-        Some(Held {
+        Some(RangeSnapshot {
             truncated: disk.truncated.get(&table).copied().unwrap_or_default(),
             entries,
         })
@@ -162,21 +166,21 @@ impl SimEngine {
         name: &str,
         bytes: Bytes,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
-        self.submit(Lane::Blobs, Effect::Blob(name.to_owned(), bytes))
+        self.submit(QueueKind::Blobs, Effect::Blob(name.to_owned(), bytes))
     }
 
     fn submit(
         &self,
-        lane: Lane,
+        kind: QueueKind,
         effect: Effect,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
         let is_full = lock(&self.0.profile).is_full;
         let answer = if lock(&self.0.state).closed {
             Err(EngineError::Closed)
-        } else if is_full && effect.needs_room() {
+        } else if is_full && effect.needs_disk_space() {
             Err(EngineError::DiskFull("as drawn".to_owned()))
         } else {
-            Ok(self.enqueue(lane, effect))
+            Ok(self.enqueue(kind, effect))
         };
         async move { answer?.await.unwrap_or_else(|_| Err(EngineError::Closed)) }
     }
@@ -190,10 +194,10 @@ impl SimEngine {
         // Only repair and streaming read without a tombstone limit.
         let compares = command.limits.tombstones == u32::MAX
             && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_));
-        if compares && self.0.planted == Some(PlantedBug::LoseRanges) {
+        if compares && self.0.injected == Some(InjectedBug::LoseRanges) {
             return Ok(DataReply::default());
         }
-        let forgetful = (self.0.planted == Some(PlantedBug::ReadByAge)).then(|| ReadCommand {
+        let forgetful = (self.0.injected == Some(InjectedBug::ReadByAge)).then(|| ReadCommand {
             purge_before_secs: command.now.0,
             ..command.clone()
         });
@@ -208,7 +212,7 @@ impl SimEngine {
             .get(&command.table)
             .ok_or(EngineError::UnknownTable(command.table))?;
         let reply = partition::read(table, command);
-        let reply = reply.map(|reply| with_planted(self.0.planted, reply, command));
+        let reply = reply.map(|reply| with_injected_bug(self.0.injected, reply, command));
         reply.map_err(|error| match error {
             ReadError::TooManyTombstones {
                 tombstones,
@@ -249,7 +253,11 @@ impl SimEngine {
 }
 
 /// Applies an injected bug to a replica's reply to an index read.
-fn with_planted(bug: Option<PlantedBug>, mut reply: DataReply, command: &ReadCommand) -> DataReply {
+fn with_injected_bug(
+    bug: Option<InjectedBug>,
+    mut reply: DataReply,
+    command: &ReadCommand,
+) -> DataReply {
     let is_led = command
         .choice
         .as_ref()
@@ -258,8 +266,8 @@ fn with_planted(bug: Option<PlantedBug>, mut reply: DataReply, command: &ReadCom
         return reply;
     };
     match bug {
-        Some(PlantedBug::TwoTestsSelect) => chosen.candidates = reply.digest(command),
-        Some(PlantedBug::SkipGather) if chosen.is_keys && chosen.rows_read % 2 == 0 => {
+        Some(InjectedBug::TwoTestsSelect) => chosen.candidates = reply.digest(command),
+        Some(InjectedBug::SkipGather) if chosen.is_keys && chosen.rows_read % 2 == 0 => {
             reply.partitions.clear();
         }
         _ => {}
@@ -275,7 +283,10 @@ impl Engine for SimEngine {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let submitted = self.check_write(&mutation).map(|()| {
             let unsynced = self.apply_unsynced(&mutation);
-            (unsynced, self.submit(Lane::Log, Effect::Write(mutation)))
+            (
+                unsynced,
+                self.submit(QueueKind::Log, Effect::Write(mutation)),
+            )
         });
         async move {
             match submitted? {
@@ -290,12 +301,12 @@ impl Engine for SimEngine {
     }
 
     fn batches_if_waiting(&self) -> Option<u64> {
-        let syncs = lock(&self.0.state).lanes.log_syncs_if_busy();
-        syncs.filter(|_| self.0.planted != Some(PlantedBug::HideStalledDisk))
+        let syncs = lock(&self.0.state).queues.log_syncs_if_busy();
+        syncs.filter(|_| self.0.injected != Some(InjectedBug::HideStalledDisk))
     }
 
     fn corrupt_tables(&self) -> Vec<TableId> {
-        let is_reported = self.0.planted != Some(PlantedBug::HideCorruptFile);
+        let is_reported = self.0.injected != Some(InjectedBug::HideCorruptFile);
         lock(&self.0.disk)
             .corrupt
             .keys()
@@ -307,12 +318,12 @@ impl Engine for SimEngine {
     async fn discard(&self, table: TableId) -> Result<(), EngineError> {
         lock(&self.0.history).note_loss(self.0.executor.now_micros());
         lock(&self.0.stored_hints).retain(|(target, _)| *target != self.0.host);
-        self.submit(Lane::Log, Effect::Discard(table)).await
+        self.submit(QueueKind::Log, Effect::Discard(table)).await
     }
 
     fn lost_writes(&self) -> Option<String> {
         let is_reported =
-            lock(&self.0.disk).has_lost_log && !PlantedBug::hides_losses(self.0.planted);
+            lock(&self.0.disk).has_lost_log && !InjectedBug::hides_losses(self.0.injected);
         is_reported.then(|| "the commit log was missing".to_owned())
     }
 
@@ -338,7 +349,7 @@ impl Engine for SimEngine {
             let done = lock(&self.0.disk).truncated.get(&schema.id).copied();
             if schema.truncated > done.unwrap_or_default() {
                 let truncation = Effect::Truncate(Arc::clone(schema));
-                self.submit(Lane::Log, truncation).await?;
+                self.submit(QueueKind::Log, truncation).await?;
                 if let Some(view) = &mut lock(&self.0.state).unsynced_view {
                     view.insert(schema.id, MemoryTable::default());
                 }
@@ -361,12 +372,13 @@ impl Engine for SimEngine {
 
     async fn clear(&self, table: TableId, ranges: Vec<TokenRange>) -> Result<(), EngineError> {
         if matches!(
-            self.0.planted,
-            Some(PlantedBug::KeepRanges | PlantedBug::KeepOutdatedRows)
+            self.0.injected,
+            Some(InjectedBug::KeepRanges | InjectedBug::KeepOutdatedRows)
         ) {
             return Ok(());
         }
-        self.submit(Lane::Log, Effect::Clear(table, ranges)).await
+        self.submit(QueueKind::Log, Effect::Clear(table, ranges))
+            .await
     }
 
     async fn flush(&self, table: Option<TableId>) -> Result<(), EngineError> {
@@ -375,7 +387,7 @@ impl Engine for SimEngine {
         {
             return Err(EngineError::UnknownTable(id));
         }
-        self.submit(Lane::Log, Effect::Flush(table)).await
+        self.submit(QueueKind::Log, Effect::Flush(table)).await
     }
 
     async fn write_mark(
@@ -387,7 +399,7 @@ impl Engine for SimEngine {
         let written = state.written.get(&table).into_iter().flatten();
         let inside = written.filter(|(token, _)| range.contains(**token));
         Ok(WriteMark {
-            life: state.life,
+            life: state.incarnation,
             write: inside.map(|(_, number)| *number).max().unwrap_or(0),
         })
     }
@@ -398,7 +410,7 @@ impl Engine for SimEngine {
         range: TokenRange,
         policy: PurgePolicy,
     ) -> Result<SweepReport, EngineError> {
-        let purge_before_secs = if self.0.planted == Some(PlantedBug::PurgeEarly) {
+        let purge_before_secs = if self.0.injected == Some(InjectedBug::PurgeEarly) {
             u32::MAX
         } else {
             policy.purge_before_secs
@@ -413,7 +425,7 @@ impl Engine for SimEngine {
             },
             report: report.clone(),
         };
-        self.submit(Lane::Log, effect).await?;
+        self.submit(QueueKind::Log, effect).await?;
         let sweep = *lock(&report);
         let mut state = lock(&self.0.state);
         let counters = state.counters.entry(table).or_default();
@@ -462,7 +474,7 @@ impl Engine for SimEngine {
         hint: Hint,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (engine, record) = (self.clone(), (target, hint.clone()));
-        let stored = self.submit(Lane::Hints, Effect::StoreHint { target, hint });
+        let stored = self.submit(QueueKind::Hints, Effect::StoreHint { target, hint });
         async move {
             stored.await?;
             lock(&engine.0.stored_hints).push(record);
@@ -503,7 +515,7 @@ impl Engine for SimEngine {
             target,
             up_to: up_to.file,
         };
-        self.submit(Lane::Hints, effect).await
+        self.submit(QueueKind::Hints, effect).await
     }
 
     fn hint_summary(&self) -> Vec<HintSummary> {
@@ -533,7 +545,7 @@ impl Engine for SimEngine {
     }
 
     async fn close(&self) -> Result<(), EngineError> {
-        let done = self.submit(Lane::Log, Effect::Flush(None));
+        let done = self.submit(QueueKind::Log, Effect::Flush(None));
         lock(&self.0.state).closed = true;
         done.await
     }

@@ -36,7 +36,7 @@ impl Group {
 
 /// The reason why a run ended without a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Stuck {
+pub enum RunError {
     /// No task is ready and no timer is set.
     #[error("every task waits, and no timer is set")]
     Deadlock,
@@ -275,12 +275,12 @@ impl Executor {
     /// Runs tasks until `main` completes.
     ///
     /// # Errors
-    /// [`Stuck`].
+    /// [`RunError`].
     pub fn run<T: Send + 'static>(
         &self,
         main: impl Future<Output = T> + Send + 'static,
         limit: Duration,
-    ) -> Result<T, Stuck> {
+    ) -> Result<T, RunError> {
         let result = Arc::new(Mutex::new(None));
         let slot = result.clone();
         self.spawn(Group::WORLD, async move {
@@ -293,7 +293,7 @@ impl Executor {
                 polls += 1;
                 if polls > POLLS_PER_INSTANT_MAX {
                     let now = Duration::from_micros(self.now_micros());
-                    return Err(Stuck::Livelock(now));
+                    return Err(RunError::Livelock(now));
                 }
                 self.poll(id);
                 if let Some(outcome) = lock(&result).take() {
@@ -351,13 +351,13 @@ impl Executor {
     }
 
     /// Advances the clock to the next timer and fires it.
-    fn pass_time(&self, limit: Duration) -> Result<(), Stuck> {
+    fn pass_time(&self, limit: Duration) -> Result<(), RunError> {
         let mut core = lock(&self.0.core);
         let Some(((due, _), timer)) = core.timers.pop_first() else {
-            return Err(Stuck::Deadlock);
+            return Err(RunError::Deadlock);
         };
         if u128::from(due) > limit.as_micros() {
-            return Err(Stuck::OutOfTime(limit));
+            return Err(RunError::OutOfTime(limit));
         }
         core.now_micros = core.now_micros.max(due);
         match timer {

@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::disk_profile::DiskProfile;
 use crate::executor::Group;
-use crate::network::Weather;
+use crate::network::NetworkProfile;
 use crate::plan::{FaultKind, NodeIndex};
 use crate::rng::Rng;
 use quorate_types::sync::lock;
@@ -21,8 +21,8 @@ pub struct Nemesis {
 enum Undo {
     Start(Vec<NodeIndex>),
     Resume(NodeIndex),
-    Mend(Vec<(NodeIndex, NodeIndex)>),
-    Calm,
+    Reconnect(Vec<(NodeIndex, NodeIndex)>),
+    Network,
     Disk(NodeIndex),
     Nothing,
 }
@@ -37,7 +37,7 @@ impl Nemesis {
     }
 
     /// Injects faults, which may overlap, until `heal` is called.
-    pub async fn rage(self) {
+    pub async fn run(self) {
         let plan = self.cluster.plan();
         let mut rng = Rng::stream(plan.seed, "faults", 0);
         let draw = |rng: &mut Rng, mean: Duration| {
@@ -52,7 +52,7 @@ impl Nemesis {
             let Some(kind) = rng.pick(&plan.faults).copied() else {
                 return;
             };
-            let undo = self.begin(kind, &mut rng);
+            let undo = self.inject(kind, &mut rng);
             let mut lasts = draw(&mut rng, plan.fault_duration);
             if kind == FaultKind::StalledDisk {
                 // Long enough to be detected.
@@ -63,13 +63,13 @@ impl Nemesis {
             self.cluster.executor().spawn(Group::WORLD, async move {
                 nemesis.cluster.executor().sleep(lasts).await;
                 if !*lock(&nemesis.stopped) {
-                    nemesis.take_back(undo, moves);
+                    nemesis.revert(undo, moves);
                 }
             });
         }
     }
 
-    fn begin(&self, kind: FaultKind, rng: &mut Rng) -> Undo {
+    fn inject(&self, kind: FaultKind, rng: &mut Rng) -> Undo {
         let cluster = &self.cluster;
         let nodes = cluster.plan().nodes;
         let node = rng.index(nodes);
@@ -108,10 +108,10 @@ impl Nemesis {
                 self.partition(|node| left.get(node).copied())
             }
             FaultKind::Weather => {
-                let weather = Weather::stormy(rng);
-                cluster.executor().note(format_args!("{weather:?}"));
-                cluster.network().set_weather(weather);
-                Undo::Calm
+                let profile = NetworkProfile::unreliable(rng);
+                cluster.executor().note(format_args!("{profile:?}"));
+                cluster.network().set_profile(profile);
+                Undo::Network
             }
             FaultKind::ClockJump => {
                 let offset = rng.between(0, 180_000) as i64 - 90_000;
@@ -181,10 +181,10 @@ impl Nemesis {
         for (from, to) in &links {
             self.cluster.network().cut(*from, *to);
         }
-        Undo::Mend(links)
+        Undo::Reconnect(links)
     }
 
-    fn take_back(&self, undo: Undo, moves: bool) {
+    fn revert(&self, undo: Undo, moves: bool) {
         let cluster = &self.cluster;
         match undo {
             Undo::Start(nodes) => {
@@ -193,13 +193,13 @@ impl Nemesis {
                 }
             }
             Undo::Resume(node) => cluster.resume(node),
-            Undo::Mend(links) => {
+            Undo::Reconnect(links) => {
                 cluster.executor().note(format_args!("mend {links:?}"));
                 for (from, to) in links {
-                    cluster.network().mend(from, to);
+                    cluster.network().reconnect(from, to);
                 }
             }
-            Undo::Calm => cluster.network().set_weather(Weather::CALM),
+            Undo::Network => cluster.network().set_profile(NetworkProfile::HEALTHY),
             Undo::Disk(node) => cluster.set_disk_profile(node, cluster.plan().disk),
             Undo::Nothing => {}
         }
@@ -212,7 +212,7 @@ impl Nemesis {
         cluster.executor().note(format_args!("heal"));
         cluster.network().heal();
         for node in cluster.indices() {
-            cluster.set_disk_profile(node, DiskProfile::CALM);
+            cluster.set_disk_profile(node, DiskProfile::HEALTHY);
             cluster.resume(node);
             cluster.start(node, false);
         }

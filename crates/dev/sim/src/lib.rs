@@ -5,39 +5,39 @@
 //! all faults heal, and the [`checkers`] verify the clients' results and the nodes' data. The simulator uses
 //! no RocksDB, sockets or real clocks.
 //!
-//! Start with [`run_seed`], then read `scenario.rs` (the phases of a run), `world.rs` (a node's interface to
+//! Start with [`run_seed`], then read `phases.rs` (the phases of a run), `world.rs` (a node's interface to
 //! the simulation), `network.rs` and `engine.rs` (the simulated components), and [`checkers`].
 
+pub mod bugs;
 pub mod checkers;
 pub mod cluster;
 mod disasters;
 pub mod disk;
 pub mod disk_profile;
-pub mod drills;
 pub mod engine;
 pub mod executor;
 pub mod faults;
 pub mod history;
 pub mod network;
+mod phases;
 pub mod plan;
-pub mod planted;
 pub mod rng;
-mod scenario;
+pub mod scenarios;
 mod statements;
 pub mod trace;
 mod workload;
 pub mod world;
 
+use bugs::InjectedBug;
 use checkers::{Violation, check_history};
 use cluster::Cluster;
-use drills::Drill;
 use executor::Executor;
 use history::History;
 use network::Network;
 use plan::{Disaster, Plan};
-use planted::PlantedBug;
 use quorate_types::sync::lock;
 use rng::Rng;
+use scenarios::Scenario;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -105,10 +105,10 @@ impl fmt::Display for Report {
 }
 
 /// Creates a simulated cluster in which no node has started yet.
-fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Cluster {
+fn create(mut plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Cluster {
     let seed = plan.seed;
     // This bug needs an undetected loss, so only the counter checker may detect it.
-    let is_loss_fenced = planted != Some(PlantedBug::KeepShardId);
+    let is_loss_fenced = injected != Some(InjectedBug::KeepShardId);
     if !is_loss_fenced {
         plan.conditional_share = 0.0;
         plan.disaster
@@ -126,30 +126,34 @@ fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) 
     let network = Network::new(
         executor.clone(),
         Rng::stream(seed, "network", 0),
-        planted,
+        injected,
         plan.gc_grace,
     );
-    Cluster::new(executor, network, plan, planted, history)
+    Cluster::new(executor, network, plan, injected, history)
 }
 
 /// Runs a scripted scenario, and returns the number of lost or resurrected rows.
 ///
 /// # Errors
 /// If the scenario could not be completed.
-pub fn run_drill(drill: Drill, seed: u64, planted: Option<PlantedBug>) -> Result<usize, String> {
-    let cluster = create(drill.plan(seed), planted, None);
+pub fn run_scenario(
+    scenario: Scenario,
+    seed: u64,
+    injected: Option<InjectedBug>,
+) -> Result<usize, String> {
+    let cluster = create(scenario.plan(seed), injected, None);
     let played = cluster
         .executor()
-        .run(drill.play(cluster.clone()), TIME_MAX);
+        .run(scenario.run(cluster.clone()), TIME_MAX);
     cluster.shut_down();
     played.map_err(|stuck| stuck.to_string())?
 }
 
 /// Runs the simulation of one seed and checks its history.
-pub fn run_seed(seed: u64, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Report {
-    let cluster = create(Plan::draw(seed), planted, sink);
+pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Report {
+    let cluster = create(Plan::draw(seed), injected, sink);
     let executor = cluster.executor();
-    let outcome = executor.run(scenario::run(cluster.clone(), planted), TIME_MAX);
+    let outcome = executor.run(phases::run(cluster.clone(), injected), TIME_MAX);
     let (trace_hash, events) = executor.trace_hash();
     let hints = cluster.stored_hints().len() as u64;
     let time = Duration::from_micros(executor.now_micros());

@@ -1,7 +1,7 @@
 //! The `quorate-sim` command: runs a range of seeds, or one seed with its full trace.
 
 use clap::Parser;
-use quorate_sim::planted::PlantedBug;
+use quorate_sim::bugs::InjectedBug;
 use quorate_sim::run_seed;
 use quorate_sim::trace::TraceSink;
 use std::io::Write;
@@ -26,7 +26,7 @@ struct Args {
     log: bool,
     /// A bug to plant.
     #[arg(long)]
-    plant: Option<PlantedBug>,
+    plant: Option<InjectedBug>,
 }
 
 /// A range of seeds.
@@ -58,11 +58,11 @@ fn main() -> io::Result<ExitCode> {
         (None, Some(seeds)) => seeds,
         (None, None) => Seeds(0, 20),
     };
-    let planted = args.plant.or_else(PlantedBug::of_features);
+    let injected = args.plant.or_else(InjectedBug::of_features);
     let mut failed = 0_u64;
     for seed in from..to {
         let trace = args.trace;
-        let ran = panic::catch_unwind(move || run_seed(seed, planted, trace.then(print_lines)));
+        let ran = panic::catch_unwind(move || run_seed(seed, injected, trace.then(print_lines)));
         let mut out = io::stdout().lock();
         if let Ok(report) = ran {
             failed += u64::from(!report.violations.is_empty());

@@ -5,14 +5,14 @@
 //! process or over a cut link times out. Requests are delivered at most once; only gossip, which has no
 //! reply, may be duplicated.
 
-mod forgery;
-mod weather;
+mod profile;
+mod tampering;
 
-use crate::checkers::proofs_hold::{Held, Process, Witnesses};
-use crate::checkers::{Violation, everything_of};
+use crate::bugs::InjectedBug;
+use crate::checkers::watermarks_hold::{Process, RangeSnapshot, WatermarkChecker};
+use crate::checkers::{Violation, full_scan};
 use crate::executor::{Executor, Group};
 use crate::plan::NodeIndex;
-use crate::planted::PlantedBug;
 use crate::rng::Rng;
 use crate::trace::hash_bytes;
 use crate::world::{SimWorld, WALL_BEGIN_MICROS};
@@ -32,7 +32,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-pub use weather::Weather;
+pub use profile::NetworkProfile;
 
 /// The cluster's name.
 pub(crate) const CLUSTER_NAME: &str = "sim";
@@ -43,25 +43,25 @@ pub struct Network(Arc<Inner>);
 
 struct Inner {
     executor: Executor,
-    planted: Option<PlantedBug>,
+    injected: Option<InjectedBug>,
     state: Mutex<State>,
     /// The checker for the repairs that nodes run.
-    witnesses: Mutex<Witnesses>,
+    watermark_checker: Mutex<WatermarkChecker>,
     /// The minimum time for which tombstones are kept.
     gc_grace: Duration,
 }
 
 struct State {
     rng: Rng,
-    weather: Weather,
+    profile: NetworkProfile,
     listeners: BTreeMap<Endpoint, Listener>,
     /// The cut links as (from, to), each with the number of active faults that cut it.
     cuts: BTreeMap<(NodeIndex, NodeIndex), u32>,
     /// Selects the requests to delay. `late` holds the delayed ones.
     is_late: fn(NodeIndex, &PeerRequest) -> bool,
-    late: Vec<(Endpoint, Letter)>,
+    late: Vec<(Endpoint, Envelope)>,
     /// The channel that is notified of the next metadata proposal.
-    lookout: Option<oneshot::Sender<NodeIndex>>,
+    proposal_watcher: Option<oneshot::Sender<NodeIndex>>,
 }
 
 /// A process that accepts connections.
@@ -87,7 +87,7 @@ pub(crate) struct Sender {
 type Reply = oneshot::Sender<Result<Answered, CallError>>;
 
 /// The outcome of sending a message.
-enum Way {
+enum Delivery {
     /// No process listens at the address.
     Refused(Duration),
     /// The message is silently dropped.
@@ -100,7 +100,7 @@ enum Way {
 }
 
 /// A request in flight.
-struct Letter {
+struct Envelope {
     from: Sender,
     caller: Introduction,
     header: MessageHeader,
@@ -113,22 +113,22 @@ impl Network {
     pub(crate) fn new(
         executor: Executor,
         rng: Rng,
-        planted: Option<PlantedBug>,
+        injected: Option<InjectedBug>,
         gc_grace: Duration,
     ) -> Self {
         Self(Arc::new(Inner {
             executor,
-            planted,
+            injected,
             state: Mutex::new(State {
                 rng,
-                weather: Weather::CALM,
+                profile: NetworkProfile::HEALTHY,
                 listeners: BTreeMap::new(),
                 cuts: BTreeMap::new(),
                 is_late: |_, _| false,
                 late: Vec::new(),
-                lookout: None,
+                proposal_watcher: None,
             }),
-            witnesses: Mutex::default(),
+            watermark_checker: Mutex::default(),
             gc_grace,
         }))
     }
@@ -168,7 +168,7 @@ impl Network {
     }
 
     /// Reverts one call of `cut`. The link works again when all cuts of it are reverted.
-    pub fn mend(&self, from: NodeIndex, to: NodeIndex) {
+    pub fn reconnect(&self, from: NodeIndex, to: NodeIndex) {
         let mut state = lock(&self.0.state);
         if let Some(reasons) = state.cuts.get_mut(&(from, to)) {
             *reasons -= 1;
@@ -182,21 +182,21 @@ impl Network {
     pub fn heal(&self) {
         let mut state = lock(&self.0.state);
         state.cuts.clear();
-        state.weather = Weather::CALM;
+        state.profile = NetworkProfile::HEALTHY;
     }
 
-    /// Delays all further requests that `is_late` selects, until `let_go` is called.
-    pub(crate) fn keep_back(&self, is_late: fn(NodeIndex, &PeerRequest) -> bool) {
+    /// Delays all further requests that `is_late` selects, until `release` is called.
+    pub(crate) fn hold_back(&self, is_late: fn(NodeIndex, &PeerRequest) -> bool) {
         lock(&self.0.state).is_late = is_late;
     }
 
     /// Releases the delayed requests and returns their number.
-    pub(crate) fn let_go(&self) -> usize {
-        self.keep_back(|_, _| false);
+    pub(crate) fn release(&self) -> usize {
+        self.hold_back(|_, _| false);
         let late = std::mem::take(&mut lock(&self.0.state).late);
         let count = late.len();
-        for (to, letter) in late {
-            self.post(&to, letter);
+        for (to, envelope) in late {
+            self.post(&to, envelope);
         }
         count
     }
@@ -204,14 +204,14 @@ impl Network {
     /// Returns a channel that receives the next node to start a Paxos round of the metadata log, before its
     /// messages are delivered.
     pub(crate) fn next_proposer(&self) -> oneshot::Receiver<NodeIndex> {
-        let (lookout, proposer) = oneshot::channel();
-        lock(&self.0.state).lookout = Some(lookout);
+        let (proposal_watcher, proposer) = oneshot::channel();
+        lock(&self.0.state).proposal_watcher = Some(proposal_watcher);
         proposer
     }
 
     /// Sets the delay and loss parameters of all links.
-    pub fn set_weather(&self, weather: Weather) {
-        lock(&self.0.state).weather = weather;
+    pub fn set_profile(&self, profile: NetworkProfile) {
+        lock(&self.0.state).profile = profile;
     }
 
     /// Sends a request and returns a future for the reply. The request is sent at once, not on the first
@@ -226,7 +226,7 @@ impl Network {
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + use<> {
         let (reply, answered) = oneshot::channel();
         let caller = from.index;
-        let letter = Letter {
+        let envelope = Envelope {
             from: from.clone(),
             caller: introduction(from, to),
             header,
@@ -234,7 +234,7 @@ impl Network {
             request,
             reply: Some(reply),
         };
-        let to_index = self.post(&to.address, letter);
+        let to_index = self.post(&to.address, envelope);
         let timer = self.0.executor.sleep(timeout);
         let network = self.clone();
         async move {
@@ -267,12 +267,12 @@ impl Network {
         let is_gossip = matches!(request, PeerRequest::Gossip { .. });
         let twice = is_gossip && {
             let mut state = lock(&self.0.state);
-            let chance = state.weather.duplicate_chance;
+            let chance = state.profile.duplicate_chance;
             state.rng.chance(chance)
         };
         let copies = if twice { 2 } else { 1 };
         for _ in 0..copies {
-            let letter = Letter {
+            let envelope = Envelope {
                 from: from.clone(),
                 caller: introduction(from, to),
                 header,
@@ -280,54 +280,54 @@ impl Network {
                 request: request.clone(),
                 reply: None,
             };
-            self.post(&to.address, letter);
+            self.post(&to.address, envelope);
         }
     }
 
     /// Sends a request. Returns the index of the receiving node, unless no process listens there or the
     /// request is delayed.
-    fn post(&self, to: &Endpoint, letter: Letter) -> Option<NodeIndex> {
+    fn post(&self, to: &Endpoint, envelope: Envelope) -> Option<NodeIndex> {
         if let PeerRequest::Metadata(Request::Prepare { .. } | Request::Propose { .. }) =
-            letter.request
+            envelope.request
         {
-            let lookout = lock(&self.0.state).lookout.take();
-            if let Some(lookout) = lookout {
+            let proposal_watcher = lock(&self.0.state).proposal_watcher.take();
+            if let Some(proposal_watcher) = proposal_watcher {
                 // The receiver may have been dropped.
-                let _ = lookout.send(letter.from.index);
+                let _ = proposal_watcher.send(envelope.from.index);
             }
         }
         let is_late = lock(&self.0.state).is_late;
-        if is_late(letter.from.index, &letter.request) {
-            lock(&self.0.state).late.push((to.clone(), letter));
+        if is_late(envelope.from.index, &envelope.request) {
+            lock(&self.0.state).late.push((to.clone(), envelope));
             return None;
         }
-        let (way, index) = self.choose_way(letter.from.index, to, &letter.request);
-        let (kind, digest) = describe(&letter.request);
+        let (delivery, index) = self.choose_delivery(envelope.from.index, to, &envelope.request);
+        let (kind, digest) = describe(&envelope.request);
         let executor = &self.0.executor;
-        let from = letter.from.index;
-        match way {
-            Way::Refused(delay) => {
+        let from = envelope.from.index;
+        match delivery {
+            Delivery::Refused(delay) => {
                 executor.note(format_args!("n{from} -> {to} {kind} refused"));
-                self.raise_doubt(&letter.from, to, true, delay);
-                self.fail(delay, letter.reply, CallError::Unreachable);
+                self.report_suspicion(&envelope.from, to, true, delay);
+                self.fail(delay, envelope.reply, CallError::Unreachable);
             }
-            Way::Reset(delay) => {
+            Delivery::Reset(delay) => {
                 executor.note(format_args!("n{from} -> {to} {kind} reset"));
-                self.raise_doubt(&letter.from, to, false, delay);
-                self.fail(delay, letter.reply, CallError::Broken);
+                self.report_suspicion(&envelope.from, to, false, delay);
+                self.fail(delay, envelope.reply, CallError::Broken);
             }
-            Way::Lost => {
+            Delivery::Lost => {
                 executor.note(format_args!("n{from} -> {to} {kind} lost"));
                 // Keep the request until it has timed out, because dropping its reply channel would wake the
                 // caller.
-                let keep_for = letter.timeout + Duration::from_secs(1);
-                executor.after(keep_for, Group::WORLD, move || drop(letter));
+                let keep_for = envelope.timeout + Duration::from_secs(1);
+                executor.after(keep_for, Group::WORLD, move || drop(envelope));
             }
-            Way::Arrives(delay, listener, breaks_after) => {
+            Delivery::Arrives(delay, listener, breaks_after) => {
                 executor.note(format_args!("n{from} -> {to} {kind} {digest:08x}"));
                 let network = self.clone();
                 executor.after(delay, Group::WORLD, move || {
-                    network.deliver(listener, letter, breaks_after);
+                    network.deliver(listener, envelope, breaks_after);
                 });
             }
         }
@@ -335,7 +335,7 @@ impl Network {
     }
 
     /// Reports a refused or reset connection to the sender's failure detector.
-    fn raise_doubt(&self, from: &Sender, at: &Endpoint, is_refused: bool, delay: Duration) {
+    fn report_suspicion(&self, from: &Sender, at: &Endpoint, is_refused: bool, delay: Duration) {
         let sender = {
             let state = lock(&self.0.state);
             let mut listeners = state.listeners.values();
@@ -358,58 +358,63 @@ impl Network {
         }
     }
 
-    fn choose_way(
+    fn choose_delivery(
         &self,
         from: NodeIndex,
         to: &Endpoint,
         request: &PeerRequest,
-    ) -> (Way, Option<NodeIndex>) {
+    ) -> (Delivery, Option<NodeIndex>) {
         let mut state = lock(&self.0.state);
         let state = &mut *state;
-        let delay = state.weather.delay(&mut state.rng);
+        let delay = state.profile.delay(&mut state.rng);
         let Some(listener) = state.listeners.get(to).cloned() else {
-            return (Way::Refused(delay), None);
+            return (Delivery::Refused(delay), None);
         };
         let index = listener.index;
         let is_cut = |from, to| state.cuts.contains_key(&(from, to));
-        let way = if index == from {
-            Way::Arrives(Duration::from_micros(10), listener, None)
+        let delivery = if index == from {
+            Delivery::Arrives(Duration::from_micros(10), listener, None)
         } else if is_cut(from, index) {
-            Way::Lost
-        } else if state.rng.chance(state.weather.loss_chance) {
+            Delivery::Lost
+        } else if state.rng.chance(state.profile.loss_chance) {
             if state.rng.chance(0.3) {
-                Way::Reset(delay)
+                Delivery::Reset(delay)
             } else {
-                Way::Lost
+                Delivery::Lost
             }
         } else {
-            let misled = self.0.planted == Some(PlantedBug::CountReplicaTwice)
+            let misled = self.0.injected == Some(InjectedBug::CountReplicaTwice)
                 && matches!(request, PeerRequest::Mutate(_))
                 && state.rng.chance(0.05);
             let own = state.listeners.values().find(|other| other.index == from);
             if let Some(own) = own.filter(|_| misled) {
-                Way::Arrives(delay, own.clone(), None)
+                Delivery::Arrives(delay, own.clone(), None)
             } else {
-                let breaks = state.rng.chance(state.weather.loss_chance);
-                let breaks_after = breaks.then(|| state.weather.delay(&mut state.rng));
-                Way::Arrives(delay, listener, breaks_after)
+                let breaks = state.rng.chance(state.profile.loss_chance);
+                let breaks_after = breaks.then(|| state.profile.delay(&mut state.rng));
+                Delivery::Arrives(delay, listener, breaks_after)
             }
         };
-        (way, Some(index))
+        (delivery, Some(index))
     }
 
     /// Takes the violations that the repair checker has found.
     pub(crate) fn violations(&self) -> Vec<Violation> {
-        lock(&self.0.witnesses).violations()
+        lock(&self.0.watermark_checker).violations()
     }
 
     /// Records that a node has lost data from its disk.
     pub(crate) fn note_loss(&self, process: Process) {
-        lock(&self.0.witnesses).note_loss(process);
+        lock(&self.0.watermark_checker).note_loss(process);
     }
 
     /// Returns a running node's data in a token range.
-    fn held_by(&self, (host, index): Process, table: TableId, range: TokenRange) -> Option<Held> {
+    fn snapshot_of(
+        &self,
+        (host, index): Process,
+        table: TableId,
+        range: TokenRange,
+    ) -> Option<RangeSnapshot> {
         let node = {
             let state = lock(&self.0.state);
             let mut listeners = state.listeners.values();
@@ -418,12 +423,12 @@ impl Network {
                 .node
                 .clone()
         };
-        node.engine().held(table, range)
+        node.engine().range_snapshot(table, range)
     }
 
     /// Passes a repair command to the repair checker. `was_kept` is false before the node executes it, and
     /// true afterwards.
-    fn witness(
+    fn observe_repair(
         &self,
         from: &Sender,
         (asked, index): (&Node<SimWorld>, NodeIndex),
@@ -435,16 +440,16 @@ impl Network {
         match errand {
             RangeCommand::Look if !was_kept => {
                 let both = [comparison.0, replica].into_iter();
-                let held = both.filter_map(|one| Some((one, self.held_by(one, table, range)?)));
-                lock(&self.0.witnesses).begin(comparison, held.collect::<Vec<_>>());
+                let held = both.filter_map(|one| Some((one, self.snapshot_of(one, table, range)?)));
+                lock(&self.0.watermark_checker).begin(comparison, held.collect::<Vec<_>>());
             }
             RangeCommand::Keep if was_kept => {
-                lock(&self.0.witnesses).end(comparison, replica);
+                lock(&self.0.watermark_checker).end(comparison, replica);
             }
             RangeCommand::Note(_) if was_kept => {
                 let now = WALL_BEGIN_MICROS as u64 + self.0.executor.now_micros();
                 let now = (now / 1_000_000) as u32 + 1;
-                let command = everything_of(table, now, self.0.gc_grace);
+                let command = full_scan(table, now, self.0.gc_grace);
                 let seen = |table: &_| {
                     let reply = partition::read(table, &command);
                     reply.map_or_else(|_| Vec::new(), |reply| reply.partitions)
@@ -453,24 +458,24 @@ impl Network {
                 let replicas = metadata.replicas_in(table, range.end());
                 let held = |process: Process| {
                     let is_replica = replicas.as_ref()?.is_natural(process.0);
-                    is_replica.then(|| self.held_by(process, table, range))?
+                    is_replica.then(|| self.snapshot_of(process, table, range))?
                 };
-                lock(&self.0.witnesses).judge(comparison, held, seen);
+                lock(&self.0.watermark_checker).check(comparison, held, seen);
             }
             RangeCommand::Look | RangeCommand::Keep | RangeCommand::Note(_) => {}
         }
     }
 
     /// Delivers a request to its peer.
-    fn deliver(&self, listener: Listener, letter: Letter, breaks_after: Option<Duration>) {
+    fn deliver(&self, listener: Listener, envelope: Envelope, breaks_after: Option<Duration>) {
         let Listener { index, group, node } = listener;
         let network = self.clone();
         let cut_off = match breaks_after {
             Some(delay) => Either::Left(self.0.executor.sleep(delay)),
             None => Either::Right(pending()),
         };
-        let (executor, caller) = (self.0.executor.clone(), letter.from.group);
-        let ended = letter.from.ended.clone();
+        let (executor, caller) = (self.0.executor.clone(), envelope.from.group);
+        let ended = envelope.from.ended.clone();
         let breaks = Box::pin(async move {
             let over = ended.notified();
             if executor.is_alive(caller) {
@@ -479,14 +484,14 @@ impl Network {
         });
         // If the peer has crashed, the task is dropped with its reply channel, and the caller sees a reset.
         self.0.executor.spawn(group, async move {
-            let Letter {
+            let Envelope {
                 from,
                 caller,
                 header,
                 timeout,
                 mut request,
                 reply,
-            } = letter;
+            } = envelope;
             if let Err(reason) = node.admit(&caller, None) {
                 let executor = &network.0.executor;
                 executor.note(format_args!("n{index} refuses n{}: {reason}", from.index));
@@ -494,8 +499,8 @@ impl Network {
                 network.fail(delay, reply, CallError::Unreachable);
                 return;
             }
-            if let Some(bug) = network.0.planted {
-                forgery::forge(bug, &mut request, &node, network.0.gc_grace);
+            if let Some(bug) = network.0.injected {
+                tampering::tamper(bug, &mut request, &node, network.0.gc_grace);
             }
             let errand = match &request {
                 PeerRequest::Range {
@@ -507,23 +512,23 @@ impl Network {
                 _ => None,
             };
             if let Some(errand) = errand {
-                network.witness(&from, (&node, index), errand, false);
+                network.observe_repair(&from, (&node, index), errand, false);
             }
             let handled = Box::pin(node.handle(from.host, header, timeout, request));
-            let Either::Left((said, _)) = select(handled, breaks).await else {
+            let Either::Left((response, _)) = select(handled, breaks).await else {
                 network
                     .0
                     .executor
                     .note(format_args!("n{index} loses n{}", from.index));
                 return;
             };
-            if let (Some(errand), PeerReply::Range(_)) = (errand, &said) {
-                network.witness(&from, (&node, index), errand, true);
+            if let (Some(errand), PeerReply::Range(_)) = (errand, &response) {
+                network.observe_repair(&from, (&node, index), errand, true);
             }
             if let Some(reply) = reply {
                 let answered = Answered {
                     header: Handler::header(&node),
-                    reply: said,
+                    reply: response,
                 };
                 network.answer(index, from.index, answered, reply);
             }
@@ -534,20 +539,20 @@ impl Network {
         let (delay, lost) = {
             let mut state = lock(&self.0.state);
             let state = &mut *state;
-            let delay = state.weather.delay(&mut state.rng);
-            let loss = state.rng.chance(state.weather.loss_chance);
+            let delay = state.profile.delay(&mut state.rng);
+            let loss = state.rng.chance(state.profile.loss_chance);
             let cut = state.cuts.contains_key(&(from, to));
             (delay, from != to && (cut || loss))
         };
-        let said = describe_reply(&answered.reply);
+        let response = describe_reply(&answered.reply);
         let executor = &self.0.executor;
         if lost {
-            executor.note(format_args!("n{from} => n{to} {said} lost"));
+            executor.note(format_args!("n{from} => n{to} {response} lost"));
             let keep_for = Duration::from_mins(2);
             executor.after(keep_for, Group::WORLD, move || drop(reply));
             return;
         }
-        executor.note(format_args!("n{from} => n{to} {said}"));
+        executor.note(format_args!("n{from} => n{to} {response}"));
         executor.after(delay, Group::WORLD, move || {
             // The caller may have timed out.
             let _ = reply.send(Ok(answered));
@@ -561,7 +566,7 @@ impl Network {
     fn delay(&self) -> Duration {
         let mut state = lock(&self.0.state);
         let state = &mut *state;
-        state.weather.delay(&mut state.rng)
+        state.profile.delay(&mut state.rng)
     }
 
     /// Returns the links that are currently cut.
@@ -589,7 +594,7 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::Mutate(bytes) => ("mutate", of(bytes)),
         PeerRequest::Hint { mutation, .. } => ("hint", of(mutation)),
         PeerRequest::Repair { mutation, .. } => ("repair", of(mutation)),
-        PeerRequest::Range { errand, .. } => (errand_kind(errand), 0),
+        PeerRequest::Range { errand, .. } => (range_command_kind(errand), 0),
         PeerRequest::Compare(bytes) => ("compare", of(bytes)),
         PeerRequest::Read(bytes) => ("read", of(bytes)),
         PeerRequest::ReadDigest(bytes) => ("digest", of(bytes)),
@@ -602,7 +607,7 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
     }
 }
 
-const fn errand_kind(errand: &RangeCommand) -> &'static str {
+const fn range_command_kind(errand: &RangeCommand) -> &'static str {
     match errand {
         RangeCommand::Look => "look at range",
         RangeCommand::Keep => "keep range",

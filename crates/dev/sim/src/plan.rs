@@ -281,13 +281,13 @@ impl Plan {
             seeds: rng.between(if loses_disk { 2 } else { 1 }, 3) as usize,
             disaster,
         };
-        plan.with_retention()
+        plan.with_drawn_retention()
     }
 
     /// Shortens the retention of tombstones and hints for a long absence, and for some other seeds.
-    fn with_retention(self) -> Self {
+    fn with_drawn_retention(self) -> Self {
         if self.disaster == Some(Disaster::LongAbsence) {
-            let mut plan = self.with_short_memory();
+            let mut plan = self.with_short_retention();
             // Reverting these faults would restart the absent node.
             let starts = [FaultKind::Crash, FaultKind::CrashAll];
             plan.faults.retain(|kind| !starts.contains(kind));
@@ -295,7 +295,7 @@ impl Plan {
         } else if matches!(self.disaster, None | Some(Disaster::WrongClock))
             && Rng::stream(self.seed, "memory", 0).chance(0.4)
         {
-            let mut plan = self.with_short_memory();
+            let mut plan = self.with_short_retention();
             // Without hints, only repair delivers missed writes.
             plan.hint_window = Duration::ZERO;
             plan
@@ -346,7 +346,7 @@ impl Plan {
     }
 
     /// Makes deletions frequent, and purges their tombstones as early as possible.
-    fn with_short_memory(mut self) -> Self {
+    fn with_short_retention(mut self) -> Self {
         self.gc_grace = Duration::from_secs(1);
         self.hint_window = Duration::from_millis(500);
         self.sweep_interval = Duration::from_secs(1);

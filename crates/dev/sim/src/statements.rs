@@ -37,14 +37,14 @@ pub(crate) struct Statements<'a> {
 
 /// The position of a row in a table.
 #[derive(Debug, Clone, Copy)]
-struct Place<'a> {
+struct RowAddress<'a> {
     table: &'a TablePlan,
     number: usize,
     partition: i64,
     row: i64,
 }
 
-impl Place<'_> {
+impl RowAddress<'_> {
     fn cell(self, column: usize) -> Register {
         Register {
             table: self.number,
@@ -147,11 +147,11 @@ impl<'a> Statements<'a> {
         )
     }
 
-    fn place(self, rng: &mut Rng) -> Option<Place<'a>> {
+    fn place(self, rng: &mut Rng) -> Option<RowAddress<'a>> {
         let number = rng.index(self.plan.tables.len());
         let table = self.plan.tables.get(number)?;
         let row = rng.below(self.plan.rows as u64) as i64;
-        Some(Place {
+        Some(RowAddress {
             table,
             number,
             partition: rng.below(self.plan.partitions as u64) as i64,
@@ -246,7 +246,7 @@ impl<'a> Statements<'a> {
     }
 
     /// Returns the cells of the rows `from` to `to` of a partition.
-    fn cells_of(place: Place<'_>, from: i64, to: i64) -> Vec<Register> {
+    fn cells_of(place: RowAddress<'_>, from: i64, to: i64) -> Vec<Register> {
         let (from, to) = if place.table.clustered {
             (from, to)
         } else {
@@ -254,7 +254,7 @@ impl<'a> Statements<'a> {
         };
         (from..=to)
             .flat_map(|row| {
-                let place = Place { row, ..place };
+                let place = RowAddress { row, ..place };
                 (0..COLUMNS.len()).map(move |column| place.cell(column))
             })
             .collect()
@@ -303,7 +303,7 @@ impl<'a> Statements<'a> {
     pub(crate) fn select_all(self, number: usize) -> Option<Selection> {
         let table = self.plan.tables.get(number)?;
         let cells = (0..self.plan.partitions).flat_map(|partition| {
-            let place = Place {
+            let place = RowAddress {
                 table,
                 number,
                 partition,

@@ -1,13 +1,13 @@
 //! The client workload. Each client sends random requests to random nodes, one at a time, and records them
 //! with their results in the history.
 
-pub(crate) mod counting;
-pub(crate) mod deciding;
-pub(crate) mod emptying;
+pub(crate) mod counters;
+pub(crate) mod indexes;
+pub(crate) mod lwt;
 pub(crate) mod schema;
-pub(crate) mod searching;
 pub(crate) mod topology;
-pub(crate) mod viewing;
+pub(crate) mod truncation;
+pub(crate) mod views;
 
 use crate::cluster::{Cluster, NoAnswer};
 use crate::history::{Read, Seen, Stamp, Write, WriteOutcome, integer};
@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The client's timeout for a request.
-const PATIENCE: Duration = Duration::from_secs(6);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
 
 type Answer = Result<Result<Response, RequestError>, NoAnswer>;
 
@@ -81,7 +81,7 @@ impl Client {
         }
     }
 
-    fn a_node(&mut self) -> NodeIndex {
+    fn random_node(&mut self) -> NodeIndex {
         self.rng.index(self.cluster.plan().nodes)
     }
 
@@ -126,7 +126,7 @@ impl Client {
             history.writes.push(write);
             history.writes.len() - 1
         };
-        let node = self.a_node();
+        let node = self.random_node();
         let answer = if is_batch {
             let logged = self.rng.chance(0.5);
             self.ask_batch(node, logged, modifications, options).await
@@ -137,7 +137,7 @@ impl Client {
             };
             self.ask(node, text, values, options).await
         };
-        self.write_down(index, &answer, count > 1);
+        self.record(index, &answer, count > 1);
         let client = self.number;
         cluster.executor().note(format_args!(
             "c{client} n{node} {level:?} {text}: {}",
@@ -192,7 +192,7 @@ impl Client {
         }
     }
 
-    fn write_down(&self, index: usize, answer: &Answer, several: bool) {
+    fn record(&self, index: usize, answer: &Answer, several: bool) {
         let now = self.now();
         let mut history = lock(self.cluster.history());
         let history = &mut *history;
@@ -269,7 +269,7 @@ impl Client {
                 receipt: true,
                 ..Options::default()
             };
-            let node = self.a_node();
+            let node = self.random_node();
             let answer = self
                 .ask(
                     node,
@@ -296,17 +296,17 @@ impl Client {
         options: Options,
     ) -> Answer {
         let prepared = self.rng.chance(0.5);
-        let patience = self.patience();
+        let timeout = self.timeout();
         let asked = |node| execute(node, prepared, text, values, options);
-        self.cluster.request(node, patience, asked).await
+        self.cluster.request(node, timeout, asked).await
     }
 
     /// Returns the client's timeout. It is sometimes very short, to simulate a disconnect during the request.
-    fn patience(&mut self) -> Duration {
+    fn timeout(&mut self) -> Duration {
         if self.rng.chance(self.cluster.plan().hang_up_share) {
             Duration::from_micros(self.rng.log_uniform(100.0, 1_000_000.0) as u64)
         } else {
-            PATIENCE
+            CLIENT_TIMEOUT
         }
     }
 
@@ -330,9 +330,9 @@ impl Client {
             statements,
             options,
         };
-        let patience = self.patience();
+        let timeout = self.timeout();
         let asked = |node: Node<SimWorld>| async move { node.batch(batch).await };
-        self.cluster.request(node, patience, asked).await
+        self.cluster.request(node, timeout, asked).await
     }
 }
 
@@ -372,7 +372,7 @@ pub(crate) async fn read_finally(
     };
     let (text, values) = (selection.text.clone(), selection.values.clone());
     let asked = |node| execute(node, false, text, values, options);
-    let page = rows_of(cluster.request(node, PATIENCE, asked).await)?;
+    let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await)?;
     let cells = show(&selection, cluster.plan(), &page.rows)?;
     let shown: Vec<_> = cells
         .iter()

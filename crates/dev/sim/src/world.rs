@@ -63,10 +63,10 @@ impl WallClock {
 
 /// The environment of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]
-pub struct SimWorld(Arc<Life>);
+pub struct SimWorld(Arc<Incarnation>);
 
 /// The components of one incarnation.
-pub(crate) struct Life {
+pub(crate) struct Incarnation {
     pub(crate) executor: Executor,
     pub(crate) group: Group,
     pub(crate) network: Network,
@@ -79,8 +79,8 @@ pub(crate) struct Life {
 }
 
 impl SimWorld {
-    pub(crate) fn new(life: Life) -> Self {
-        Self(Arc::new(life))
+    pub(crate) fn new(incarnation: Incarnation) -> Self {
+        Self(Arc::new(incarnation))
     }
 }
 
@@ -114,9 +114,10 @@ impl World for SimWorld {
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
-        let life = &self.0;
-        life.network
-            .call(&life.sender, &to, header, timeout, request)
+        let incarnation = &self.0;
+        incarnation
+            .network
+            .call(&incarnation.sender, &to, header, timeout, request)
     }
 
     fn send(&self, to: &Destination, header: MessageHeader, request: PeerRequest) {

@@ -1,9 +1,9 @@
 //! Runs simulated clusters under faults for many seeds, and tests the simulator itself.
 
 use clap::ValueEnum;
-use quorate_sim::drills::Drill;
-use quorate_sim::planted::PlantedBug;
-use quorate_sim::{Report, run_drill, run_seed};
+use quorate_sim::bugs::InjectedBug;
+use quorate_sim::scenarios::Scenario;
+use quorate_sim::{Report, run_scenario, run_seed};
 use quorate_types::sync::{IgnorePoison, lock};
 use std::ops::Range;
 use std::sync::Mutex;
@@ -17,7 +17,7 @@ const RELEASE_SEEDS: u64 = 200;
 /// One of the seeds below this must catch each injected bug.
 const SEARCHED_SEEDS: u64 = 200;
 /// The number of seeds for each scripted scenario. They vary the timing, not the sequence of events.
-const DRILL_SEEDS: u64 = 3;
+const SCENARIO_SEEDS: u64 = 3;
 /// The number of seeds that run in parallel.
 const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
@@ -30,7 +30,7 @@ fn first_seed() -> u64 {
 
 /// Runs seeds on several threads and returns the failure reports. With `stop_at_first`, stops after a
 /// failure.
-fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool) -> Vec<String> {
+fn run_seeds(seeds: Range<u64>, injected: Option<InjectedBug>, stop_at_first: bool) -> Vec<String> {
     let next = AtomicU64::new(seeds.start);
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
@@ -43,7 +43,7 @@ fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool
                     if seed >= seeds.end || (stop_at_first && !found().is_empty()) {
                         return;
                     }
-                    let ran = panic::catch_unwind(|| run_seed(seed, planted, None));
+                    let ran = panic::catch_unwind(|| run_seed(seed, injected, None));
                     match ran {
                         Ok(report) if report.violations.is_empty() => {}
                         Ok(report) => found().push(report.to_string()),
@@ -74,7 +74,7 @@ fn every_guarantee_holds_under_further_seeds() {
 
 fn check_guarantees(offsets: Range<u64>) {
     let seeds = first_seed() + offsets.start..first_seed() + offsets.end;
-    let failures = run_seeds(seeds, PlantedBug::of_features(), false);
+    let failures = run_seeds(seeds, InjectedBug::of_features(), false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -111,49 +111,51 @@ fn runs_exercise_errors_hints_and_read_repair() {
 ///
 /// A change to the nodes or the simulator can change what a seed does. The test then searches the other
 /// seeds, which takes longer. `quorate-sim --plant BUG --seeds 0..200` shows the current ones.
-const fn catching_seed(bug: PlantedBug) -> u64 {
+const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        PlantedBug::ForgetOperations => 4,
-        PlantedBug::TakeOldPlans | PlantedBug::KeepRanges => 5,
-        PlantedBug::CleanPointersNow => 6,
-        PlantedBug::SkipGather | PlantedBug::HideCorruptFile => 8,
-        PlantedBug::DropHints => 28,
-        PlantedBug::SkipReadRepair => 31,
-        PlantedBug::OverlookWrites => 49,
-        PlantedBug::ForgetPromises => 79,
+        InjectedBug::ForgetOperations => 4,
+        InjectedBug::TakeOldPlans | InjectedBug::KeepRanges => 5,
+        InjectedBug::CleanPointersNow => 6,
+        InjectedBug::SkipGather | InjectedBug::HideCorruptFile => 8,
+        InjectedBug::DropHints => 28,
+        InjectedBug::SkipReadRepair => 31,
+        InjectedBug::OverlookWrites => 49,
+        InjectedBug::ForgetPromises => 79,
         _ => 0,
     }
 }
 
 #[test]
-fn planted_bugs_are_caught() {
-    let every = PlantedBug::value_variants().iter().copied();
-    for planted in every.filter(|bug| Drill::against(*bug).is_none()) {
-        let likely = catching_seed(planted);
-        let is_caught_by = |seeds| !run_seeds(seeds, Some(planted), true).is_empty();
+fn injected_bugs_are_caught() {
+    let every = InjectedBug::value_variants().iter().copied();
+    for injected in every.filter(|bug| Scenario::against(*bug).is_none()) {
+        let likely = catching_seed(injected);
+        let is_caught_by = |seeds| !run_seeds(seeds, Some(injected), true).is_empty();
         assert!(
             is_caught_by(likely..likely + 1) || is_caught_by(0..SEARCHED_SEEDS),
-            "{planted:?} was not noticed"
+            "{injected:?} was not noticed"
         );
     }
 }
 
 #[test]
-fn no_drill_loses_or_resurrects_a_row() {
+fn no_scenario_loses_or_resurrects_a_row() {
     let mut failures = Vec::new();
-    for drill in Drill::value_variants() {
-        let played = (0..DRILL_SEEDS).map(|seed| (drill, seed, run_drill(*drill, seed, None)));
+    for scenario in Scenario::value_variants() {
+        let played =
+            (0..SCENARIO_SEEDS).map(|seed| (scenario, seed, run_scenario(*scenario, seed, None)));
         failures.extend(played.filter(|(.., wrong)| *wrong != Ok(0)));
     }
     assert!(failures.is_empty(), "{failures:?}");
 }
 
 #[test]
-fn each_drill_detects_its_injected_bug() {
+fn each_scenario_detects_its_injected_bug() {
     let mut unnoticed = Vec::new();
-    for bug in PlantedBug::value_variants() {
-        if let Some(drill) = Drill::against(*bug) {
-            let played = (0..DRILL_SEEDS).map(|seed| (bug, run_drill(drill, seed, Some(*bug))));
+    for bug in InjectedBug::value_variants() {
+        if let Some(scenario) = Scenario::against(*bug) {
+            let played =
+                (0..SCENARIO_SEEDS).map(|seed| (bug, run_scenario(scenario, seed, Some(*bug))));
             unnoticed.extend(played.filter(|(_, wrong)| !matches!(wrong, Ok(1..))));
         }
     }

@@ -9,7 +9,7 @@ use crate::history::{Decision, History, Partition, Verdict};
 use std::collections::BTreeSet;
 
 /// The number of search states after which the search gives up.
-const SITUATIONS_MAX: usize = 1_000_000;
+const STATES_MAX: usize = 1_000_000;
 
 /// The result of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +62,7 @@ fn search(partition: i64, decisions: &[Decision]) -> Found {
         if !tried.insert((done, state.clone())) {
             continue;
         }
-        if tried.len() > SITUATIONS_MAX {
+        if tried.len() > STATES_MAX {
             return Found::Undecided;
         }
         let open = || {

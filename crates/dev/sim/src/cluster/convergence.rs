@@ -8,7 +8,7 @@ use quorate_types::sync::lock;
 use std::time::Duration;
 
 /// The interval at which a condition is polled.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Polls a condition until it holds or `limit` expires.
 pub(crate) async fn until(
@@ -25,20 +25,20 @@ pub(crate) async fn until(
             Err(why) if executor.now_micros() >= ends => {
                 return Err(format!("{what} in {limit:?}: {why}"));
             }
-            Err(_) => executor.sleep(LOOK_INTERVAL).await,
+            Err(_) => executor.sleep(POLL_INTERVAL).await,
         }
     }
 }
 
 /// Checks that every member serves, sees all others as up and has the same epoch, and that no movement is in
 /// progress.
-pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
+pub(crate) fn check_converged(cluster: &Cluster) -> Result<(), String> {
     let mut epochs = Vec::new();
     let members = cluster.members();
     let gone = cluster.indices().filter(|index| cluster.has_left(*index));
     let present = cluster
         .indices()
-        .filter(|index| cluster.has_come(*index))
+        .filter(|index| cluster.was_started(*index))
         .count()
         - gone.count();
     for index in members.iter().copied() {
@@ -52,7 +52,7 @@ pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
             return Err(format!("node {index} has a corrupt file"));
         }
         let metadata = node.metadata();
-        if metadata.present_nodes().count() - strangers(cluster, &metadata) != present {
+        if metadata.present_nodes().count() - unrecognized_nodes(cluster, &metadata) != present {
             return Err(format!("node {index} does not know all nodes"));
         }
         if let Some(movement) = &metadata.movement {
@@ -74,7 +74,7 @@ pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
 
 /// Counts the nodes that lost their disk at an address that the others did not know yet. Each appears as an
 /// additional node, and correctly waits to join while its former identity is down.
-fn strangers(cluster: &Cluster, metadata: &Metadata) -> usize {
+fn unrecognized_nodes(cluster: &Cluster, metadata: &Metadata) -> usize {
     let others = cluster.indices().filter(|index| !cluster.is_member(*index));
     others
         .filter(|index| metadata.waiting.contains_key(&cluster.host(*index)))

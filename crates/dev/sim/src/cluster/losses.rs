@@ -1,7 +1,7 @@
 //! Simulates data loss: lost disks and commit logs, restored copies, clones, corruption and dead nodes.
 
 use super::{Cluster, host_id};
-use crate::cluster::convergence::{all_together, until};
+use crate::cluster::convergence::{check_converged, until};
 use crate::disk::Disk;
 use crate::plan::NodeIndex;
 use quorate_cluster::{Metadata, NodeState};
@@ -34,7 +34,7 @@ impl Cluster {
             self,
             Duration::from_mins(1),
             "the copied node does not return",
-            all_together,
+            check_converged,
         )
         .await?;
         self.executor().sleep(PEERS_STORE_WITHIN).await;
@@ -47,7 +47,7 @@ impl Cluster {
         let host = self.host(index);
         self.network().note_loss((host, index));
         let restored = Arc::new(Mutex::new(disk));
-        if let Some(lost) = self.with(index, |station| mem::replace(&mut station.disk, restored)) {
+        if let Some(lost) = self.with(index, |machine| mem::replace(&mut machine.disk, restored)) {
             let lost = lock(&lost);
             lock(&self.0.stored_hints)
                 .retain(|(target, hint)| *target != host && !lost.keeps_hint(*target, hint));
@@ -73,9 +73,9 @@ impl Cluster {
         time: Duration,
     ) {
         let (clone, host) = (self.plan().nodes, self.host(index));
-        self.with(clone, |station| {
-            (station.host, station.clone_of) = (host, Some(index));
-            station.disk = Arc::new(Mutex::new(disk));
+        self.with(clone, |machine| {
+            (machine.host, machine.clone_of) = (host, Some(index));
+            machine.disk = Arc::new(Mutex::new(disk));
         });
         if is_hidden {
             self.network().cut(clone, index);
@@ -117,8 +117,8 @@ impl Cluster {
     }
 
     /// Returns true if the node was ever started.
-    pub fn has_come(&self, index: NodeIndex) -> bool {
-        self.with(index, |station| station.lives > 0) == Some(true)
+    pub fn was_started(&self, index: NodeIndex) -> bool {
+        self.with(index, |machine| machine.incarnations > 0) == Some(true)
     }
 
     /// Returns the metadata with the highest epoch among the running nodes.
@@ -140,7 +140,7 @@ impl Cluster {
     /// Returns the nodes that have started, have their original disk, and have not left.
     pub fn members(&self) -> Vec<NodeIndex> {
         let is_here = |index: &NodeIndex| {
-            self.is_member(*index) && self.has_come(*index) && !self.has_left(*index)
+            self.is_member(*index) && self.was_started(*index) && !self.has_left(*index)
         };
         self.indices().filter(is_here).collect()
     }
@@ -149,7 +149,7 @@ impl Cluster {
     pub fn die(&self, index: NodeIndex) {
         self.crash(index);
         self.executor().note(format_args!("n{index} is dead"));
-        self.with(index, |station| station.is_dead = true);
+        self.with(index, |machine| machine.is_dead = true);
         if let Some(lost) = self.disk(index) {
             let lost = lock(&lost);
             lock(&self.0.stored_hints).retain(|(target, hint)| !lost.keeps_hint(*target, hint));
@@ -159,7 +159,7 @@ impl Cluster {
     /// Starts a new node as the replacement of a dead one.
     pub fn replace(&self, dead: NodeIndex, index: NodeIndex) {
         let dead = self.host(dead);
-        self.with(index, |station| station.replaces = Some(dead));
+        self.with(index, |machine| machine.replaces = Some(dead));
         self.start(index, false);
     }
 
@@ -175,9 +175,9 @@ impl Cluster {
 
     /// Gives a stopped node an empty disk.
     pub fn lose_disk(&self, index: NodeIndex) {
-        let lost = self.with(index, |station| {
-            station.host = host_id(index, 1);
-            mem::take(&mut station.disk)
+        let lost = self.with(index, |machine| {
+            machine.host = host_id(index, 1);
+            mem::take(&mut machine.disk)
         });
         let Some(lost) = lost else { return };
         self.0.executor.note(format_args!("n{index} lost its disk"));
@@ -205,8 +205,8 @@ impl Cluster {
 
     /// Swaps the addresses of two stopped nodes.
     pub fn swap_addresses(&self, one: NodeIndex, other: NodeIndex) {
-        let mut stations = lock(&self.0.stations);
-        if let Ok([one, other]) = stations.get_disjoint_mut([one, other]) {
+        let mut machines = lock(&self.0.machines);
+        if let Ok([one, other]) = machines.get_disjoint_mut([one, other]) {
             mem::swap(&mut one.address, &mut other.address);
         }
     }

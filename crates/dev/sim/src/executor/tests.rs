@@ -104,7 +104,7 @@ fn paused_group_runs_due_timers_when_resumed() {
 fn deadlock_timeout_and_livelock_are_reported() {
     assert_eq!(
         world(1).run(std::future::pending::<()>(), LIMIT),
-        Err(Stuck::Deadlock)
+        Err(RunError::Deadlock)
     );
     let executor = world(1);
     let inside = executor.clone();
@@ -115,7 +115,7 @@ fn deadlock_timeout_and_livelock_are_reported() {
     };
     assert_eq!(
         executor.run::<()>(endless, LIMIT),
-        Err(Stuck::OutOfTime(LIMIT))
+        Err(RunError::OutOfTime(LIMIT))
     );
     let spinning = std::future::poll_fn(|context: &mut Context<'_>| {
         context.waker().wake_by_ref();
@@ -123,6 +123,6 @@ fn deadlock_timeout_and_livelock_are_reported() {
     });
     assert_eq!(
         world(1).run(spinning, LIMIT),
-        Err(Stuck::Livelock(Duration::ZERO))
+        Err(RunError::Livelock(Duration::ZERO))
     );
 }

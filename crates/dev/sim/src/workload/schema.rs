@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The client's timeout for a schema change.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The mean time between changes.
 const PAUSE_MICROS: f64 = 1_200_000.0;
 
@@ -37,7 +37,7 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
                 let table = format!("extra{number}");
                 let hang_up_share = cluster.plan().hang_up_share;
                 let asked = (0..rng.between(1, 3))
-                    .map(|_| (rng.index(nodes), a_patience(&mut rng, hang_up_share)))
+                    .map(|_| (rng.index(nodes), draw_timeout(&mut rng, hang_up_share)))
                     .collect();
                 let executor = cluster.executor();
                 executor.spawn(
@@ -49,9 +49,9 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
                 let table = lock(&made).pop();
                 if let Some(table) = table {
                     let node = rng.index(nodes);
-                    let patience = a_patience(&mut rng, cluster.plan().hang_up_share);
+                    let timeout = draw_timeout(&mut rng, cluster.plan().hang_up_share);
                     let action = SchemaAction::Drop;
-                    let dropping = change_table(cluster.clone(), node, table, action, patience);
+                    let dropping = change_table(cluster.clone(), node, table, action, timeout);
                     cluster.executor().spawn(Group::WORLD, async move {
                         dropping.await;
                     });
@@ -76,10 +76,10 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
                     format!("ALTER KEYSPACE ks WITH {}", replication(factor))
                 };
                 let (cluster, node) = (cluster.clone(), rng.index(nodes));
-                let patience = a_patience(&mut rng, cluster.plan().hang_up_share);
+                let timeout = draw_timeout(&mut rng, cluster.plan().hang_up_share);
                 let executor = cluster.executor().clone();
                 executor.spawn(Group::WORLD, async move {
-                    statement(&cluster, node, patience, text).await;
+                    statement(&cluster, node, timeout, text).await;
                 });
             }
         }
@@ -87,11 +87,11 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
 }
 
 /// Returns the client's timeout. It is sometimes very short, to simulate a disconnect during the request.
-fn a_patience(rng: &mut Rng, hang_up_share: f64) -> Duration {
+fn draw_timeout(rng: &mut Rng, hang_up_share: f64) -> Duration {
     if rng.chance(4.0 * hang_up_share) {
         Duration::from_micros(rng.log_uniform(200.0, 100_000.0) as u64)
     } else {
-        PATIENCE
+        CLIENT_TIMEOUT
     }
 }
 
@@ -103,9 +103,9 @@ async fn make(
     table: String,
     made: Arc<Mutex<Vec<String>>>,
 ) {
-    let asked = asked.into_iter().map(|(node, patience)| {
+    let asked = asked.into_iter().map(|(node, timeout)| {
         let (cluster, table) = (cluster.clone(), table.clone());
-        change_table(cluster, node, table, SchemaAction::Create, patience)
+        change_table(cluster, node, table, SchemaAction::Create, timeout)
     });
     let outcomes = join_all(asked).await;
     if !outcomes.contains(&WriteOutcome::Unknown) {
@@ -119,7 +119,7 @@ async fn change_table(
     node: NodeIndex,
     table: String,
     action: SchemaAction,
-    patience: Duration,
+    timeout: Duration,
 ) -> WriteOutcome {
     let text = match action {
         SchemaAction::Create => format!("CREATE TABLE ks.{table} (pk int PRIMARY KEY, v int)"),
@@ -135,7 +135,7 @@ async fn change_table(
         });
         history.schema.len() - 1
     };
-    let outcome = statement(&cluster, node, patience, text).await;
+    let outcome = statement(&cluster, node, timeout, text).await;
     if let Some(request) = lock(cluster.history()).schema.get_mut(index) {
         request.outcome = outcome;
     }
@@ -146,12 +146,12 @@ async fn change_table(
 pub(crate) async fn statement(
     cluster: &Cluster,
     node: NodeIndex,
-    patience: Duration,
+    timeout: Duration,
     text: String,
 ) -> WriteOutcome {
     let sent = text.clone();
     let asked = |node| execute(node, false, sent, Vec::new(), Options::default());
-    let answer = cluster.request(node, patience, asked).await;
+    let answer = cluster.request(node, timeout, asked).await;
     let executor = cluster.executor();
     executor.note(format_args!("ddl n{node} {text}: {}", summary(&answer)));
     match answer {

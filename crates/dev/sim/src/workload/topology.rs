@@ -5,7 +5,7 @@ use crate::executor::Group;
 use crate::history::WriteOutcome;
 use crate::plan::{NodeIndex, replication};
 use crate::rng::Rng;
-use crate::workload::schema::{PATIENCE, statement};
+use crate::workload::schema::{CLIENT_TIMEOUT, statement};
 use futures_util::future::{Either, select};
 use quorate_node::LayoutChange;
 use quorate_types::sync::lock;
@@ -15,12 +15,12 @@ use std::time::Duration;
 /// The mean time between changes.
 const PAUSE_MICROS: f64 = 1_500_000.0;
 /// The interval at which the movement is polled, and the probability of a fault when it has advanced.
-const LOOK_INTERVAL: Duration = Duration::from_millis(30);
-const STRIKE_CHANCE: f64 = 0.2;
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
+const FAULT_CHANCE: f64 = 0.2;
 /// The probability of a fault when a node starts a Paxos round of the metadata log.
 const PROPOSER_CHANCE: f64 = 0.03;
 /// The time for the other nodes to mark a dead node down.
-const MOURNING: Duration = Duration::from_secs(5);
+const DETECTION_DELAY: Duration = Duration::from_secs(5);
 
 /// Changes the topology until `stopped`, and then removes any dead node that is still a member.
 pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
@@ -47,7 +47,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                 has_left = true;
                 let (cluster, asked) = (cluster.clone(), rng.index(plan.nodes));
                 executor.spawn(Group::WORLD, async move {
-                    take_out(&cluster, asked, node, false).await;
+                    remove_node(&cluster, asked, node, false).await;
                 });
             }
             // Seeds must stay alive, so that new nodes can find the cluster. In a run with a disaster, two
@@ -67,7 +67,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                     late.next();
                     let cluster = cluster.clone();
                     executor.spawn(Group::WORLD, async move {
-                        cluster.executor().sleep(MOURNING).await;
+                        cluster.executor().sleep(DETECTION_DELAY).await;
                         cluster.replace(node, next);
                     });
                 }
@@ -85,34 +85,34 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
         let is_moving = known.is_some_and(|metadata| metadata.movement.is_some());
         // A movement may be waiting for the dead node. That wait times out by itself.
         if !is_moving {
-            take_out(&cluster, asked, node, true).await;
+            remove_node(&cluster, asked, node, true).await;
         }
-        executor.sleep(MOURNING).await;
+        executor.sleep(DETECTION_DELAY).await;
     }
     // The replication factor may now exceed the number of nodes.
     let text = format!("ALTER KEYSPACE ks WITH {}", replication(2));
     while dead.is_some() {
         let members = cluster.members();
         let node = rng.pick(&members).copied().unwrap_or_default();
-        let asked = statement(&cluster, node, PATIENCE, text.clone()).await;
+        let asked = statement(&cluster, node, CLIENT_TIMEOUT, text.clone()).await;
         if matches!(asked, WriteOutcome::Acknowledged(_)) {
             return;
         }
-        executor.sleep(MOURNING).await;
+        executor.sleep(DETECTION_DELAY).await;
     }
 }
 
 /// Injects faults at the critical moments of movements, until `stopped`. Just before a metadata log entry, it
 /// usually hits the proposer. After an entry that starts, advances or ends a movement, it usually hits a node
 /// that the movement waits for.
-pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
+pub(crate) async fn disrupt_movements(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     let mut rng = Rng::stream(cluster.plan().seed, "strikes", 0);
     let executor = cluster.executor();
     let mut seen = None;
     while !*lock(&stopped) {
         let woken = select(
             cluster.network().next_proposer(),
-            executor.sleep(LOOK_INTERVAL),
+            executor.sleep(POLL_INTERVAL),
         )
         .await;
         let metadata = cluster.newest_metadata();
@@ -126,7 +126,7 @@ pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
         };
         let movers: Vec<NodeIndex> = match woken {
             Either::Left((Ok(proposer), _)) if rng.chance(PROPOSER_CHANCE) => vec![proposer],
-            _ if has_gone_on && rng.chance(STRIKE_CHANCE) => {
+            _ if has_gone_on && rng.chance(FAULT_CHANCE) => {
                 cluster.indices().filter(is_waited_for).collect()
             }
             _ => continue,
@@ -148,14 +148,14 @@ pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
             }
             executor.sleep(lasts).await;
             for (from, to) in links {
-                cluster.network().mend(from, to);
+                cluster.network().reconnect(from, to);
             }
         }
     }
 }
 
 /// Asks the node `asked` to decommission `node`, or to remove it if it is dead.
-async fn take_out(cluster: &Cluster, asked: NodeIndex, node: NodeIndex, is_dead: bool) {
+async fn remove_node(cluster: &Cluster, asked: NodeIndex, node: NodeIndex, is_dead: bool) {
     let host = cluster.host(node);
     let change = LayoutChange::TakeOut {
         hosts: [host].into(),
@@ -167,7 +167,7 @@ async fn take_out(cluster: &Cluster, asked: NodeIndex, node: NodeIndex, is_dead:
 async fn change_layout(cluster: &Cluster, asked: NodeIndex, change: LayoutChange) {
     let wanted = format!("{change:?}");
     let ask = |at: quorate_node::Node<_>| async move { at.change_layout(&change, None).await };
-    let answer = cluster.request(asked, PATIENCE, ask).await;
+    let answer = cluster.request(asked, CLIENT_TIMEOUT, ask).await;
     let executor = cluster.executor();
     executor.note(format_args!("{wanted}: {answer:?}"));
 }
@@ -180,7 +180,7 @@ fn is_known(cluster: &Cluster, node: NodeIndex) -> bool {
 
 async fn abort(cluster: &Cluster, asked: NodeIndex) {
     let ask = |at: quorate_node::Node<_>| async move { at.abort_movement().await };
-    let answer = cluster.request(asked, PATIENCE, ask).await;
+    let answer = cluster.request(asked, CLIENT_TIMEOUT, ask).await;
     let executor = cluster.executor();
     executor.note(format_args!("a movement is taken back: {answer:?}"));
 }

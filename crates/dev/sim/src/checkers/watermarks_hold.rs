@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub type Process = (HostId, NodeIndex);
 
 /// Identifies a repair by its coordinator, its table and the start of its range.
-type Comparison = (Process, TableId, i64);
+type RepairId = (Process, TableId, i64);
 
 /// A replica's data in a token range.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct RangeSnapshot {
     /// The epoch of the table's last truncation on this replica.
     pub truncated: Epoch,
     /// The entries.
@@ -25,24 +25,24 @@ pub struct Held {
 
 /// Snapshots of the replicas' data at the start of each repair, and the violations found so far.
 #[derive(Debug, Default)]
-pub struct Witnesses {
-    begun: BTreeMap<Comparison, Begun>,
+pub struct WatermarkChecker {
+    begun: BTreeMap<RepairId, OpenRepair>,
     violations: Vec<Violation>,
 }
 
 #[derive(Debug, Default)]
-struct Begun {
-    held: BTreeMap<Process, Held>,
+struct OpenRepair {
+    held: BTreeMap<Process, RangeSnapshot>,
     /// The replicas that have confirmed that they are equal.
     confirmed: BTreeSet<Process>,
 }
 
-impl Witnesses {
+impl WatermarkChecker {
     /// Records the data of some replicas when a repair starts or restarts.
     pub fn begin(
         &mut self,
         (by, table, range): (Process, TableId, TokenRange),
-        held: impl IntoIterator<Item = (Process, Held)>,
+        held: impl IntoIterator<Item = (Process, RangeSnapshot)>,
     ) {
         let begun = self.begun.entry((by, table, range.start())).or_default();
         begun.confirmed.clear();
@@ -74,10 +74,10 @@ impl Witnesses {
 
     /// Checks the current data of all replicas when one of them records the watermark. `seen` returns the
     /// visible partitions of a table.
-    pub fn judge(
+    pub fn check(
         &mut self,
         (by, table, range): (Process, TableId, TokenRange),
-        now: impl Fn(Process) -> Option<Held>,
+        now: impl Fn(Process) -> Option<RangeSnapshot>,
         seen: impl Fn(&MemoryTable) -> Vec<PartitionData>,
     ) {
         let comparison = (by, table, range.start());
@@ -88,10 +88,10 @@ impl Witnesses {
         {
             return;
         }
-        let Some(Begun { held, .. }) = self.begun.remove(&comparison) else {
+        let Some(OpenRepair { held, .. }) = self.begun.remove(&comparison) else {
             return;
         };
-        let now: BTreeMap<Process, Held> = held
+        let now: BTreeMap<Process, RangeSnapshot> = held
             .keys()
             .filter_map(|host| Some((*host, now(*host)?)))
             .collect();
@@ -143,7 +143,7 @@ mod tests {
     }
 
     /// Returns data with one row for each key.
-    fn holding(keys: &[&'static str]) -> Held {
+    fn holding(keys: &[&'static str]) -> RangeSnapshot {
         let mut entries = MemoryTable::default();
         for key in keys {
             let mut mutation = Mutation::new(TableId(Uuid::nil()), Epoch(1), Bytes::from(*key));
@@ -153,7 +153,7 @@ mod tests {
             });
             entries.apply(&mutation);
         }
-        Held {
+        RangeSnapshot {
             truncated: Epoch::NONE,
             entries,
         }
@@ -178,44 +178,44 @@ mod tests {
 
     /// Returns the number of violations if host 1 had `a` and host 2 had `b`, and they now have the given
     /// keys.
-    fn judged(one: &[&'static str], other: &[&'static str], is_over: bool) -> usize {
+    fn checked(one: &[&'static str], other: &[&'static str], is_over: bool) -> usize {
         let comparison = (host(1), TableId(Uuid::nil()), TokenRange::FULL);
-        let mut witnesses = Witnesses::default();
+        let mut watermark_checker = WatermarkChecker::default();
         let then = [(host(1), holding(&["a"])), (host(2), holding(&["b"]))];
-        witnesses.begin(comparison, then);
+        watermark_checker.begin(comparison, then);
         if is_over {
-            witnesses.end(comparison, host(2));
+            watermark_checker.end(comparison, host(2));
         }
         let now = |who| Some(holding(if who == host(1) { one } else { other }));
-        witnesses.judge(comparison, now, seen);
-        witnesses.violations().len()
+        watermark_checker.check(comparison, now, seen);
+        watermark_checker.violations().len()
     }
 
     #[test]
     fn a_loss_is_excused_only_after_the_confirmation() {
         let comparison = (host(1), TableId(Uuid::nil()), TokenRange::FULL);
         for is_after in [false, true] {
-            let mut witnesses = Witnesses::default();
-            witnesses.begin(
+            let mut watermark_checker = WatermarkChecker::default();
+            watermark_checker.begin(
                 comparison,
                 [1, 2].map(|number| (host(number), holding(&["a"]))),
             );
             if is_after {
-                witnesses.end(comparison, host(2));
+                watermark_checker.end(comparison, host(2));
             }
-            witnesses.note_loss(host(2));
-            witnesses.end(comparison, host(2));
+            watermark_checker.note_loss(host(2));
+            watermark_checker.end(comparison, host(2));
             let now = |who| Some(holding(if who == host(1) { &["a"] } else { &[] }));
-            witnesses.judge(comparison, now, seen);
-            assert_eq!(witnesses.violations().is_empty(), is_after);
+            watermark_checker.check(comparison, now, seen);
+            assert_eq!(watermark_checker.violations().is_empty(), is_after);
         }
     }
 
     #[test]
     fn replica_that_lacks_unchanged_data_after_repair_is_flagged() {
-        assert_eq!(judged(&["a", "b"], &["a", "b", "c"], true), 0);
-        assert_eq!(judged(&["a", "b"], &["b"], true), 1);
-        assert_eq!(judged(&["a", "b"], &["b"], false), 0, "nobody said so");
-        assert_eq!(judged(&["b"], &["b"], true), 0, "it was deleted meanwhile");
+        assert_eq!(checked(&["a", "b"], &["a", "b", "c"], true), 0);
+        assert_eq!(checked(&["a", "b"], &["b"], true), 1);
+        assert_eq!(checked(&["a", "b"], &["b"], false), 0, "nobody said so");
+        assert_eq!(checked(&["b"], &["b"], true), 0, "it was deleted meanwhile");
     }
 }

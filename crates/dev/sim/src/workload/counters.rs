@@ -1,6 +1,6 @@
 //! The counter workload: clients increment and read counters.
 
-use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
+use super::{CLIENT_TIMEOUT, Client, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
 use crate::history::{Read, Register, Seen, Stamp, Write, WriteOutcome, integer};
 use crate::plan::NodeIndex;
@@ -39,7 +39,7 @@ impl Client {
             let levels = &self.cluster.plan().read_levels;
             let level = self.rng.pick(levels).copied();
             let level = level.unwrap_or(ConsistencyLevel::Quorum);
-            let node = self.a_node();
+            let node = self.random_node();
             if read(&self.cluster, node, level, Some(counter))
                 .await
                 .is_err()
@@ -69,7 +69,7 @@ impl Client {
             history.increments.len() - 1
         };
         let mut operation = self.rng.chance(0.5).then(|| Operation {
-            id: self.name_operation(),
+            id: self.new_idempotency_key(),
             is_repeated: false,
             may_repeat_silently: false,
         });
@@ -79,14 +79,14 @@ impl Client {
                 operation,
                 ..Options::default()
             };
-            let node = self.a_node();
+            let node = self.random_node();
             let answer = self.ask(node, text.clone(), Vec::new(), options).await;
-            let (client, said) = (self.number, summary(&answer));
+            let (client, result) = (self.number, summary(&answer));
             let executor = self.cluster.executor();
             let again = operation.filter(|operation| operation.is_repeated);
             let again = again.map_or("", |_| " again");
             executor.note(format_args!(
-                "c{client} n{node} {level:?} {text}{again}: {said}"
+                "c{client} n{node} {level:?} {text}{again}: {result}"
             ));
             let mut outcome = outcome_of(&answer, self.now());
             if outcome == WriteOutcome::Refused && !again.is_empty() {
@@ -109,7 +109,7 @@ impl Client {
     }
 
     /// Returns an idempotency key: a time UUID from the client's clock.
-    pub(super) fn name_operation(&mut self) -> Uuid {
+    pub(super) fn new_idempotency_key(&mut self) -> Uuid {
         let micros = self.client_clock() as u64;
         let nanos = micros % 1_000_000 * 1_000;
         let counter = self.rng.below(1 << 14) as u16;
@@ -146,7 +146,7 @@ async fn read(
     let invoked = cluster.executor().now_micros();
     let sent = text.clone();
     let asked = |node| execute(node, false, sent, values, options);
-    let page = rows_of(cluster.request(node, PATIENCE, asked).await)?;
+    let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await)?;
     let counts: Vec<(i64, i64)> = page
         .rows
         .iter()

@@ -1,7 +1,7 @@
 //! The view workload: clients move rows between the partitions of a materialized view, which is created while
 //! they run.
 
-use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
+use super::{CLIENT_TIMEOUT, Client, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
 use crate::history::{Move, ViewRead, WriteOutcome, integer};
 use crate::plan::NodeIndex;
@@ -21,12 +21,12 @@ const CREATE_VIEW: &str = "CREATE MATERIALIZED VIEW IF NOT EXISTS ks.grouped AS 
 const ROWS: u64 = 6;
 const GROUPS: u64 = 3;
 /// The maximum time for deleting stale view entries when there are no faults.
-const CLEANING: Duration = Duration::from_secs(10);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Client {
     /// Moves a row, deletes it, inserts a row that is never overwritten, or reads a partition of the view.
     pub(super) async fn view(&mut self) {
-        let (node, group) = (self.a_node(), self.rng.below(GROUPS) as i64);
+        let (node, group) = (self.random_node(), self.rng.below(GROUPS) as i64);
         if self.rng.chance(0.4) {
             return read_group(&self.cluster, node, group).await;
         }
@@ -63,9 +63,9 @@ impl Client {
         };
         let options = at(ConsistencyLevel::Quorum);
         let answer = self.ask(node, text.clone(), Vec::new(), options).await;
-        let (client, said) = (self.number, summary(&answer));
+        let (client, result) = (self.number, summary(&answer));
         let executor = self.cluster.executor();
-        executor.note(format_args!("c{client} n{node} {text}: {said}"));
+        executor.note(format_args!("c{client} n{node} {text}: {result}"));
         if let Some(one) = lock(self.cluster.history()).base_writes.get_mut(index) {
             one.outcome = outcome_of(&answer, self.now());
         }
@@ -87,7 +87,7 @@ async fn select(
 ) -> Result<Vec<Vec<i64>>, String> {
     let sent = text.to_owned();
     let asked = |node| execute(node, false, sent, Vec::new(), at(level));
-    let page = rows_of(cluster.request(node, PATIENCE, asked).await);
+    let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await);
     let rows = page.map(|page| {
         let rows = page.rows.iter();
         let rows = rows.map(|row| {
@@ -128,7 +128,7 @@ pub(crate) async fn make_view(cluster: Cluster) {
     loop {
         cluster.executor().sleep(Duration::from_micros(pause)).await;
         let (node, text) = (rng.index(cluster.plan().nodes), CREATE_VIEW.to_owned());
-        let made = schema::statement(&cluster, node, schema::PATIENCE, text);
+        let made = schema::statement(&cluster, node, schema::CLIENT_TIMEOUT, text);
         if let WriteOutcome::Acknowledged(_) = made.await {
             return;
         }
@@ -149,7 +149,7 @@ pub(crate) async fn read_view_finally(cluster: &Cluster, node: NodeIndex) -> Res
         read_group(cluster, node, group).await;
     }
     // Let the cleanup finish, because the replicas are compared next.
-    cluster.executor().sleep(CLEANING).await;
+    cluster.executor().sleep(CLEANUP_TIMEOUT).await;
     if level == ConsistencyLevel::All {
         lock(cluster.history()).view_and_base = Some((view, base));
     }

@@ -5,11 +5,12 @@
 //!        ──▶ read everything at ALL ──▶ compare the replicas
 //! ```
 
+use crate::bugs::InjectedBug;
 use crate::checkers::replicas_equal_after_healing::{Holdings, PartitionName};
 use crate::checkers::{
-    Violation, everything_of, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
+    Violation, full_scan, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
 };
-use crate::cluster::convergence::{all_together, until};
+use crate::cluster::convergence::{check_converged, until};
 use crate::cluster::{Cluster, DiskCopy};
 use crate::disasters;
 use crate::disk_profile::DiskProfile;
@@ -17,44 +18,42 @@ use crate::executor::Group;
 use crate::faults::Nemesis;
 use crate::history::{Register, WriteOutcome};
 use crate::plan::{NodeIndex, replication};
-use crate::planted::PlantedBug;
 use crate::rng::Rng;
 use crate::statements::Statements;
-use crate::workload::schema::{PATIENCE, change_schema, statement};
-use crate::workload::topology::{change_topology, strike_movers};
+use crate::workload::schema::{CLIENT_TIMEOUT, change_schema, statement};
+use crate::workload::topology::{change_topology, disrupt_movements};
 use crate::workload::{
-    Client, counting, deciding, emptying, execute, read_finally, searching, summary, viewing,
+    Client, counters, execute, indexes, lwt, read_finally, summary, truncation, views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
-use quorate_data::{EncodedMutation, Limits, ReadCommand, ReadTarget, Slice, partition};
+use quorate_data::{EncodedMutation, partition};
 use quorate_engine::Engine;
-use quorate_node::Node;
 use quorate_query::BoundValue;
 use quorate_request::{Frontend, Options};
 use quorate_types::sync::lock;
-use quorate_types::{ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId, Token, TokenRange};
+use quorate_types::{ConsistencyLevel, HostId, Token};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Timeout for the cluster to form.
-const FORMING_MAX: Duration = Duration::from_mins(1);
+const FORMATION_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for the cluster to converge after faults have stopped.
-const CONVERGING_MAX: Duration = Duration::from_mins(3);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_mins(3);
 /// The same timeout for runs in which a movement may wait for a dead node.
-const MOVING_MAX: Duration = Duration::from_mins(45);
+const MOVEMENT_TIMEOUT: Duration = Duration::from_mins(45);
 /// The delay between the workload and the final reads. It covers the replay of logged batches and several
 /// rounds of hint delivery after that.
-const SETTLING: Duration = Duration::from_secs(25);
+const HINT_DELIVERY_WAIT: Duration = Duration::from_secs(25);
 /// The number of tables that are created concurrently at the end.
 const TABLES_AT_ONCE: usize = 20;
 /// The time for which clients continue after faults have stopped. It exceeds the delays that faults cause.
-const AFTERGLOW: Duration = Duration::from_secs(4);
+const WORKLOAD_AFTER_FAULTS: Duration = Duration::from_secs(4);
 
 /// Runs the plan, and returns the violations found in the replicas' data.
-pub(crate) async fn run(cluster: Cluster, planted: Option<PlantedBug>) -> Vec<Violation> {
-    if let Err(trouble) = form(&cluster, planted).await {
+pub(crate) async fn run(cluster: Cluster, injected: Option<InjectedBug>) -> Vec<Violation> {
+    if let Err(trouble) = form(&cluster, injected).await {
         cluster.trouble(trouble);
         return Vec::new();
     }
@@ -118,7 +117,7 @@ fn wall_seconds(cluster: &Cluster) -> u64 {
     (WALL_BEGIN_MICROS as u64 + cluster.executor().now_micros()) / 1_000_000
 }
 
-async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), String> {
+async fn form(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), String> {
     let mut rng = Rng::stream(cluster.plan().seed, "forming", 0);
     let mut order: Vec<NodeIndex> = (0..cluster.plan().founders()).collect();
     while !order.is_empty() {
@@ -141,15 +140,15 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
     }
     until(
         cluster,
-        FORMING_MAX,
+        FORMATION_TIMEOUT,
         "the cluster does not form",
-        all_together,
+        check_converged,
     )
     .await?;
     let replication = cluster.plan().replication();
     let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS ks WITH {replication}");
     everywhere(cluster, &keyspace).await?;
-    let read_repair = if planted == Some(PlantedBug::SkipReadRepair) {
+    let read_repair = if injected == Some(InjectedBug::SkipReadRepair) {
         "NONE"
     } else {
         "BLOCKING"
@@ -157,16 +156,16 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
     let statements = Statements::new(cluster.plan());
     for table in &cluster.plan().tables {
         everywhere(cluster, &statements.create_table(table, read_repair)).await?;
-        for index in searching::create_indexes(table) {
+        for index in indexes::create_indexes(table) {
             everywhere(cluster, &index).await?;
         }
     }
     everywhere(cluster, &statements.create_ledger()).await?;
-    everywhere(cluster, counting::CREATE).await?;
-    everywhere(cluster, deciding::CREATE).await?;
-    everywhere(cluster, emptying::CREATE).await?;
+    everywhere(cluster, counters::CREATE).await?;
+    everywhere(cluster, lwt::CREATE).await?;
+    everywhere(cluster, truncation::CREATE).await?;
     if cluster.plan().view_share > 0.0 {
-        everywhere(cluster, viewing::CREATE).await?;
+        everywhere(cluster, views::CREATE).await?;
     }
     truncate_all(cluster).await;
     let formed = cluster.node(0).map(|node| node.current_metadata());
@@ -179,14 +178,14 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
 async fn truncate_all(cluster: &Cluster) {
     for table in &cluster.plan().tables {
         let text = format!("TRUNCATE ks.{}", table.name);
-        statement(cluster, 0, PATIENCE, text).await;
+        statement(cluster, 0, CLIENT_TIMEOUT, text).await;
     }
 }
 
 /// Runs an idempotent schema statement on all nodes at once. It must succeed on each.
 async fn everywhere(cluster: &Cluster, text: &str) -> Result<(), String> {
     let asked = cluster.members().into_iter();
-    let asked = asked.map(|node| statement(cluster, node, PATIENCE, text.to_owned()));
+    let asked = asked.map(|node| statement(cluster, node, CLIENT_TIMEOUT, text.to_owned()));
     let outcomes = futures_util::future::join_all(asked).await;
     let done = |outcome: &WriteOutcome| matches!(outcome, WriteOutcome::Acknowledged(_));
     if outcomes.iter().all(done) {
@@ -213,27 +212,27 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
     if cluster.plan().truncations {
         executor.spawn(
             Group::WORLD,
-            emptying::empty(cluster.clone(), stopped.clone()),
+            truncation::empty(cluster.clone(), stopped.clone()),
         );
     }
     if cluster.plan().view_share > 0.0 {
-        executor.spawn(Group::WORLD, viewing::make_view(cluster.clone()));
+        executor.spawn(Group::WORLD, views::make_view(cluster.clone()));
     }
     let moving = cluster.plan().late;
     let moving = moving.map(|_| {
         let changed = change_topology(cluster.clone(), stopped.clone());
-        let struck = strike_movers(cluster.clone(), stopped.clone());
+        let struck = disrupt_movements(cluster.clone(), stopped.clone());
         joined(cluster, async move {
             futures_util::future::join(changed, struck).await;
         })
     });
-    let disaster = joined(cluster, disasters::strike(cluster.clone(), copy));
+    let disaster = joined(cluster, disasters::inject(cluster.clone(), copy));
     let nemesis = Nemesis::new(cluster.clone());
-    executor.spawn(Group::WORLD, nemesis.clone().rage());
+    executor.spawn(Group::WORLD, nemesis.clone().run());
     executor.sleep(cluster.plan().fault_time).await;
     nemesis.heal();
     drop(disaster.await);
-    executor.sleep(AFTERGLOW).await;
+    executor.sleep(WORKLOAD_AFTER_FAULTS).await;
     *lock(&stopped) = true;
     for client in working {
         drop(client.await);
@@ -266,9 +265,9 @@ fn lacks_nodes(metadata: &Metadata) -> bool {
     factor as usize > metadata.present_nodes().count()
 }
 
-/// Like [`all_together`], but also checks that no hint is pending for a member.
-fn all_quiet(cluster: &Cluster) -> Result<(), String> {
-    all_together(cluster)?;
+/// Like [`check_converged`], but also checks that no hint is pending for a member.
+fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
+    check_converged(cluster)?;
     let members = cluster.members();
     let hosts: Vec<HostId> = members.iter().map(|index| cluster.host(*index)).collect();
     for index in cluster.indices() {
@@ -287,18 +286,18 @@ fn all_quiet(cluster: &Cluster) -> Result<(), String> {
 async fn converge(cluster: &Cluster) -> Result<(), String> {
     let what = "the cluster does not converge";
     let limit = match cluster.plan().late {
-        Some(_) => MOVING_MAX,
-        None => CONVERGING_MAX,
+        Some(_) => MOVEMENT_TIMEOUT,
+        None => CONVERGENCE_TIMEOUT,
     };
-    until(cluster, limit, what, all_together).await?;
+    until(cluster, limit, what, check_converged).await?;
     if cluster
         .newest_metadata()
         .is_some_and(|known| lacks_nodes(&known))
     {
         let first = cluster.members().first().copied().unwrap_or_default();
         let text = format!("ALTER KEYSPACE ks WITH {}", replication(2));
-        statement(cluster, first, PATIENCE, text).await;
-        until(cluster, limit, what, all_together).await?;
+        statement(cluster, first, CLIENT_TIMEOUT, text).await;
+        until(cluster, limit, what, check_converged).await?;
     }
     cluster.executor().note(format_args!("all are together"));
     if cluster.members().len() < cluster.plan().nodes {
@@ -308,8 +307,8 @@ async fn converge(cluster: &Cluster) -> Result<(), String> {
     }
     new_table_works(cluster).await?;
     many_tables_at_once(cluster).await?;
-    cluster.executor().sleep(SETTLING).await;
-    until(cluster, CONVERGING_MAX, what, all_quiet).await?;
+    cluster.executor().sleep(HINT_DELIVERY_WAIT).await;
+    until(cluster, CONVERGENCE_TIMEOUT, what, check_quiescent).await?;
     cluster.executor().note(format_args!("all is quiet"));
     Ok(())
 }
@@ -320,7 +319,7 @@ async fn restart_one_by_one(cluster: &Cluster) -> Result<(), String> {
         cluster.crash(index);
         cluster.start(index, false);
         let what = format!("the cluster does not take node {index} back");
-        until(cluster, CONVERGING_MAX, &what, all_together).await?;
+        until(cluster, CONVERGENCE_TIMEOUT, &what, check_converged).await?;
     }
     Ok(())
 }
@@ -331,7 +330,7 @@ async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
     let text = "CREATE TABLE ks.afterwards (pk int PRIMARY KEY, v int)".to_owned();
     let members = cluster.members();
     let first = members.first().copied().unwrap_or_default();
-    let outcome = statement(cluster, first, PATIENCE, text).await;
+    let outcome = statement(cluster, first, CLIENT_TIMEOUT, text).await;
     if !matches!(outcome, WriteOutcome::Acknowledged(_)) {
         return Err("without faults, a table cannot be made".to_owned());
     }
@@ -345,9 +344,9 @@ async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
         let asked = |node| execute(node, true, text, values, options);
         let answer = cluster.request(index, Duration::from_secs(10), asked).await;
         if !matches!(answer, Ok(Ok(_))) {
-            let said = summary(&answer);
+            let summary_text = summary(&answer);
             return Err(format!(
-                "without faults, a write through node {index} ended as {said}"
+                "without faults, a write through node {index} ended as {summary_text}"
             ));
         }
     }
@@ -360,7 +359,7 @@ async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
     let members = cluster.members();
     let slow = DiskProfile {
         sync_micros: 20_000.0,
-        ..DiskProfile::CALM
+        ..DiskProfile::HEALTHY
     };
     for node in &members {
         cluster.set_disk_profile(*node, slow);
@@ -368,11 +367,11 @@ async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
     let asked = members.iter().cycle().take(TABLES_AT_ONCE).enumerate();
     let asked = asked.map(|(number, node)| {
         let text = format!("CREATE TABLE ks.at_once{number} (pk int PRIMARY KEY)");
-        statement(cluster, *node, PATIENCE, text)
+        statement(cluster, *node, CLIENT_TIMEOUT, text)
     });
     let outcomes = futures_util::future::join_all(asked).await;
     for node in members {
-        cluster.set_disk_profile(node, DiskProfile::CALM);
+        cluster.set_disk_profile(node, DiskProfile::HEALTHY);
     }
     let made = |outcome: &&WriteOutcome| matches!(outcome, WriteOutcome::Acknowledged(_));
     let made = outcomes.iter().filter(made).count();
@@ -405,21 +404,21 @@ async fn look(cluster: &Cluster) -> Result<(), String> {
     }
     for _ in 0..2 {
         let node = rng.pick(&members).copied().unwrap_or_default();
-        let read = counting::read_counters_finally(cluster, node).await;
+        let read = counters::read_counters_finally(cluster, node).await;
         read.map_err(|why| format!("without faults, counters were read as {why}"))?;
     }
     for _ in 0..2 {
         let node = rng.pick(&members).copied().unwrap_or_default();
-        let read = emptying::read_rows_finally(cluster, node).await;
+        let read = truncation::read_rows_finally(cluster, node).await;
         read.map_err(|why| format!("without faults, a truncated table was read as {why}"))?;
     }
     if cluster.plan().view_share > 0.0 {
         let node = rng.pick(&members).copied().unwrap_or_default();
-        let read = viewing::read_view_finally(cluster, node).await;
+        let read = views::read_view_finally(cluster, node).await;
         read.map_err(|why| format!("without faults, a view was read as {why}"))?;
     }
-    let mut a_node = || rng.pick(&members).copied().unwrap_or_default();
-    let settled = deciding::settle_finally(cluster, &mut a_node).await;
+    let mut random_node = || rng.pick(&members).copied().unwrap_or_default();
+    let settled = lwt::settle_finally(cluster, &mut random_node).await;
     settled.map_err(|why| format!("without faults, an outcome was not settled: {why}"))?;
     let tables: Vec<Vec<String>> = members
         .into_iter()
@@ -470,7 +469,7 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
         };
         let holdings = replicas.entry(cluster.host(index)).or_default();
         for schema in keyspace.tables.values() {
-            let command = everything_of(schema.id, now, cluster.plan().gc_grace);
+            let command = full_scan(schema.id, now, cluster.plan().gc_grace);
             let disk = lock(&disk);
             let Some(table) = disk.tables.get(&schema.id) else {
                 continue;

@@ -4,10 +4,10 @@
 
 mod machine_faults;
 
+use crate::bugs::InjectedBug;
 use crate::cluster::Cluster;
-use crate::cluster::convergence::{all_together, until};
+use crate::cluster::convergence::{check_converged, until};
 use crate::plan::{NodeIndex, Plan, replication};
-use crate::planted::PlantedBug;
 use crate::workload::{execute, summary};
 use clap::ValueEnum;
 use futures_util::StreamExt;
@@ -22,14 +22,14 @@ use std::time::Duration;
 const ROWS: usize = 40;
 const NODES: usize = 4;
 /// The node that misses writes.
-const LAGGARD: NodeIndex = 3;
+const LAGGING_NODE: NodeIndex = 3;
 /// Long enough for a request to outlast a movement.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The table's gc_grace, which is longer than a repair watermark takes to become effective.
 const GRACE: Duration = Duration::from_secs(70);
 /// Long enough for all in-flight messages to arrive.
 const MOMENT: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_mins(5);
+const CLIENT_TIMEOUT: Duration = Duration::from_mins(5);
 
 const INSERT: &str = "INSERT INTO ks.t (k) VALUES (?)";
 const DELETE: &str = "DELETE FROM ks.t WHERE k = ?";
@@ -37,22 +37,22 @@ const SELECT: &str = "SELECT k FROM ks.t WHERE k = ?";
 
 /// A scripted scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Drill {
+pub enum Scenario {
     /// Writes that were planned before a movement arrive after its end.
     WriteOutlastsMovement,
-    /// So do reads, at nodes that have forgotten the range by then.
+    /// Reads that were planned before a movement arrive after the old replicas have deleted the range.
     ReadOutlastsMovement,
-    /// A replica misses deletions, and is away while the others are compared and swept.
+    /// A replica misses deletions, and is down while the others run repair and tombstone GC.
     ReplicaIsAway,
-    /// Deletions are on their way while the replicas are compared, and reach all but one.
+    /// Deletions are in flight during a repair, and reach all replicas but one.
     DeletionOutlastsComparison,
-    /// A read has seen a row where its deletion was missing, and asks the others after they were compared.
+    /// A read sees a row on a replica that lacks its deletion, and reaches the others after a repair.
     ReadOutlastsComparison,
-    /// What a read repairs arrives when the row is deleted and the deletion forgotten.
+    /// A read repair arrives after the row is deleted and its tombstone is purged.
     RepairOutlastsDeletion,
-    /// So does a hint.
+    /// A hint arrives after the row is deleted and its tombstone is purged.
     HintOutlastsDeletion,
-    /// Rows are looked for by two cells, and no replica has both.
+    /// A query has predicates on two cells, and no replica has both.
     CellsLieApart,
     /// One replica misses writes, and a second one loses them with its commit log.
     QuorumOutlastsLog,
@@ -74,25 +74,25 @@ pub enum Drill {
     TruncateIsAbandoned,
 }
 
-impl Drill {
+impl Scenario {
     /// Returns the scenario that detects an injected bug, or `None` if random seeds detect it.
-    pub const fn against(bug: PlantedBug) -> Option<Self> {
+    pub const fn against(bug: InjectedBug) -> Option<Self> {
         Some(match bug {
-            PlantedBug::ServeOldWrites => Self::WriteOutlastsMovement,
-            PlantedBug::ServeOldReads => Self::ReadOutlastsMovement,
-            PlantedBug::ProveWithoutAll | PlantedBug::ReadByAge => Self::ReplicaIsAway,
-            PlantedBug::ProveWithoutGrace => Self::DeletionOutlastsComparison,
-            PlantedBug::ProveAtOnce => Self::ReadOutlastsComparison,
-            PlantedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
-            PlantedBug::TakeLateHints => Self::HintOutlastsDeletion,
-            PlantedBug::TwoTestsSelect => Self::CellsLieApart,
-            PlantedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
-            PlantedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
-            PlantedBug::IgnoreClone => Self::CloneTakesWrites,
-            PlantedBug::TrustOwnClock => Self::ClockJumpsAhead,
-            PlantedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
-            PlantedBug::HideStalledDisk => Self::DiskStalls,
-            PlantedBug::SkipTruncatePreparation => Self::DatacenterMissesTruncate,
+            InjectedBug::ServeOldWrites => Self::WriteOutlastsMovement,
+            InjectedBug::ServeOldReads => Self::ReadOutlastsMovement,
+            InjectedBug::ProveWithoutAll | InjectedBug::ReadByAge => Self::ReplicaIsAway,
+            InjectedBug::ProveWithoutGrace => Self::DeletionOutlastsComparison,
+            InjectedBug::ProveAtOnce => Self::ReadOutlastsComparison,
+            InjectedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
+            InjectedBug::TakeLateHints => Self::HintOutlastsDeletion,
+            InjectedBug::TwoTestsSelect => Self::CellsLieApart,
+            InjectedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
+            InjectedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
+            InjectedBug::IgnoreClone => Self::CloneTakesWrites,
+            InjectedBug::TrustOwnClock => Self::ClockJumpsAhead,
+            InjectedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
+            InjectedBug::HideStalledDisk => Self::DiskStalls,
+            InjectedBug::SkipTruncatePreparation => Self::DatacenterMissesTruncate,
             _ => return None,
         })
     }
@@ -114,7 +114,7 @@ impl Drill {
             repair_interval: None,
             gc_grace: GRACE,
             hint_window: if has_hints { GRACE } else { Duration::ZERO },
-            disk: crate::disk_profile::DiskProfile::CALM,
+            disk: crate::disk_profile::DiskProfile::HEALTHY,
             disaster: None,
             ..Plan::draw(seed)
         }
@@ -122,33 +122,33 @@ impl Drill {
 
     /// Runs the scenario. Returns the number of lost or resurrected rows, or an error if it could not be
     /// completed.
-    pub(crate) async fn play(self, cluster: Cluster) -> Result<usize, String> {
-        let stage = Stage(cluster);
+    pub(crate) async fn run(self, cluster: Cluster) -> Result<usize, String> {
+        let runner = ScenarioRunner(cluster);
         match self {
-            Self::WriteOutlastsMovement => stage.write_outlasts_movement().await,
-            Self::ReadOutlastsMovement => stage.read_outlasts_movement().await,
-            Self::ReplicaIsAway => stage.replica_is_away().await,
-            Self::DeletionOutlastsComparison => stage.deletion_outlasts_comparison().await,
-            Self::ReadOutlastsComparison => stage.read_outlasts_comparison().await,
-            Self::RepairOutlastsDeletion => stage.repair_outlasts_deletion().await,
-            Self::HintOutlastsDeletion => stage.hint_outlasts_deletion().await,
-            Self::CellsLieApart => stage.cells_lie_apart().await,
-            Self::QuorumOutlastsLog => stage.quorum_outlasts_log().await,
-            Self::CopyOutlastsDeletion => stage.copy_outlasts_deletion().await,
-            Self::WritesPrecedeDetection => stage.writes_precede_detection().await,
-            Self::CloneTakesWrites => stage.clone_takes_writes().await,
-            Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
-            Self::LeaderMissesDeletion => stage.leader_misses_deletion().await,
-            Self::TruncateIsAbandoned => stage.truncate_is_abandoned().await,
-            Self::DiskStalls => stage.disk_stalls().await,
-            Self::DatacenterMissesTruncate => stage.datacenter_misses_truncate().await,
+            Self::WriteOutlastsMovement => runner.write_outlasts_movement().await,
+            Self::ReadOutlastsMovement => runner.read_outlasts_movement().await,
+            Self::ReplicaIsAway => runner.replica_is_away().await,
+            Self::DeletionOutlastsComparison => runner.deletion_outlasts_comparison().await,
+            Self::ReadOutlastsComparison => runner.read_outlasts_comparison().await,
+            Self::RepairOutlastsDeletion => runner.repair_outlasts_deletion().await,
+            Self::HintOutlastsDeletion => runner.hint_outlasts_deletion().await,
+            Self::CellsLieApart => runner.cells_lie_apart().await,
+            Self::QuorumOutlastsLog => runner.quorum_outlasts_log().await,
+            Self::CopyOutlastsDeletion => runner.copy_outlasts_deletion().await,
+            Self::WritesPrecedeDetection => runner.writes_precede_detection().await,
+            Self::CloneTakesWrites => runner.clone_takes_writes().await,
+            Self::ClockJumpsAhead => runner.clock_jumps_ahead().await,
+            Self::LeaderMissesDeletion => runner.leader_misses_deletion().await,
+            Self::TruncateIsAbandoned => runner.truncate_is_abandoned().await,
+            Self::DiskStalls => runner.disk_stalls().await,
+            Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
         }
     }
 }
 
-struct Stage(Cluster);
+struct ScenarioRunner(Cluster);
 
-impl Stage {
+impl ScenarioRunner {
     async fn write_outlasts_movement(&self) -> Result<usize, String> {
         self.found(1).await?;
         let is_write = |_, request: &_| matches!(request, PeerRequest::Mutate(_));
@@ -168,10 +168,10 @@ impl Stage {
     async fn replica_is_away(&self) -> Result<usize, String> {
         self.found(3).await?;
         self.each(0, INSERT, All).await?;
-        self.0.crash(LAGGARD);
+        self.0.crash(LAGGING_NODE);
         self.each(0, DELETE, Quorum).await?;
-        self.forget_deletions().await?;
-        self.start(LAGGARD).await?;
+        self.purge_tombstones().await?;
+        self.start(LAGGING_NODE).await?;
         self.each(0, SELECT, All).await
     }
 
@@ -179,34 +179,38 @@ impl Stage {
         self.found(3).await?;
         self.each(0, INSERT, All).await?;
         let compared = async {
-            self.compare(LAGGARD).await?;
-            self.0.crash(LAGGARD);
+            self.compare(LAGGING_NODE).await?;
+            self.0.crash(LAGGING_NODE);
             Ok(())
         };
         let is_write = |_, request: &_| matches!(request, PeerRequest::Mutate(_));
         self.outlast(is_write, self.each(0, DELETE, Quorum), compared)
             .await?;
         self.sleep(2 * GRACE).await;
-        self.start(LAGGARD).await?;
+        self.start(LAGGING_NODE).await?;
         self.each(0, SELECT, All).await
     }
 
     async fn read_outlasts_comparison(&self) -> Result<usize, String> {
         self.found(3).await?;
         self.each(0, INSERT, All).await?;
-        self.without_laggard(DELETE).await?;
+        self.without_lagging_node(DELETE).await?;
         self.sleep(GRACE + MOMENT).await;
         let is_read =
-            |from, request: &_| from == LAGGARD && matches!(request, PeerRequest::Read(_));
-        self.outlast(is_read, self.each(LAGGARD, SELECT, All), self.compare(0))
-            .await
+            |from, request: &_| from == LAGGING_NODE && matches!(request, PeerRequest::Read(_));
+        self.outlast(
+            is_read,
+            self.each(LAGGING_NODE, SELECT, All),
+            self.compare(0),
+        )
+        .await
     }
 
     async fn repair_outlasts_deletion(&self) -> Result<usize, String> {
         self.found(3).await?;
-        self.without_laggard(INSERT).await?;
+        self.without_lagging_node(INSERT).await?;
         let network = self.0.network();
-        network.keep_back(|_, request| matches!(request, PeerRequest::Repair { .. }));
+        network.hold_back(|_, request| matches!(request, PeerRequest::Repair { .. }));
         // These reads time out waiting for their read repairs.
         drop(self.each(0, SELECT, All).await);
         self.delete_before_arrival().await
@@ -215,8 +219,8 @@ impl Stage {
     async fn hint_outlasts_deletion(&self) -> Result<usize, String> {
         self.found(3).await?;
         let network = self.0.network();
-        network.keep_back(|_, request| matches!(request, PeerRequest::Hint { .. }));
-        self.without_laggard(INSERT).await?;
+        network.hold_back(|_, request| matches!(request, PeerRequest::Hint { .. }));
+        self.without_lagging_node(INSERT).await?;
         self.sleep(REQUEST_TIMEOUT).await;
         self.delete_before_arrival().await
     }
@@ -230,17 +234,17 @@ impl Stage {
                 .await?;
         }
         // The remaining nodes now form the only quorum.
-        self.0.crash(LAGGARD);
+        self.0.crash(LAGGING_NODE);
         self.sleep(REQUEST_TIMEOUT).await;
         let network = self.0.network();
-        network.keep_back(|_, request| matches!(request, PeerRequest::Mutate(_)));
+        network.hold_back(|_, request| matches!(request, PeerRequest::Mutate(_)));
         self.each(0, "UPDATE ks.t SET a = 1 WHERE k = ?", One)
             .await?;
         self.each(1, "UPDATE ks.t SET b = 2 WHERE k = ?", One)
             .await?;
         let search = "SELECT k FROM ks.t WHERE a = 1 AND b = 2 ALLOW FILTERING";
         let found = self.ask(2, search.to_owned(), Quorum).await?;
-        self.let_go()?;
+        self.release()?;
         Ok(ROWS - found)
     }
 
@@ -248,8 +252,8 @@ impl Stage {
     /// resurrected rows.
     async fn delete_before_arrival(&self) -> Result<usize, String> {
         self.each(0, DELETE, All).await?;
-        self.forget_deletions().await?;
-        self.let_go()?;
+        self.purge_tombstones().await?;
+        self.release()?;
         self.sleep(MOMENT).await;
         self.each(0, SELECT, All).await
     }
@@ -261,19 +265,19 @@ impl Stage {
         requests: impl Future<Output = Result<usize, String>>,
         meanwhile: impl Future<Output = Result<(), String>>,
     ) -> Result<usize, String> {
-        self.0.network().keep_back(is_late);
+        self.0.network().hold_back(is_late);
         let meanwhile = async {
             self.sleep(MOMENT).await;
             meanwhile.await?;
             self.sleep(MOMENT).await;
-            self.let_go()
+            self.release()
         };
         let (rows, happened) = join(requests, meanwhile).await;
         happened.and(rows)
     }
 
-    fn let_go(&self) -> Result<(), String> {
-        match self.0.network().let_go() {
+    fn release(&self) -> Result<(), String> {
+        match self.0.network().release() {
             0 => Err("nothing was kept back".to_owned()),
             _ => Ok(()),
         }
@@ -299,7 +303,7 @@ impl Stage {
     /// Starts a node, and waits until all nodes serve and no movement is in progress.
     async fn start(&self, node: NodeIndex) -> Result<(), String> {
         self.0.start(node, false);
-        until(&self.0, PATIENCE, "they do not meet", all_together).await?;
+        until(&self.0, CLIENT_TIMEOUT, "they do not meet", check_converged).await?;
         self.sleep(MOMENT).await;
         Ok(())
     }
@@ -308,14 +312,14 @@ impl Stage {
         self.start(NODES).await
     }
 
-    async fn without_laggard(&self, text: &str) -> Result<(), String> {
-        self.0.crash(LAGGARD);
+    async fn without_lagging_node(&self, text: &str) -> Result<(), String> {
+        self.0.crash(LAGGING_NODE);
         self.each(0, text, Quorum).await?;
-        self.start(LAGGARD).await
+        self.start(LAGGING_NODE).await
     }
 
     /// Runs the repairs and waits that are needed for tombstones to be purged.
-    async fn forget_deletions(&self) -> Result<(), String> {
+    async fn purge_tombstones(&self) -> Result<(), String> {
         for by in 0..2 {
             self.sleep(GRACE + MOMENT).await;
             self.compare(by).await?;
@@ -325,7 +329,7 @@ impl Stage {
     }
 
     async fn compare(&self, by: NodeIndex) -> Result<(), String> {
-        let compared = self.0.request(by, PATIENCE, |node| {
+        let compared = self.0.request(by, CLIENT_TIMEOUT, |node| {
             node.repair(&node.tables("ks", "t")).1.collect::<Vec<_>>()
         });
         match compared.await.unwrap_or_default().last() {
@@ -356,7 +360,7 @@ impl Stage {
             ..Options::default()
         };
         let asked = |node| execute(node, false, text.clone(), Vec::new(), options);
-        match self.0.request(node, PATIENCE, asked).await {
+        match self.0.request(node, CLIENT_TIMEOUT, asked).await {
             Ok(Ok(response)) => match response.outcome {
                 Outcome::Rows(rows) => Ok(rows.rows.len()),
                 _ => Ok(0),

@@ -1,7 +1,7 @@
 //! The LWT workload: conditional inserts, updates and deletes, and serial reads. A client resolves an unknown
 //! outcome by retrying or with `SETTLE`.
 
-use super::{Answer, Client, PATIENCE, execute, is_refusal, summary};
+use super::{Answer, CLIENT_TIMEOUT, Client, execute, is_refusal, summary};
 use crate::cluster::{Cluster, NoAnswer};
 use crate::history::{Decision, LwtOperation, Partition, ROWS, Verdict, integer};
 use crate::plan::NodeIndex;
@@ -110,7 +110,7 @@ impl Client {
         };
         if deed != LwtOperation::Look && self.rng.chance(0.5) {
             options.operation = Some(Operation {
-                id: self.name_operation(),
+                id: self.new_idempotency_key(),
                 is_repeated: false,
                 may_repeat_silently: false,
             });
@@ -118,10 +118,10 @@ impl Client {
         let executor = cluster.executor();
         let mut ticket = None;
         for _ in 0..ATTEMPTS {
-            let node = self.a_node();
+            let node = self.random_node();
             let answer = self.ask(node, text.clone(), Vec::new(), options.clone());
             let answer = answer.await;
-            let (client, said) = (self.number, summary(&answer));
+            let (client, result) = (self.number, summary(&answer));
             if let Ok(Err(RequestError::ConditionalUnknown { ticket: given, .. })) = &answer {
                 ticket = Some(given.clone());
             }
@@ -134,10 +134,10 @@ impl Client {
                 verdict = Verdict::Unknown;
             }
             executor.note(format_args!(
-                "c{client} n{node} {text} {is_again}: {said} {verdict:?}"
+                "c{client} n{node} {text} {is_again}: {result} {verdict:?}"
             ));
             let is_known = verdict != Verdict::Unknown;
-            write_down(&cluster, (partition, index), verdict, ticket.clone());
+            record(&cluster, (partition, index), verdict, ticket.clone());
             if is_known {
                 return;
             }
@@ -152,7 +152,7 @@ impl Client {
         for _ in 0..ATTEMPTS {
             let pause = Duration::from_millis(self.rng.between(1, 1_500));
             executor.sleep(pause).await;
-            let node = self.a_node();
+            let node = self.random_node();
             if settle(&cluster, node, (partition, index), &ticket)
                 .await
                 .is_ok()
@@ -251,7 +251,7 @@ fn verdict_of(answer: &Answer, deed: LwtOperation) -> Verdict {
     }
 }
 
-fn write_down(
+fn record(
     cluster: &Cluster,
     (partition, index): (i64, usize),
     verdict: Verdict,
@@ -276,12 +276,12 @@ async fn settle(
 ) -> Result<(), String> {
     let text = format!("SETTLE {ticket}");
     let asked = |node| execute(node, false, text, Vec::new(), Options::default());
-    let answer = cluster.request(node, PATIENCE, asked).await;
-    let said = summary(&answer);
+    let answer = cluster.request(node, CLIENT_TIMEOUT, asked).await;
+    let result = summary(&answer);
     let settled = values_of(&answer);
     let executor = cluster.executor();
     executor.note(format_args!(
-        "n{node} settles {decision:?}: {said} {settled:?}"
+        "n{node} settles {decision:?}: {result} {settled:?}"
     ));
     let (is_applied, _) = settled?;
     let verdict = if is_applied == Some(true) {
@@ -289,7 +289,7 @@ async fn settle(
     } else {
         Verdict::Never
     };
-    write_down(cluster, decision, verdict, None);
+    record(cluster, decision, verdict, None);
     Ok(())
 }
 
@@ -297,7 +297,7 @@ async fn settle(
 /// replicas.
 pub(crate) async fn settle_finally(
     cluster: &Cluster,
-    a_node: &mut impl FnMut() -> NodeIndex,
+    random_node: &mut impl FnMut() -> NodeIndex,
 ) -> Result<(), String> {
     let open: Vec<_> = {
         let history = lock(cluster.history());
@@ -308,7 +308,7 @@ pub(crate) async fn settle_finally(
         decisions.collect()
     };
     for (decision, ticket) in open {
-        match settle(cluster, a_node(), decision, &ticket).await {
+        match settle(cluster, random_node(), decision, &ticket).await {
             // Replicas lose their record of outcomes when they restart.
             Err(why) if !why.contains("no longer recorded") => return Err(why),
             _ => {}
@@ -326,7 +326,8 @@ pub(crate) async fn settle_finally(
                 LwtOperation::Look.text(partition),
             );
             let asked = |node| execute(node, false, text, Vec::new(), options);
-            let (_, values) = values_of(&cluster.request(a_node(), PATIENCE, asked).await)?;
+            let (_, values) =
+                values_of(&cluster.request(random_node(), CLIENT_TIMEOUT, asked).await)?;
             let mut history = lock(cluster.history());
             let decisions = history.decisions.entry(partition).or_default();
             decisions.push(Decision {

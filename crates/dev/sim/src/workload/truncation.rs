@@ -1,6 +1,6 @@
 //! The truncation workload: clients use a table that is truncated repeatedly.
 
-use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
+use super::{CLIENT_TIMEOUT, Client, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
 use crate::history::{FilledRow, Read, Register, Seen, WriteOutcome, integer};
 use crate::plan::NodeIndex;
@@ -32,7 +32,7 @@ impl Client {
     /// Inserts a unique row, or reads a partition.
     pub(super) async fn fill(&mut self) {
         let partition = self.rng.below(PARTITIONS) as i64;
-        let node = self.a_node();
+        let node = self.random_node();
         if self.rng.chance(0.4) {
             let read = read(&self.cluster, node, ConsistencyLevel::Quorum, partition);
             let is_answered = read.await.is_ok();
@@ -86,7 +86,7 @@ async fn read(
     let invoked = cluster.executor().now_micros();
     let sent = text.clone();
     let asked = |node| execute(node, false, sent, Vec::new(), options);
-    let page = rows_of(cluster.request(node, PATIENCE, asked).await)?;
+    let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await)?;
     let rows = page.rows.iter();
     let rows: Vec<i64> = rows
         .filter_map(|row| integer(row.first()?.as_deref()?))
@@ -133,7 +133,7 @@ pub(crate) async fn empty(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
         }
         let (node, invoked) = (rng.index(cluster.plan().nodes), executor.now_micros());
         let text = "TRUNCATE ks.emptied".to_owned();
-        let truncated = schema::statement(&cluster, node, schema::PATIENCE, text);
+        let truncated = schema::statement(&cluster, node, schema::CLIENT_TIMEOUT, text);
         if let WriteOutcome::Acknowledged(at) = truncated.await {
             lock(cluster.history()).truncated.push((invoked, at));
         }

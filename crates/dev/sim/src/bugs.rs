@@ -1,62 +1,62 @@
 //! Bugs that tests inject to verify that the checkers detect them. A normal run has none.
 //!
 //! `--plant` selects a bug at the start of a run. The engine's bugs can also be enabled by the cargo feature
-//! of the same name. The features named like [`PlantedBug::SkipReadRepair`] and
-//! [`PlantedBug::CountReplicaTwice`] change the coordinator itself, whereas the variants here only imitate
+//! of the same name. The features named like [`InjectedBug::SkipReadRepair`] and
+//! [`InjectedBug::CountReplicaTwice`] change the coordinator itself, whereas the variants here only imitate
 //! those bugs.
 
 use clap::ValueEnum;
 
 /// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum PlantedBug {
+pub enum InjectedBug {
     /// The engine acknowledges writes before they are durable.
     AckBeforeSync,
-    /// Hints are forgotten when a node starts.
+    /// Hints are lost at restart.
     DropHints,
-    /// Sweeps purge every tombstone at once, whatever gc_grace says.
+    /// Tombstones are purged immediately, regardless of gc_grace.
     PurgeEarly,
-    /// Reads do not repair what they find different: the tables say so.
+    /// Reads do not repair stale replicas, because the tables disable read repair.
     SkipReadRepair,
-    /// A replica's acknowledgement counts for another one too: the network asks the wrong one.
+    /// One replica's acknowledgement counts twice, because the network misroutes a write.
     CountReplicaTwice,
-    /// A node goes on with its shards of counters after a loss that nothing detects.
+    /// A node continues its counter shards after an undetected loss.
     KeepShardId,
-    /// A leader does not note the name of what it counts for a peer.
+    /// A leader does not record the idempotency key of a peer's counter update.
     ForgetOperations,
-    /// A node that starts again forgets what it has promised to conditional requests.
+    /// Paxos promises are lost at restart.
     ForgetPromises,
-    /// The engine takes writes that were planned before their table was truncated.
+    /// The engine accepts writes that were planned before their table was truncated.
     TakeOldPlans,
-    /// A node that starts again empties once more what was truncated before.
+    /// A node repeats a truncation at restart.
     TruncateAgain,
-    /// Nodes that gain ranges find nothing there: neither when they copy it nor when it is compared.
+    /// Nodes that gain ranges receive no data, from either streaming or repair.
     LoseRanges,
-    /// Replicas say that nothing was written, and are taken for equal as they were.
+    /// Replicas report no writes, so repair skips a range although it was written.
     OverlookWrites,
     /// Nodes keep the rows of ranges that they lose, or gain again.
     KeepRanges,
-    /// Writes that were planned before a movement are taken after it.
+    /// Writes that were planned before a movement are accepted after it.
     ServeOldWrites,
     /// Reads that were planned before a movement are answered after it.
     ServeOldReads,
-    /// Replicas are taken for equal although one of them was not there.
+    /// A repair watermark is set while a replica is down.
     ProveWithoutAll,
-    /// A proof covers deletions up to the second of its comparison, not those gc_grace before.
+    /// A watermark covers deletions up to the time of its repair, instead of gc_grace earlier.
     ProveWithoutGrace,
-    /// A proof is in force as soon as it comes.
+    /// A watermark takes effect without a delay.
     ProveAtOnce,
-    /// Reads leave out deletions that nothing has proved.
+    /// Reads omit tombstones that no watermark covers.
     ReadByAge,
-    /// What a read repairs is taken however long ago it was read.
+    /// Read repairs of any age are accepted.
     TakeLateRepairs,
-    /// Hints are taken however old they are.
+    /// Hints of any age are accepted.
     TakeLateHints,
-    /// Replicas take for candidates only the rows that pass all tests.
+    /// Only rows that satisfy all predicates count as candidates.
     TwoTestsSelect,
-    /// Where candidates differ, not those of all replicas are read: some name none.
+    /// When index candidates differ, those of some replicas are not read.
     SkipGather,
-    /// A stale pointer of a view is deleted at the present time, not at its own timestamp.
+    /// A stale view entry is deleted at the current time instead of its own timestamp.
     CleanPointersNow,
     /// A node that has lost writes is not fenced.
     IgnoreLostWrites,
@@ -76,7 +76,7 @@ pub enum PlantedBug {
     IgnoreClone,
 }
 
-impl PlantedBug {
+impl InjectedBug {
     /// Returns whether the bug keeps nodes from finding out that they have lost writes.
     pub(crate) const fn hides_losses(bug: Option<Self>) -> bool {
         matches!(bug, Some(Self::IgnoreLostWrites | Self::KeepShardId))

@@ -1,8 +1,8 @@
 //! The write queues of the simulated engine, and the changes that a sync applies to the disk.
 
 use super::SimEngine;
+use crate::bugs::InjectedBug;
 use crate::disk::Disk;
-use crate::planted::PlantedBug;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::EncodedMutation;
@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 /// A write queue that syncs independently of the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum QueueKind {
     Log,
     Hints,
     Blobs,
@@ -62,18 +62,18 @@ struct Queue {
 }
 
 #[derive(Default)]
-pub(super) struct Lanes {
+pub(super) struct WriteQueues {
     log: Queue,
     hints: Queue,
     blobs: Queue,
 }
 
-impl Lanes {
-    const fn of(&mut self, lane: Lane) -> &mut Queue {
-        match lane {
-            Lane::Log => &mut self.log,
-            Lane::Hints => &mut self.hints,
-            Lane::Blobs => &mut self.blobs,
+impl WriteQueues {
+    const fn of(&mut self, kind: QueueKind) -> &mut Queue {
+        match kind {
+            QueueKind::Log => &mut self.log,
+            QueueKind::Hints => &mut self.hints,
+            QueueKind::Blobs => &mut self.blobs,
         }
     }
 
@@ -84,15 +84,19 @@ impl Lanes {
 
     /// Takes the jobs that were being synced, and drops those that were still waiting.
     pub(super) fn take_syncing(&mut self) -> [Vec<Job>; 3] {
-        let lanes = std::mem::take(self);
-        [lanes.log.syncing, lanes.hints.syncing, lanes.blobs.syncing]
+        let queues = std::mem::take(self);
+        [
+            queues.log.syncing,
+            queues.hints.syncing,
+            queues.blobs.syncing,
+        ]
     }
 }
 
 impl Effect {
     /// Returns true if a full disk rejects this change. The files that startup writes have reserved space,
     /// because no node can start without them.
-    pub(super) fn needs_room(&self) -> bool {
+    pub(super) fn needs_disk_space(&self) -> bool {
         match self {
             Self::Write(_) | Self::StoreHint { .. } => true,
             Self::Blob(name, _) => name != "generation" && name != "lineage",
@@ -105,7 +109,7 @@ impl Effect {
         }
     }
 
-    pub(super) fn carry_out(self, disk: &mut Disk) -> Result<(), EngineError> {
+    pub(super) fn apply_effect(self, disk: &mut Disk) -> Result<(), EngineError> {
         match self {
             Self::Write(mutation) => disk.apply(&mutation)?,
             Self::Truncate(schema) => disk.follow(&schema),
@@ -134,7 +138,7 @@ impl Effect {
                 disk.flush(Some(id));
             }
             Self::StoreHint { target, hint } => disk.store_hint(target, hint),
-            Self::ForgetHints { target, up_to } => disk.forget_hints(target, up_to),
+            Self::ForgetHints { target, up_to } => disk.delete_hints(target, up_to),
             Self::Blob(name, bytes) => drop(disk.blobs.insert(name, bytes)),
             Self::Flush(table) => disk.flush(table),
         }
@@ -146,27 +150,27 @@ impl SimEngine {
     /// Queues a change, and starts a sync if none is in progress.
     pub(super) fn enqueue(
         &self,
-        lane: Lane,
+        kind: QueueKind,
         effect: Effect,
     ) -> oneshot::Receiver<Result<(), EngineError>> {
         let (done, answer) = oneshot::channel();
         let is_idle = {
             let mut state = lock(&self.0.state);
-            let queue = state.lanes.of(lane);
+            let queue = state.queues.of(kind);
             queue.waiting.push(Job { effect, done });
             queue.syncing.is_empty()
         };
         if is_idle {
-            self.start_sync(lane);
+            self.start_sync(kind);
         }
         answer
     }
 
-    fn start_sync(&self, lane: Lane) {
-        let latency = self.sync_latency(lane);
+    fn start_sync(&self, kind: QueueKind) {
+        let latency = self.sync_latency(kind);
         {
             let mut state = lock(&self.0.state);
-            let queue = state.lanes.of(lane);
+            let queue = state.queues.of(kind);
             if queue.waiting.is_empty() {
                 return;
             }
@@ -175,13 +179,13 @@ impl SimEngine {
         let engine = self.clone();
         self.0
             .executor
-            .after(latency, self.0.group, move || engine.finish_sync(lane));
+            .after(latency, self.0.group, move || engine.finish_sync(kind));
     }
 
-    fn sync_latency(&self, lane: Lane) -> Duration {
+    fn sync_latency(&self, kind: QueueKind) -> Duration {
         let profile = *lock(&self.0.profile);
         let latency = profile.sync_latency(&mut lock(&self.0.state).rng);
-        if self.0.planted == Some(PlantedBug::AckBeforeSync) && lane == Lane::Log {
+        if self.0.injected == Some(InjectedBug::AckBeforeSync) && kind == QueueKind::Log {
             // No write waits for the sync, so it happens only periodically.
             latency + Duration::from_secs(1)
         } else {
@@ -190,7 +194,7 @@ impl SimEngine {
     }
 
     /// Records the synced writes in the history, for the checkers.
-    fn write_down(&self, jobs: &[Job]) {
+    fn record(&self, jobs: &[Job]) {
         let now = self.0.executor.now_micros();
         let mut history = lock(&self.0.history);
         for job in jobs {
@@ -213,28 +217,28 @@ impl SimEngine {
     }
 
     // E1
-    fn finish_sync(&self, lane: Lane) {
+    fn finish_sync(&self, kind: QueueKind) {
         if lock(&self.0.profile).is_stalled {
             let (engine, pause) = (self.clone(), Duration::from_millis(100));
             return self
                 .0
                 .executor
-                .after(pause, self.0.group, move || engine.finish_sync(lane));
+                .after(pause, self.0.group, move || engine.finish_sync(kind));
         }
-        lock(&self.0.state).lanes.of(lane).completed_syncs += 1;
-        let jobs = std::mem::take(&mut lock(&self.0.state).lanes.of(lane).syncing);
-        self.write_down(&jobs);
-        if self.0.planted != Some(PlantedBug::OverlookWrites) {
+        lock(&self.0.state).queues.of(kind).completed_syncs += 1;
+        let jobs = std::mem::take(&mut lock(&self.0.state).queues.of(kind).syncing);
+        self.record(&jobs);
+        if self.0.injected != Some(InjectedBug::OverlookWrites) {
             self.note_written(&jobs);
         }
         let answers: Vec<_> = {
             let mut disk = lock(&self.0.disk);
             let carried_out = jobs
                 .into_iter()
-                .map(|job| (job.done, job.effect.carry_out(&mut disk)));
+                .map(|job| (job.done, job.effect.apply_effect(&mut disk)));
             carried_out.collect()
         };
-        self.start_sync(lane);
+        self.start_sync(kind);
         for (done, answer) in answers {
             // The caller may have dropped its receiver.
             let _ = done.send(answer);

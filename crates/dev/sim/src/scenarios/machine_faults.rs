@@ -1,21 +1,22 @@
 //! Scripted scenarios in which a disk, a clock or the link to a datacenter fails.
 
 use super::{
-    DELETE, GRACE, INSERT, LAGGARD, MOMENT, NODES, PATIENCE, REQUEST_TIMEOUT, ROWS, SELECT, Stage,
+    CLIENT_TIMEOUT, DELETE, GRACE, INSERT, LAGGING_NODE, MOMENT, NODES, REQUEST_TIMEOUT, ROWS,
+    SELECT, ScenarioRunner,
 };
 use crate::disk_profile::DiskProfile;
 use futures_util::future::{join, join_all};
 use quorate_types::ConsistencyLevel::{All, LocalQuorum, One, Quorum};
 
-impl Stage {
+impl ScenarioRunner {
     pub(super) async fn quorum_outlasts_log(&self) -> Result<usize, String> {
         self.found(3).await?;
-        self.0.crash(LAGGARD);
+        self.0.crash(LAGGING_NODE);
         self.each(0, INSERT, Quorum).await?;
         // At once, because tombstone GC would flush the rows.
         self.0.crash(1);
         self.0.lose_log(1);
-        self.0.start(LAGGARD, false);
+        self.0.start(LAGGING_NODE, false);
         self.start(1).await?;
         // The two replicas are now the only quorum of some rows.
         self.0.crash(2);
@@ -26,23 +27,23 @@ impl Stage {
     pub(super) async fn copy_outlasts_deletion(&self) -> Result<usize, String> {
         self.found(3).await?;
         self.each(0, INSERT, All).await?;
-        let copy = self.0.copy_disk(LAGGARD).await?;
+        let copy = self.0.copy_disk(LAGGING_NODE).await?;
         self.each(0, DELETE, All).await?;
-        self.forget_deletions().await?;
+        self.purge_tombstones().await?;
         self.0.restore_disk(copy);
-        self.start(LAGGARD).await?;
+        self.start(LAGGING_NODE).await?;
         self.each(0, SELECT, All).await
     }
 
     pub(super) async fn writes_precede_detection(&self) -> Result<usize, String> {
         self.found(NODES as u64).await?;
-        let copy = self.0.copy_disk(LAGGARD).await?;
-        self.forget_deletions().await?;
-        (0..LAGGARD).for_each(|node| self.0.crash(node));
+        let copy = self.0.copy_disk(LAGGING_NODE).await?;
+        self.purge_tombstones().await?;
+        (0..LAGGING_NODE).for_each(|node| self.0.crash(node));
         self.0.restore_disk(copy);
         self.sleep(GRACE).await;
-        self.each(LAGGARD, INSERT, One).await?;
-        (1..LAGGARD).for_each(|node| self.0.start(node, false));
+        self.each(LAGGING_NODE, INSERT, One).await?;
+        (1..LAGGING_NODE).for_each(|node| self.0.start(node, false));
         self.start(0).await?;
         Ok(ROWS - self.each(0, SELECT, All).await?)
     }
@@ -50,7 +51,7 @@ impl Stage {
     /// Returns the number of reads that succeed without their row. A fenced node may refuse them.
     pub(super) async fn clone_takes_writes(&self) -> Result<usize, String> {
         self.found(3).await?;
-        let copy = self.0.copy_disk(LAGGARD).await?;
+        let copy = self.0.copy_disk(LAGGING_NODE).await?;
         let requests = async {
             // The clone is fenced for more than one request timeout.
             self.sleep(4 * REQUEST_TIMEOUT).await;
@@ -63,14 +64,14 @@ impl Stage {
             self.0.crash(2);
             self.sleep(REQUEST_TIMEOUT).await;
             let reads = (0..ROWS)
-                .map(|key| self.ask(LAGGARD, SELECT.replace('?', &key.to_string()), Quorum));
+                .map(|key| self.ask(LAGGING_NODE, SELECT.replace('?', &key.to_string()), Quorum));
             Ok(join_all(reads)
                 .await
                 .into_iter()
                 .filter(|rows| *rows == Ok(0))
                 .count())
         };
-        join(self.0.run_clone(copy, true, PATIENCE), requests)
+        join(self.0.run_clone(copy, true, CLIENT_TIMEOUT), requests)
             .await
             .1
     }
@@ -81,17 +82,19 @@ impl Stage {
             .await?;
         self.each(0, "UPDATE ks.t USING TTL 7200 SET v = 1 WHERE k = ?", All)
             .await?;
-        self.0.set_clock_ahead(LAGGARD, 3);
+        self.0.set_clock_ahead(LAGGING_NODE, 3);
         self.sleep(GRACE).await;
-        let compacted = self.0.request(LAGGARD, PATIENCE, |node| async move {
-            for table in node.tables("ks", "t") {
-                drop(node.compact(&table).await);
-            }
-        });
+        let compacted = self
+            .0
+            .request(LAGGING_NODE, CLIENT_TIMEOUT, |node| async move {
+                for table in node.tables("ks", "t") {
+                    drop(node.compact(&table).await);
+                }
+            });
         compacted
             .await
             .map_err(|error| format!("compaction ended as {error:?}"))?;
-        self.0.set_clock_ahead(LAGGARD, 0);
+        self.0.set_clock_ahead(LAGGING_NODE, 0);
         self.compare(0).await?;
         Ok(ROWS - self.each(0, SELECT, All).await?)
     }
@@ -101,13 +104,13 @@ impl Stage {
         self.found(3).await?;
         let create = "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)";
         self.ask(0, create.to_owned(), One).await?;
-        self.each(LAGGARD, INCREMENT, All).await?;
+        self.each(LAGGING_NODE, INCREMENT, All).await?;
         // Only a clean stop keeps the leader's shard id.
-        self.0.stop(LAGGARD).await;
+        self.0.stop(LAGGING_NODE).await;
         self.sleep(MOMENT).await;
         self.each(0, "DELETE FROM ks.n WHERE k = ?", Quorum).await?;
-        self.start(LAGGARD).await?;
-        self.each(LAGGARD, INCREMENT, All).await?;
+        self.start(LAGGING_NODE).await?;
+        self.each(LAGGING_NODE, INCREMENT, All).await?;
         Ok(ROWS
             - self
                 .each(0, "SELECT k, c FROM ks.n WHERE k = ?", All)
@@ -119,9 +122,9 @@ impl Stage {
         self.found(3).await?;
         let stalled = DiskProfile {
             is_stalled: true,
-            ..DiskProfile::CALM
+            ..DiskProfile::HEALTHY
         };
-        self.0.set_disk_profile(LAGGARD, stalled);
+        self.0.set_disk_profile(LAGGING_NODE, stalled);
         self.each(0, INSERT, Quorum).await?;
         self.sleep(2 * REQUEST_TIMEOUT).await;
         let requests = (ROWS..2 * ROWS).flat_map(|key| {

@@ -1,11 +1,12 @@
 //! The delay and loss model of the simulated network.
 
 use crate::rng::Rng;
+use std::fmt;
 use std::time::Duration;
 
 /// The delay, loss and duplication parameters of all links.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Weather {
+#[derive(Clone, Copy, PartialEq)]
+pub struct NetworkProfile {
     /// The mean delay in microseconds. Each message draws its own delay, so messages are reordered.
     pub delay_micros: f64,
     /// The probability that a message has a latency spike.
@@ -18,9 +19,9 @@ pub struct Weather {
     pub duplicate_chance: f64,
 }
 
-impl Weather {
+impl NetworkProfile {
     /// A healthy network.
-    pub const CALM: Self = Self {
+    pub const HEALTHY: Self = Self {
         delay_micros: 300.0,
         spike_chance: 0.0,
         spike_micros_max: 0,
@@ -29,7 +30,7 @@ impl Weather {
     };
 
     /// Returns random parameters for an unreliable network.
-    pub fn stormy(rng: &mut Rng) -> Self {
+    pub fn unreliable(rng: &mut Rng) -> Self {
         let sometimes = |rng: &mut Rng, low, high| {
             if rng.chance(0.4) {
                 0.0
@@ -52,5 +53,18 @@ impl Weather {
             micros += rng.below(self.spike_micros_max) as f64;
         }
         Duration::from_micros(micros as u64)
+    }
+}
+
+/// The trace hash covers this text, so it uses the name of the fault, [`crate::plan::FaultKind::Weather`].
+impl fmt::Debug for NetworkProfile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Weather")
+            .field("delay_micros", &self.delay_micros)
+            .field("spike_chance", &self.spike_chance)
+            .field("spike_micros_max", &self.spike_micros_max)
+            .field("loss_chance", &self.loss_chance)
+            .field("duplicate_chance", &self.duplicate_chance)
+            .finish()
     }
 }

@@ -1,6 +1,6 @@
 //! Injected bugs that modify a request on delivery, so that the peer behaves as if a rule were disabled.
 
-use crate::planted::PlantedBug;
+use crate::bugs::InjectedBug;
 use crate::world::SimWorld;
 use bytes::Bytes;
 use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
@@ -11,8 +11,8 @@ use quorate_types::NowInSeconds;
 use std::time::Duration;
 
 /// Modifies a request for the node `asked`, if `bug` applies to it.
-pub(super) fn forge(
-    bug: PlantedBug,
+pub(super) fn tamper(
+    bug: InjectedBug,
     request: &mut PeerRequest,
     asked: &Node<SimWorld>,
     gc_grace: Duration,
@@ -21,12 +21,12 @@ pub(super) fn forge(
     let now_millis = asked.world().unix_micros() as u64 / 1_000;
     let (now_secs, grace_secs) = ((now_millis / 1_000) as u32, gc_grace.as_secs() as u32);
     match (bug, request) {
-        (PlantedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
-        (_, PeerRequest::Gossip { progress, .. }) if PlantedBug::hides_losses(Some(bug)) => {
+        (InjectedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
+        (_, PeerRequest::Gossip { progress, .. }) if InjectedBug::hides_losses(Some(bug)) => {
             *progress = None;
         }
         (
-            PlantedBug::IgnoreClone,
+            InjectedBug::IgnoreClone,
             PeerRequest::Gossip {
                 message, progress, ..
             },
@@ -41,10 +41,10 @@ pub(super) fn forge(
                 _ => {}
             }
         }
-        (PlantedBug::TrustOwnClock, PeerRequest::Gossip { wall_micros, .. }) => {
+        (InjectedBug::TrustOwnClock, PeerRequest::Gossip { wall_micros, .. }) => {
             *wall_micros = asked.world().unix_micros();
         }
-        (PlantedBug::SkipCounterCatchUp | PlantedBug::KeepShardId, PeerRequest::Read(bytes)) => {
+        (InjectedBug::SkipCounterCatchUp | InjectedBug::KeepShardId, PeerRequest::Read(bytes)) => {
             // Only a counter leader reads one partition without a purge time of its own.
             if let Ok(mut command) = ReadCommand::decode(bytes.clone())
                 && command.purge_before_secs == u32::MAX
@@ -54,24 +54,24 @@ pub(super) fn forge(
                 *bytes = command.encode();
             }
         }
-        (PlantedBug::ServeOldWrites, PeerRequest::Mutate(bytes)) => {
+        (InjectedBug::ServeOldWrites, PeerRequest::Mutate(bytes)) => {
             if let Ok(mutation) = EncodedMutation::decode(bytes.clone()) {
                 *bytes = mutation.planned_under(epoch).bytes().clone();
             }
         }
-        (PlantedBug::ServeOldReads, PeerRequest::Read(bytes) | PeerRequest::ReadDigest(bytes)) => {
+        (InjectedBug::ServeOldReads, PeerRequest::Read(bytes) | PeerRequest::ReadDigest(bytes)) => {
             if let Ok(command) = ReadCommand::decode(bytes.clone()) {
                 let epoch = epoch.max(command.epoch);
                 *bytes = ReadCommand { epoch, ..command }.encode();
             }
         }
-        (PlantedBug::TakeLateRepairs, PeerRequest::Repair { read_at, .. }) => {
+        (InjectedBug::TakeLateRepairs, PeerRequest::Repair { read_at, .. }) => {
             *read_at = NowInSeconds(now_secs);
         }
-        (PlantedBug::TakeLateHints, PeerRequest::Hint { created_millis, .. }) => {
+        (InjectedBug::TakeLateHints, PeerRequest::Hint { created_millis, .. }) => {
             *created_millis = now_millis;
         }
-        (PlantedBug::CleanPointersNow, PeerRequest::Mutate(bytes)) => {
+        (InjectedBug::CleanPointersNow, PeerRequest::Mutate(bytes)) => {
             let metadata = asked.current_metadata();
             if let Ok(mut mutation) = Mutation::decode(bytes.clone())
                 && metadata.views().any(|(view, _)| view.id == mutation.table)
@@ -88,18 +88,18 @@ pub(super) fn forge(
             }
         }
         (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
-            (PlantedBug::ProveWithoutAll, errand @ RangeCommand::Look) => {
+            (InjectedBug::ProveWithoutAll, errand @ RangeCommand::Look) => {
                 *errand = RangeCommand::Note(WatermarkMessage {
                     purge_before_secs: now_secs - grace_secs,
                     age_secs: 0,
                     clock_secs: now_secs,
                 });
             }
-            (PlantedBug::ProveWithoutGrace, RangeCommand::Note(proof)) => {
-                proof.purge_before_secs += grace_secs;
+            (InjectedBug::ProveWithoutGrace, RangeCommand::Note(watermark)) => {
+                watermark.purge_before_secs += grace_secs;
             }
-            (PlantedBug::ProveAtOnce, RangeCommand::Note(proof)) => {
-                proof.age_secs += asked.config().purge_delay.as_secs() as u32;
+            (InjectedBug::ProveAtOnce, RangeCommand::Note(watermark)) => {
+                watermark.age_secs += asked.config().purge_delay.as_secs() as u32;
             }
             _ => {}
         },
