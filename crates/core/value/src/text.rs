@@ -20,7 +20,6 @@ use bytes::Bytes;
 use composite::parse_composite;
 use float::Shortest;
 pub use json::{column_name, parse_json, parse_json_object};
-use std::fmt;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use uuid::Uuid;

@@ -275,8 +275,8 @@ fn gossip_to_proto(message: Message) -> GossipKind {
             cluster,
             digests: digests.into_iter().map(digest_to_proto).collect(),
         }),
-        Message::Ack { owner, deltas } => GossipKind::Ack(proto::GossipAck {
-            owner: owner.into_iter().map(digest_to_proto).collect(),
+        Message::Ack { wanted, deltas } => GossipKind::Ack(proto::GossipAck {
+            wanted: wanted.into_iter().map(digest_to_proto).collect(),
             deltas: deltas.into_iter().map(delta_to_proto).collect(),
         }),
         Message::Ack2 { deltas } => GossipKind::Ack2(proto::GossipAck2 {
@@ -305,8 +305,8 @@ fn gossip_from_proto(kind: GossipKind) -> Result<Message, Malformed> {
                 .collect::<Result<_, _>>()?,
         },
         GossipKind::Ack(ack) => Message::Ack {
-            owner: ack
-                .owner
+            wanted: ack
+                .wanted
                 .iter()
                 .map(digest_from_proto)
                 .collect::<Result<_, _>>()?,

@@ -4,6 +4,7 @@ use crate::message::{Destination, Introduction};
 use crate::secret::Secret;
 use quorate_net::Identity;
 use quorate_types::{Endpoint, HostId};
+use std::time::Duration;
 
 /// Maximum number of data connections to one peer. They count against the peer's connection limit
 /// and this node's file limit.

@@ -19,7 +19,7 @@
 
 use crate::config::{DATA_CONNECTIONS_MAX, PeersConfig};
 use crate::error::CallError;
-use crate::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::message::{
     Answered, Destination, Introduction, MessageHeader, PeerRequest, RequestOwner,
 };
@@ -28,18 +28,14 @@ use crate::proto::internode_client::InternodeClient;
 use crate::secret::{Nonce, Secret, Side, Transcript};
 use crate::{codec, data, introduction, proto, secret};
 use prost::Message;
-use quorate_net::Identity;
 use quorate_types::sync::lock;
-use quorate_types::{Endpoint, Epoch, HostId, WriteTimestamp};
+use quorate_types::{Epoch, HostId, WriteTimestamp};
 use std::collections::{BTreeMap, HashMap};
-use std::error::Error;
-use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 

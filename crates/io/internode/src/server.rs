@@ -187,7 +187,7 @@ impl<H: Handler> Internode for Service<H> {
             }
             None => caller
                 .admit_to(&self.handler)
-                .inspect_err(|refusal| peer.visitor.log_rejection(refusal.message()))?,
+                .inspect_err(|refusal| peer.permit.log_rejection(refusal.message()))?,
         }
         let (handler, stops) = (self.handler.clone(), self.stops.clone());
         let mut requests = request.into_inner();
@@ -198,10 +198,10 @@ impl<H: Handler> Internode for Service<H> {
                 admitted = proved.and_then(|()| caller.admit_to(&handler));
             }
             if let Err(refusal) = admitted {
-                peer.visitor.log_rejection(refusal.message());
+                peer.permit.log_rejection(refusal.message());
                 // An error means that the caller has disconnected.
                 let _ = replies.send(Err(refusal)).await;
-            } else if peer.visitor.establish() {
+            } else if peer.permit.establish() {
                 answer_stream(handler, caller, requests, replies, stops).await;
             }
         });

@@ -6,7 +6,7 @@ use crate::requests::Answer;
 use crate::session::Session;
 use crate::shared::{NativeConfig, Shared};
 use crate::{connection, convert, events};
-use quorate_frame::{Event, ResponseFrame, Version};
+use quorate_frame::{ResponseFrame, Version};
 use quorate_net::{
     ConnectionLimiter, ConnectionPermit, Cores, HandshakeError, Identity, LOGIN_TIMEOUT, part,
     refuse_calls,
@@ -16,7 +16,6 @@ use quorate_types::RequestError;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, mpsc, watch};

@@ -2,7 +2,7 @@
 
 use crate::blob::{blobs_directory, sync_directory};
 use quorate_commitlog::LogConfig;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{fs, io, thread};
 
 pub use quorate_commitlog::{CorruptionPolicy, SyncMode};

@@ -10,10 +10,7 @@ use crate::table::{Table, table_of_family};
 use crate::truncation::empty;
 use crate::truncation_file::Truncation;
 use quorate_engine::EngineError;
-use quorate_types::sync::lock;
-use std::collections::BTreeMap;
 use std::fs;
-use std::sync::Mutex;
 
 /// Marks the tables of the reported files as corrupt, and pauses their compactions.
 pub(crate) fn isolate(state: &State) {

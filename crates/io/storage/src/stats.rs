@@ -6,10 +6,9 @@ use crate::state::State;
 use crate::table::Table;
 use quorate_data::partition;
 use quorate_data::partition::PartitionEstimate;
-use quorate_engine::{EngineError, Latencies, TableStats};
+use quorate_engine::{EngineError, TableStats};
 use quorate_types::TokenRange;
 use rocksdb::properties;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 

@@ -293,12 +293,12 @@ fn list_update(
 }
 
 /// Returns the paths of the existing list elements that equal an element of `discarded`.
-fn discarded_paths(
-    cql_type: &CqlType,
-    discarded: &Bytes,
+fn discarded_paths<'a>(
+    cql_type: &'a CqlType,
+    discarded: &'a Bytes,
     column: ColumnId,
     before: Option<&Row>,
-) -> Result<impl Iterator<Item = Bytes>, RequestError> {
+) -> Result<impl Iterator<Item = Bytes> + use<'a>, RequestError> {
     let discarded = parts(cql_type, discarded).map_err(of_value)?;
     let is_discarded = move |element: &Bytes| {
         let mut discarded = discarded.iter();

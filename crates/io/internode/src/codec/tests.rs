@@ -60,7 +60,7 @@ fn requests() -> Vec<PeerRequest> {
             digests: vec![digest],
         },
         Message::Ack {
-            owner: vec![digest],
+            wanted: vec![digest],
             deltas: vec![delta()],
         },
         Message::Ack2 {

@@ -119,7 +119,7 @@ fn hello(introduction: &Introduction, nonce: &Nonce) -> proto::DataHello {
         address: introduction.address.to_string(),
         cluster_name: introduction.cluster_name.clone(),
         cluster: id(introduction.cluster.0),
-        owner: introduction.host.map(|host| id(host.0)),
+        wanted: introduction.host.map(|host| id(host.0)),
         nonce: nonce.to_vec().into(),
         reply_bytes_max: REPLY_BYTES_MAX as u32,
     }
@@ -127,10 +127,10 @@ fn hello(introduction: &Introduction, nonce: &Nonce) -> proto::DataHello {
 
 fn introduction_of(hello: &proto::DataHello) -> Option<Introduction> {
     let id = |bytes: &[u8]| Uuid::from_slice(bytes).ok();
-    let host = match &hello.owner {
+    let host = match &hello.wanted {
         None => None,
         // An invalid target id is an error. It must not be taken to mean "any node".
-        Some(owner) => Some(HostId(id(owner)?)),
+        Some(wanted) => Some(HostId(id(wanted)?)),
     };
     Some(Introduction {
         from: HostId(id(&hello.from)?),

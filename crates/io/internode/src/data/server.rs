@@ -29,7 +29,7 @@ pub(crate) async fn answer<H: Handler>(
     let certificate = peer.certificate.as_ref();
     let opened = handshake::accept(&mut connection, secret.as_ref(), |caller| {
         handler.admit(caller, certificate)?;
-        let has_room = peer.visitor.establish();
+        let has_room = peer.permit.establish();
         has_room
             .then_some(())
             .ok_or_else(|| "too many nodes are connected".to_owned())
@@ -40,7 +40,7 @@ pub(crate) async fn answer<H: Handler>(
     };
     let (caller, reply_bytes_max) = match opened {
         Ok(Ok(opened)) => opened,
-        Ok(Err(refusal)) => return peer.visitor.log_rejection(refusal),
+        Ok(Err(refusal)) => return peer.permit.log_rejection(refusal),
         Err(error) => return tracing::debug!(%error, "failed to open a data connection"),
     };
     let still_admitted = || handler.admit(&caller, certificate);
