@@ -16,6 +16,7 @@ pub mod memory;
 pub mod mutation;
 pub mod partition;
 pub mod paxos_state;
+mod range_tombstones;
 pub mod read;
 pub mod reconcile;
 pub mod text;

@@ -13,8 +13,10 @@ mod composite;
 mod cql_type;
 mod decimal;
 mod duration;
+mod error;
 mod exponential;
 mod floor;
+mod hex;
 mod name;
 pub mod ordered;
 mod partition_key;
@@ -23,10 +25,11 @@ mod scalar;
 mod strategies;
 pub mod text;
 mod time;
+mod uuid_order;
 mod value;
 mod vint;
 
-pub use aggregate::{Average, Extreme, Gathered, Sum};
+pub use aggregate::{Average, Extreme, Resumable, Sum};
 pub use arithmetic::{ArithmeticError, ArithmeticOp, arithmetic, arithmetic_type, negate};
 pub use cast::{can_cast, cast};
 pub use composite::{
@@ -34,11 +37,12 @@ pub use composite::{
 };
 pub use cql_type::{CqlType, UserType};
 pub use duration::Duration;
+pub use error::InvalidValue;
 pub use exponential::{Exponential, exponential};
 pub use floor::floor;
 pub use name::quoted_name;
 pub use ordered::CorruptKey;
 pub use partition_key::{partition_key, partition_key_components};
-pub use scalar::{InvalidValue, Scalar};
+pub use scalar::Scalar;
 pub use time::year_month_day;
 pub use value::Value;

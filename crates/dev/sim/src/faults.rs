@@ -1,10 +1,10 @@
 //! Injects faults. Their kinds, times and durations are drawn from a separate random stream.
 
 use crate::cluster::Cluster;
-use crate::engine::DiskProfile;
+use crate::disk_profile::DiskProfile;
 use crate::executor::Group;
-use crate::network::{NodeIndex, Weather};
-use crate::plan::FaultKind;
+use crate::network::NetworkProfile;
+use crate::plan::{FaultKind, NodeIndex};
 use crate::rng::Rng;
 use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};
@@ -21,8 +21,8 @@ pub struct Nemesis {
 enum Undo {
     Start(Vec<NodeIndex>),
     Resume(NodeIndex),
-    Mend(Vec<(NodeIndex, NodeIndex)>),
-    Calm,
+    Reconnect(Vec<(NodeIndex, NodeIndex)>),
+    Network,
     Disk(NodeIndex),
     Nothing,
 }
@@ -37,7 +37,7 @@ impl Nemesis {
     }
 
     /// Injects faults, which may overlap, until `heal` is called.
-    pub async fn rage(self) {
+    pub async fn run(self) {
         let plan = self.cluster.plan();
         let mut rng = Rng::stream(plan.seed, "faults", 0);
         let draw = |rng: &mut Rng, mean: Duration| {
@@ -52,7 +52,7 @@ impl Nemesis {
             let Some(kind) = rng.pick(&plan.faults).copied() else {
                 return;
             };
-            let undo = self.begin(kind, &mut rng);
+            let undo = self.inject(kind, &mut rng);
             let mut lasts = draw(&mut rng, plan.fault_duration);
             if kind == FaultKind::StalledDisk {
                 // Long enough to be detected.
@@ -63,13 +63,13 @@ impl Nemesis {
             self.cluster.executor().spawn(Group::WORLD, async move {
                 nemesis.cluster.executor().sleep(lasts).await;
                 if !*lock(&nemesis.stopped) {
-                    nemesis.take_back(undo, moves);
+                    nemesis.revert(undo, moves);
                 }
             });
         }
     }
 
-    fn begin(&self, kind: FaultKind, rng: &mut Rng) -> Undo {
+    fn inject(&self, kind: FaultKind, rng: &mut Rng) -> Undo {
         let cluster = &self.cluster;
         let nodes = cluster.plan().nodes;
         let node = rng.index(nodes);
@@ -105,21 +105,13 @@ impl Nemesis {
             }
             FaultKind::Split => {
                 let left: Vec<bool> = cluster.indices().map(|_| rng.chance(0.5)).collect();
-                let side = |node: NodeIndex| left.get(node).copied();
-                let every = cluster
-                    .indices()
-                    .flat_map(|from| cluster.indices().map(move |to| (from, to)));
-                self.cut(
-                    every
-                        .filter(|(from, to)| side(*from) != side(*to))
-                        .collect(),
-                )
+                self.partition(|node| left.get(node).copied())
             }
             FaultKind::Weather => {
-                let weather = Weather::stormy(rng);
-                cluster.executor().note(format_args!("{weather:?}"));
-                cluster.network().set_weather(weather);
-                Undo::Calm
+                let profile = NetworkProfile::unreliable(rng);
+                cluster.executor().note(format_args!("{profile:?}"));
+                cluster.network().set_profile(profile);
+                Undo::Network
             }
             FaultKind::ClockJump => {
                 let offset = rng.between(0, 180_000) as i64 - 90_000;
@@ -139,8 +131,7 @@ impl Nemesis {
                     slowness,
                     ..cluster.plan().disk
                 };
-                cluster.set_disk_profile(node, profile);
-                Undo::Disk(node)
+                self.degrade_disk(node, profile)
             }
             FaultKind::StalledDisk => {
                 cluster.executor().note(format_args!("n{node} disk stalls"));
@@ -148,21 +139,11 @@ impl Nemesis {
                     is_stalled: true,
                     ..cluster.plan().disk
                 };
-                cluster.set_disk_profile(node, profile);
-                Undo::Disk(node)
+                self.degrade_disk(node, profile)
             }
             FaultKind::IsolateDatacenter => {
-                let is_inside = |other| {
-                    cluster.plan().datacenter_of(other) == cluster.plan().datacenter_of(node)
-                };
-                let every = cluster
-                    .indices()
-                    .flat_map(|from| cluster.indices().map(move |to| (from, to)));
-                self.cut(
-                    every
-                        .filter(|(from, to)| is_inside(*from) != is_inside(*to))
-                        .collect(),
-                )
+                let plan = cluster.plan();
+                self.partition(|other| plan.datacenter_of(other) == plan.datacenter_of(node))
             }
             FaultKind::FullDisk => {
                 cluster
@@ -172,10 +153,27 @@ impl Nemesis {
                     is_full: true,
                     ..cluster.plan().disk
                 };
-                cluster.set_disk_profile(node, profile);
-                Undo::Disk(node)
+                self.degrade_disk(node, profile)
             }
         }
+    }
+
+    /// Cuts every link between two nodes that are on different sides.
+    fn partition<S: PartialEq>(&self, side: impl Fn(NodeIndex) -> S) -> Undo {
+        let cluster = &self.cluster;
+        let links = cluster
+            .indices()
+            .flat_map(|from| cluster.indices().map(move |to| (from, to)));
+        self.cut(
+            links
+                .filter(|(from, to)| side(*from) != side(*to))
+                .collect(),
+        )
+    }
+
+    fn degrade_disk(&self, node: NodeIndex, profile: DiskProfile) -> Undo {
+        self.cluster.set_disk_profile(node, profile);
+        Undo::Disk(node)
     }
 
     fn cut(&self, links: Vec<(NodeIndex, NodeIndex)>) -> Undo {
@@ -183,10 +181,10 @@ impl Nemesis {
         for (from, to) in &links {
             self.cluster.network().cut(*from, *to);
         }
-        Undo::Mend(links)
+        Undo::Reconnect(links)
     }
 
-    fn take_back(&self, undo: Undo, moves: bool) {
+    fn revert(&self, undo: Undo, moves: bool) {
         let cluster = &self.cluster;
         match undo {
             Undo::Start(nodes) => {
@@ -195,13 +193,13 @@ impl Nemesis {
                 }
             }
             Undo::Resume(node) => cluster.resume(node),
-            Undo::Mend(links) => {
+            Undo::Reconnect(links) => {
                 cluster.executor().note(format_args!("mend {links:?}"));
                 for (from, to) in links {
-                    cluster.network().mend(from, to);
+                    cluster.network().reconnect(from, to);
                 }
             }
-            Undo::Calm => cluster.network().set_weather(Weather::CALM),
+            Undo::Network => cluster.network().set_profile(NetworkProfile::HEALTHY),
             Undo::Disk(node) => cluster.set_disk_profile(node, cluster.plan().disk),
             Undo::Nothing => {}
         }
@@ -214,7 +212,7 @@ impl Nemesis {
         cluster.executor().note(format_args!("heal"));
         cluster.network().heal();
         for node in cluster.indices() {
-            cluster.set_disk_profile(node, DiskProfile::CALM);
+            cluster.set_disk_profile(node, DiskProfile::HEALTHY);
             cluster.resume(node);
             cluster.start(node, false);
         }

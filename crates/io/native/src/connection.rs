@@ -23,8 +23,8 @@ use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
 use crate::outgoing::Outgoing;
 use crate::requests::{Answer, RequestContext};
-use crate::server::Shared;
 use crate::session::Session;
+use crate::shared::Shared;
 use crate::{convert, operation, receipt};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -36,7 +36,7 @@ use quorate_frame::{
 use quorate_net::{
     ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, Sending, send,
 };
-use quorate_request::{Frontend, Held, Pace, SLOW_AFTER, SLOW_BYTES};
+use quorate_request::{Frontend, Pace, Reservation, SLOW_AFTER, SLOW_BYTES};
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -79,12 +79,11 @@ pub(crate) async fn run<F: Frontend>(
     mut reader: impl AsyncRead + Unpin,
     mut writer: impl AsyncWrite + Unpin,
     session: Session,
-    visitor: ConnectionPermit,
+    permit: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) -> io::Result<()> {
-    let mut connection = Connection::new(Arc::new(session), visitor.clone(), Arc::clone(shared));
-    let known: Weak<Session> = Arc::downgrade(&connection.session);
-    shared.frontend.track_connection(known);
+    let mut connection = Connection::new(Arc::new(session), permit.clone(), Arc::clone(shared));
+    connection.track();
     let mut events = shared.events.subscribe();
     let mut stops = shared.stops.clone();
     let mut stops_later = stops.clone();
@@ -98,36 +97,16 @@ pub(crate) async fn run<F: Frontend>(
     });
     let mut executor = Executor::new();
     let mut arrived = VecDeque::new();
-    let handshake = tokio::time::sleep(LOGIN_TIMEOUT);
-    let mut deadline = pin!(handshake);
+    let mut deadline = pin!(tokio::time::sleep(LOGIN_TIMEOUT));
     let mut sending = Sending::default();
     let outcome: io::Result<()> = async {
         loop {
             let was_ready = connection.phase == Phase::Ready;
             // Release the memory of the bytes that were sent.
             connection.outgoing.count();
-            if connection.has_due(executor.len()) {
-                arrived.extend(connection.take_next(executor.len()));
-            }
-            for _ in 0..READS_MAX {
-                while connection.may_begin(executor.len() + arrived.len())
-                    && let Some(request) = connection.take_next(executor.len() + arrived.len())
-                {
-                    arrived.push_back(request);
-                }
-                let is_late = connection.throws_on_overload && connection.incoming.may_have_more;
-                if !is_late || !connection.may_begin(executor.len() + arrived.len()) {
-                    break;
-                }
-                connection.incoming.reserve(false);
-                let reading = reader.read_buf(&mut connection.incoming.received);
-                match reading.now_or_never() {
-                    // End of file is detected again by the read below.
-                    None | Some(Ok(0)) => break,
-                    Some(received) => connection.note_received(received?),
-                }
-            }
-            let sleeping = || visitor.idle_runtimes();
+            let (running, take_next) = (executor.len(), Connection::take_next);
+connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
+            let sleeping = || permit.idle_runtimes();
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
             })?;
@@ -140,11 +119,7 @@ pub(crate) async fn run<F: Frontend>(
             let owes = sending.owes(&connection.outgoing.ready);
             let is_decompressing = connection.decompressor.is_busy();
             let is_idle = executor.is_empty() && !is_decompressing;
-            let is_over = connection.phase == Phase::Closing && is_idle;
-            if is_over && !owes {
-                break;
-            }
-            if connection.is_slow_consumer() {
+            if (connection.phase == Phase::Closing && is_idle && !owes) || connection.is_slow_consumer() {
                 break;
             }
             let has_large_backlog = owes && !connection.pace.share().is_within_free_allowance();
@@ -222,7 +197,7 @@ struct Completed {
 struct Connection<F> {
     shared: Arc<Shared<F>>,
     session: Arc<Session>,
-    visitor: ConnectionPermit,
+    permit: ConnectionPermit,
     /// Held while the password is being checked.
     password_check: Option<PasswordCheck>,
     /// Tracks the memory of requests and unsent responses, and limits how many more may start.
@@ -257,12 +232,12 @@ struct Connection<F> {
 }
 
 impl<F: Frontend> Connection<F> {
-    fn new(session: Arc<Session>, visitor: ConnectionPermit, shared: Arc<Shared<F>>) -> Self {
+    fn new(session: Arc<Session>, permit: ConnectionPermit, shared: Arc<Shared<F>>) -> Self {
         let share = shared.memory.share();
         Self {
             shared,
             session,
-            visitor,
+            permit,
             password_check: None,
             postponed: VecDeque::new(),
             decompressor: Decompressor::default(),
@@ -283,6 +258,46 @@ impl<F: Frontend> Connection<F> {
         }
     }
 
+    /// Registers the session with the frontend, which lists the connected clients.
+    fn track(&self) {
+        let session: Weak<Session> = Arc::downgrade(&self.session);
+        self.shared.frontend.track_connection(session);
+    }
+
+    /// Moves the requests that may start to `arrived`, while `running` others are in progress. Never
+    /// waits for the socket. `take_next` is [`Self::take_next`], whose result type cannot be named.
+    #[inline]
+    fn take_requests<R>(
+        &mut self,
+        reader: &mut (impl AsyncRead + Unpin),
+        running: usize,
+        arrived: &mut VecDeque<R>,
+        take_next: impl Fn(&mut Self, usize) -> Option<R>,
+    ) -> io::Result<()> {
+        if self.has_due(running) {
+            arrived.extend(take_next(self, running));
+        }
+        for _ in 0..READS_MAX {
+            while self.may_begin(running + arrived.len())
+                && let Some(request) = take_next(self, running + arrived.len())
+            {
+                arrived.push_back(request);
+            }
+            let is_late = self.throws_on_overload && self.incoming.may_have_more;
+            if !is_late || !self.may_begin(running + arrived.len()) {
+                break;
+            }
+            self.incoming.reserve(false);
+            let reading = reader.read_buf(&mut self.incoming.received);
+            match reading.now_or_never() {
+                // End of file is detected again by the read below.
+                None | Some(Ok(0)) => break,
+                Some(received) => self.note_received(received?),
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether another request may start (**NC3**), and so whether the socket should be
     /// read.
     fn may_begin(&self, in_flight: usize) -> bool {
@@ -292,9 +307,9 @@ impl<F: Frontend> Connection<F> {
         if self.phase != Phase::Ready {
             return self.phase != Phase::Closing && self.outgoing.waiting() < PENDING_BYTES_MAX;
         }
-        let has_room = || in_flight < IN_FLIGHT_MAX && self.pace.has_capacity_beside(in_flight);
+        let has_capacity = || in_flight < IN_FLIGHT_MAX && self.pace.has_capacity_beside(in_flight);
         self.outgoing.waiting() <= self.pace.share().bytes_max()
-            && (self.throws_on_overload || has_room())
+            && (self.throws_on_overload || has_capacity())
     }
 
     /// Returns whether a request must start without waiting for memory (**NC1**).
@@ -308,7 +323,7 @@ impl<F: Frontend> Connection<F> {
     /// Returns whether the connection may be closed for inactivity: always if it is pending,
     /// otherwise only if the node is waiting for nothing but the client's next request.
     fn may_time_out(&self, owes: bool) -> bool {
-        !self.visitor.is_established() || (!owes && self.may_begin(0))
+        !self.permit.is_established() || (!owes && self.may_begin(0))
     }
 
     /// Returns whether this client reads so slowly that its unsent responses deprive other
@@ -347,9 +362,9 @@ impl<F: Frontend> Connection<F> {
         let held = answer.take_held();
         self.pace.note(held.bytes());
         let share = self.pace.share();
-        let has_room = share.used() <= share.bytes_max();
+        let has_capacity = share.used() <= share.bytes_max();
         // Only reads hold memory for their results, and a read is safe to run again.
-        if held.bytes() > 0 && !has_room && self.outgoing.waiting() > 0 {
+        if held.bytes() > 0 && !has_capacity && self.outgoing.waiting() > 0 {
             let (header, body) = frame;
             // The body is already allocated, as a slice of the receive buffer.
             let mut held = share.nothing();
@@ -470,7 +485,7 @@ impl<F: Frontend> Connection<F> {
             }
             (Phase::Authenticating, Request::AuthResponse(_)) => {
                 self.phase = Phase::LoggingIn;
-                self.password_check = Some(self.visitor.proves());
+                self.password_check = Some(self.permit.proves());
                 return self.begin(version, frame, received, held);
             }
             (Phase::Authenticating | Phase::LoggingIn, other) => {
@@ -519,7 +534,7 @@ impl<F: Frontend> Connection<F> {
         version: Version,
         frame: RequestFrame,
         received: (Header, Bytes),
-        held: Held,
+        held: Reservation,
     ) -> Option<impl Future<Output = Completed> + use<F>> {
         let stream = received.0.stream;
         let is_alone = self.pace.share().used() <= held.bytes();
@@ -612,7 +627,7 @@ impl<F: Frontend> Connection<F> {
 
     /// Marks the connection as established, or rejects it if the connection limit is reached.
     fn become_ready(&mut self) {
-        if self.visitor.establish() {
+        if self.permit.establish() {
             self.incoming.allow(self.shared.config.frame_bytes_max);
             self.phase = Phase::Ready;
         } else {
@@ -639,7 +654,8 @@ impl<F: Frontend> Connection<F> {
 
     fn answer(&mut self, stream: i16, response: Response) {
         let frame = ResponseFrame::new(stream, response);
-        self.outgoing.push(&Answer::Frame(frame), Held::default());
+        self.outgoing
+            .push(&Answer::Frame(frame), Reservation::default());
     }
 
     fn refuse(&mut self, stream: i16, error: &RequestError) {

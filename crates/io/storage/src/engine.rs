@@ -4,10 +4,11 @@
 //! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
 use crate::apply::{
-    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, mark_clean,
-    run_on_writer,
+    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, run_on_writer,
 };
 use crate::clear::{clear, compact_soon, drop_files};
+use crate::counts::SAMPLE_PERIOD;
+use crate::dirty::mark_clean;
 use crate::hints::Hints;
 use crate::index::spawn_indexer;
 use crate::open::{OpenReport, Opened, open_files};
@@ -16,7 +17,7 @@ use crate::rocks::changeable_options;
 use crate::signal::Signal;
 use crate::space::{check_space_for_schema_change, spawn_watcher};
 use crate::state::State;
-use crate::stats::{Figures, SAMPLE_PERIOD, engine_stats, estimate_partitions, table_stats};
+use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{Counts, EngineConfig, Space, corruption, error, index, sweep};
@@ -240,7 +241,7 @@ impl DiskEngine {
     }
 
     /// Returns the statistics of the whole engine.
-    pub fn figures(&self) -> Figures {
+    pub fn stats(&self) -> EngineStats {
         engine_stats(&self.inner.state)
     }
 
@@ -328,12 +329,12 @@ impl Engine for DiskEngine {
         answered(answer)
     }
 
-    fn room(&self) -> DiskAdmission {
+    fn disk_admission(&self) -> DiskAdmission {
         let health = &self.inner.state.health;
         if health.disk_full.load(Relaxed) {
             DiskAdmission::Nothing
         } else {
-            health.room()
+            health.disk_admission()
         }
     }
 
@@ -503,8 +504,8 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         // Allowed on a nearly full disk, because old hints are rewritten so that their files can be deleted. The node
         // stores no new hints in that state.
-        let has_room = self.room().check(DiskAdmission::Deletions);
-        let stored = has_room.map(|()| self.inner.hints.store(target, &hint));
+        let admitted = self.disk_admission().check(DiskAdmission::Deletions);
+        let stored = admitted.map(|()| self.inner.hints.store(target, &hint));
         async move { stored?.await }
     }
 

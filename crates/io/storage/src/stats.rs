@@ -6,33 +6,11 @@ use crate::state::State;
 use crate::table::Table;
 use quorate_data::partition;
 use quorate_data::partition::PartitionEstimate;
-use quorate_engine::{EngineError, Latencies, TableStats};
+use quorate_engine::{EngineError, TableStats};
 use quorate_types::TokenRange;
 use rocksdb::properties;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-
-/// One in this many reads and writes is timed, because reading the clock for all is too expensive. It is prime so that
-/// it does not align with periodic request patterns.
-pub(crate) const SAMPLE_PERIOD: u64 = 31;
-
-/// The engine's counters since it was opened.
-#[derive(Debug, Default)]
-pub struct Counts {
-    /// The latency of sampled reads.
-    pub reads: Latencies,
-    /// The latency of sampled writes, including the wait for the commit log.
-    pub writes: Latencies,
-    /// The latency of commit log syncs.
-    pub syncs: Latencies,
-    /// The number of short reads that were served from memory, estimated from the sample.
-    pub cache_hits: AtomicU64,
-    /// The number of short reads that had to move to a read thread.
-    pub cache_misses: AtomicU64,
-    /// The time for which RocksDB has slowed or stopped writes, in milliseconds.
-    pub stalled_millis: AtomicU64,
-}
 
 /// Adds `since`, the time since the last check, to the stall time if RocksDB is stalling writes now.
 pub(crate) fn note_stall(state: &State, since: Duration) {
@@ -45,7 +23,7 @@ pub(crate) fn note_stall(state: &State, since: Duration) {
 
 /// Statistics of the whole engine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct EngineStats {
     /// Bytes of the commit log's files.
     pub log_bytes: u64,
     /// The memory used by the block cache, in bytes.
@@ -58,11 +36,11 @@ pub struct Figures {
     pub compaction_pending_bytes: u64,
 }
 
-pub(crate) fn engine_stats(state: &State) -> Figures {
-    let mut stats = Figures {
+pub(crate) fn engine_stats(state: &State) -> EngineStats {
+    let mut stats = EngineStats {
         log_bytes: state.log.bytes.load(Relaxed),
         cache_bytes: state.shared.cache_bytes() as u64,
-        ..Figures::default()
+        ..EngineStats::default()
     };
     let level0 = properties::num_files_at_level(0);
     for table in state.all_tables() {

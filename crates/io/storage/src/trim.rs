@@ -6,7 +6,7 @@
 use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
 use crate::error;
 use crate::signal::Signal;
-use crate::state::State;
+use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::table::CLEAN;
 use quorate_commitlog::{LogPosition, LogWriter};
 use quorate_engine::{DiskAdmission, EngineError};
@@ -24,8 +24,6 @@ const PERIOD: Duration = if cfg!(test) {
 } else {
     Duration::from_secs(10)
 };
-/// The interval between attempts to resume RocksDB.
-pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 
 /// Starts the thread.
 pub(crate) fn spawn_trimmer(
@@ -51,20 +49,13 @@ pub(crate) fn spawn_trimmer(
         .spawn(run)
 }
 
-pub(crate) fn resume_after_full_disk(state: &State) {
-    if state.health.disk_full.load(Relaxed) && state.db.resume().is_ok() {
-        state.health.disk_full.store(false, Relaxed);
-        tracing::info!("memtables can be flushed again");
-    }
-}
-
 /// Deletes obsolete segments. If the log still exceeds its limit, flushes the tables that need the oldest segments and
 /// tries again.
 pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
     discard(state, writer)?;
     let cap = state.config.log.bytes_max;
     let bytes = state.log.bytes.load(Relaxed);
-    if bytes <= cap || state.health.room() == DiskAdmission::Nothing {
+    if bytes <= cap || state.health.disk_admission() == DiskAdmission::Nothing {
         return Ok(());
     }
     // Trim to three quarters of the limit, so that not every new segment causes small flushes.

@@ -130,7 +130,7 @@ impl From<CommitError> for RequestError {
 #[derive(Debug)]
 pub(crate) struct MetadataLog {
     state: Mutex<LogState>,
-    /// Held while this node proposes a change. Two local proposals would only preempt each other.
+    /// Reservation while this node proposes a change. Two local proposals would only preempt each other.
     proposer_lock: Mutex<()>,
     /// The largest epoch observed. `fetching` is set while a task catches up with it.
     heard: AtomicU64,

@@ -397,7 +397,7 @@ impl<W: World> Handler for PeerHandler<W> {
         self.current_metadata().cluster_id
     }
 
-    fn standing(&self) -> MessageHeader {
+    fn header(&self) -> MessageHeader {
         NodeContext::message_header(self)
     }
 }
@@ -451,7 +451,7 @@ mod tests {
     fn the_future_of_a_peer_request_stays_small() {
         with_nodes(1, async |cluster| {
             let node = cluster.node(1);
-            let header = Handler::standing(&node);
+            let header = Handler::header(&node);
             let request = PeerRequest::MetadataSnapshot;
             let answer = node.handle(node.me(), header, Duration::ZERO, request);
             assert!(size_of_val(&answer) < 1_500, "{}", size_of_val(&answer));

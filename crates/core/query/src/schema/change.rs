@@ -4,19 +4,18 @@
 //! missing or duplicate primary keys, and ids of system tables. Everything else is validated when the
 //! transformation is applied, against the metadata at that time.
 
+use super::options::{check_id, properties};
 use super::{index, mask, routines, view};
-use crate::error::{invalid, unsupported};
+use crate::error::{invalid, refused, unsupported};
 use crate::function::{Runner, Sandbox};
 use crate::names::Names;
 use quorate_cluster::{
-    Column, ColumnDefinition, Property, Refused, Resource, Routine, RoutineKind, SchemaChange,
-    TableChange, TableDefinition, TableSchema, Transformation, TypeChange, ViewChange,
-    keyspace_properties,
+    Column, ColumnDefinition, Property, Resource, Routine, RoutineKind, SchemaChange, TableChange,
+    TableDefinition, TableSchema, Transformation, TypeChange, ViewChange, keyspace_properties,
 };
 use quorate_cql::ast;
 use quorate_cql::ast::{
-    AlterTableOperation, AlterTypeOperation, Direction, LiteralKind, PropertyValue, QualifiedName,
-    SchemaStatement,
+    AlterTableOperation, AlterTypeOperation, Direction, QualifiedName, SchemaStatement,
 };
 use quorate_types::{Permission, RequestError, TableId};
 use std::collections::BTreeMap;
@@ -97,20 +96,6 @@ impl SchemaPlan {
     }
 }
 
-/// Converts a rejected metadata transformation into a client error.
-pub fn refused(refused: Refused) -> RequestError {
-    match refused {
-        Refused::AlreadyExists { keyspace, table } => {
-            RequestError::AlreadyExists { keyspace, table }
-        }
-        Refused::Config(message) => RequestError::Config(message),
-        Refused::Syntax(message) => RequestError::Syntax(message),
-        Refused::Unauthorized(message) => RequestError::Unauthorized(message),
-        Refused::SyntaxUnknownProperty(_) => RequestError::Syntax(refused.to_string()),
-        Refused::Invalid(message) | Refused::Node(message) => RequestError::Invalid(message),
-    }
-}
-
 /// Plans a schema statement.
 pub(crate) fn compile(
     statement: &SchemaStatement,
@@ -125,32 +110,8 @@ pub(crate) fn compile(
 fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
     let keyspace_of = |name: &QualifiedName| names.keyspace(name).map(str::to_owned);
     Ok(match statement {
-        SchemaStatement::CreateKeyspace(create) => {
-            let read = keyspace_properties(&properties(&create.properties)).map_err(refused)?;
-            of_keyspace(
-                &create.name,
-                Permission::Create,
-                SchemaChange::CreateKeyspace {
-                    name: create.name.clone(),
-                    replication: read.replication,
-                    durable_writes: read.durable_writes.unwrap_or(true),
-                    if_not_exists: create.if_not_exists,
-                },
-            )
-        }
-        SchemaStatement::AlterKeyspace(alter) => {
-            let read = keyspace_properties(&properties(&alter.properties)).map_err(refused)?;
-            of_keyspace(
-                &alter.name,
-                Permission::Alter,
-                SchemaChange::AlterKeyspace {
-                    name: alter.name.clone(),
-                    replication: read.replication,
-                    durable_writes: read.durable_writes,
-                    if_exists: alter.if_exists,
-                },
-            )
-        }
+        SchemaStatement::CreateKeyspace(create) => create_keyspace(create)?,
+        SchemaStatement::AlterKeyspace(alter) => alter_keyspace(alter)?,
         SchemaStatement::DropKeyspace(drop) => of_keyspace(
             &drop.name,
             Permission::Drop,
@@ -200,31 +161,8 @@ fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, Re
         SchemaStatement::DropAggregate(drop) => {
             of_routine(routines::drop_routine(RoutineKind::Aggregate, drop, names)?)
         }
-        SchemaStatement::CreateType(create) => {
-            let keyspace = keyspace_of(&create.name)?;
-            let fields = create.fields.iter().map(|(field, type_name)| {
-                let cql_type = names.cql_type(type_name, &keyspace)?;
-                Ok((field.clone(), cql_type))
-            });
-            let template = SchemaChange::CreateType {
-                keyspace: keyspace.clone(),
-                name: create.name.name.clone(),
-                fields: fields.collect::<Result<_, RequestError>>()?,
-                if_not_exists: create.if_not_exists,
-            };
-            of_type(keyspace, Permission::Create, template)
-        }
-        SchemaStatement::AlterType(alter) => {
-            let keyspace = keyspace_of(&alter.name)?;
-            let change = type_change(&alter.operation, &keyspace, names)?;
-            let template = SchemaChange::AlterType {
-                keyspace: keyspace.clone(),
-                name: alter.name.name.clone(),
-                change,
-                if_exists: alter.if_exists,
-            };
-            of_type(keyspace, Permission::Alter, template)
-        }
+        SchemaStatement::CreateType(create) => create_type(create, names)?,
+        SchemaStatement::AlterType(alter) => alter_type(alter, names)?,
         SchemaStatement::DropType(drop) => {
             let keyspace = keyspace_of(&drop.name)?;
             let template = SchemaChange::DropType {
@@ -243,6 +181,61 @@ fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, Re
             return Err(unsupported("statement", statement.name()));
         }
     })
+}
+
+fn create_keyspace(create: &ast::CreateKeyspace) -> Result<SchemaPlan, RequestError> {
+    let read = keyspace_properties(&properties(&create.properties)).map_err(refused)?;
+    Ok(of_keyspace(
+        &create.name,
+        Permission::Create,
+        SchemaChange::CreateKeyspace {
+            name: create.name.clone(),
+            replication: read.replication,
+            durable_writes: read.durable_writes.unwrap_or(true),
+            if_not_exists: create.if_not_exists,
+        },
+    ))
+}
+
+fn alter_keyspace(alter: &ast::AlterKeyspace) -> Result<SchemaPlan, RequestError> {
+    let read = keyspace_properties(&properties(&alter.properties)).map_err(refused)?;
+    Ok(of_keyspace(
+        &alter.name,
+        Permission::Alter,
+        SchemaChange::AlterKeyspace {
+            name: alter.name.clone(),
+            replication: read.replication,
+            durable_writes: read.durable_writes,
+            if_exists: alter.if_exists,
+        },
+    ))
+}
+
+fn create_type(create: &ast::CreateType, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
+    let keyspace = names.keyspace(&create.name)?.to_owned();
+    let fields = create.fields.iter().map(|(field, type_name)| {
+        let cql_type = names.cql_type(type_name, &keyspace)?;
+        Ok((field.clone(), cql_type))
+    });
+    let template = SchemaChange::CreateType {
+        keyspace: keyspace.clone(),
+        name: create.name.name.clone(),
+        fields: fields.collect::<Result<_, RequestError>>()?,
+        if_not_exists: create.if_not_exists,
+    };
+    Ok(of_type(keyspace, Permission::Create, template))
+}
+
+fn alter_type(alter: &ast::AlterType, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
+    let keyspace = names.keyspace(&alter.name)?.to_owned();
+    let change = type_change(&alter.operation, &keyspace, names)?;
+    let template = SchemaChange::AlterType {
+        keyspace: keyspace.clone(),
+        name: alter.name.name.clone(),
+        change,
+        if_exists: alter.if_exists,
+    };
+    Ok(of_type(keyspace, Permission::Alter, template))
 }
 
 /// Index statements require ALTER permission on the table.
@@ -427,18 +420,6 @@ fn copied(
     })
 }
 
-/// Rejects the id of a system table. Conflicts with user tables are detected when the transformation is
-/// applied.
-pub(super) fn check_id(id: TableId) -> Result<(), RequestError> {
-    match quorate_system::table_by_id(id) {
-        None => Ok(()),
-        Some(other) => Err(invalid(format!(
-            "Table id {id} belongs to table {}",
-            other.full_name()
-        ))),
-    }
-}
-
 fn column_definition(
     column: &ast::ColumnDefinition,
     keyspace: &str,
@@ -530,23 +511,4 @@ fn alter_table(
         has_timestamp,
         ..of_table(keyspace, &alter.name, Permission::Alter, template)
     })
-}
-
-pub(super) fn properties(written: &ast::Properties) -> BTreeMap<String, Property> {
-    let property = |value: &PropertyValue| match value {
-        PropertyValue::Literal(literal) if literal.kind == LiteralKind::String => {
-            Property::quoted(&literal.text)
-        }
-        PropertyValue::Literal(literal) => Property::bare(&literal.text),
-        PropertyValue::Map(entries) => Property::Map(
-            entries
-                .iter()
-                .map(|(key, value)| (key.text.clone(), value.text.clone()))
-                .collect(),
-        ),
-    };
-    written
-        .iter()
-        .map(|(name, value)| (name.to_lowercase(), property(value)))
-        .collect()
 }

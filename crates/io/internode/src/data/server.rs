@@ -2,10 +2,10 @@
 //! concurrently.
 
 use super::{UNSENT_BYTES_MAX, frame, handshake};
+use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX};
 use crate::message::{Handler, PeerReply};
-use crate::peers::MESSAGE_BYTES_MAX;
 use crate::secret::Secret;
-use crate::server::{IN_FLIGHT_MAX, Shutdown};
+use crate::shutdown::Shutdown;
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -29,7 +29,7 @@ pub(crate) async fn answer<H: Handler>(
     let certificate = peer.certificate.as_ref();
     let opened = handshake::accept(&mut connection, secret.as_ref(), |caller| {
         handler.admit(caller, certificate)?;
-        let has_room = peer.visitor.establish();
+        let has_room = peer.permit.establish();
         has_room
             .then_some(())
             .ok_or_else(|| "too many nodes are connected".to_owned())
@@ -40,7 +40,7 @@ pub(crate) async fn answer<H: Handler>(
     };
     let (caller, reply_bytes_max) = match opened {
         Ok(Ok(opened)) => opened,
-        Ok(Err(refusal)) => return peer.visitor.log_rejection(refusal),
+        Ok(Err(refusal)) => return peer.permit.log_rejection(refusal),
         Err(error) => return tracing::debug!(%error, "failed to open a data connection"),
     };
     let still_admitted = || handler.admit(&caller, certificate);
@@ -76,9 +76,9 @@ async fn serve<H: Handler>(
         tokio::select! {
             biased;
             Some(answered) = in_flight.next(), if ready.len() < UNSENT_BYTES_MAX => {
-                let standing = handler.standing();
+                let header = handler.header();
                 let put = |(id, reply): (u64, PeerReply), ready: &mut BytesMut| {
-                    frame::put_reply(id, standing, &reply, reply_bytes_max, ready);
+                    frame::put_reply(id, header, &reply, reply_bytes_max, ready);
                 };
                 put(answered, &mut ready);
                 let mut count = 1;
@@ -111,8 +111,8 @@ async fn serve<H: Handler>(
                 while let Some(frame) = frame::take(&mut received, MESSAGE_BYTES_MAX).map_err(io::Error::other)? {
                     let decoded = frame::read_request(frame).map_err(io::Error::other)?;
                     in_flight.push(async move {
-                        let (standing, timeout) = (decoded.standing, decoded.timeout);
-                        let reply = handler.handle(from, standing, timeout, decoded.request);
+                        let (header, timeout) = (decoded.header, decoded.timeout);
+                        let reply = handler.handle(from, header, timeout, decoded.request);
                         (decoded.id, reply.await)
                     });
                 }

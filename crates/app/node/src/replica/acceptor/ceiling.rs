@@ -31,7 +31,7 @@ pub(super) struct Ceiling {
     /// The durable bound in microseconds since 1970.
     known: AtomicU64,
     at_start: u64,
-    /// Held while the blob is written.
+    /// Reservation while the blob is written.
     write_lock: tokio::sync::Mutex<()>,
 }
 

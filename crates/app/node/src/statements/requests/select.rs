@@ -11,7 +11,7 @@ use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::ReadCommand;
 use quorate_data::memory::MemoryTable;
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
-use quorate_request::{Held, Outcome, Response, Share};
+use quorate_request::{Outcome, Reservation, Response, Share};
 use quorate_types::RequestError;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl<W: World> Executor<W> {
                 break;
             }
             let mut replies = Vec::with_capacity(reads.len());
-            let mut arrived = SmallVec::<[Held; 1]>::new();
+            let mut arrived = SmallVec::<[Reservation; 1]>::new();
             for outcome in reads {
                 let (reply, part, held) = outcome?;
                 replies.push(reply);
@@ -200,7 +200,7 @@ fn read_request(
 
 /// Returns an empty reservation in the memory share of the request's connection.
 #[inline]
-fn empty_reservation(request: &Request<'_>) -> Held {
+fn empty_reservation(request: &Request<'_>) -> Reservation {
     let share = request.options.share.as_ref();
     share.map(Share::nothing).unwrap_or_default()
 }
@@ -216,7 +216,7 @@ fn page_time_max(execution: &SelectExecution, timeout: Duration) -> Duration {
 }
 
 #[inline]
-fn response(mut rows: ResultSet, receipt: Option<Receipt>, held: Held) -> Response {
+fn response(mut rows: ResultSet, receipt: Option<Receipt>, held: Reservation) -> Response {
     Response {
         warnings: std::mem::take(&mut rows.warnings),
         outcome: Outcome::Rows(rows),
