@@ -33,12 +33,12 @@ async fn request_metadata_snapshot(
         host: None,
         cluster: ClusterId::NONE,
     };
-    let standing = MessageHeader {
+    let header = MessageHeader {
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };
     let timeout = Duration::from_secs(10);
-    let asked = peers.call(&to, standing, timeout, PeerRequest::MetadataSnapshot);
+    let asked = peers.call(&to, header, timeout, PeerRequest::MetadataSnapshot);
     Ok(asked.await.map(|answer| answer.reply))
 }
 

@@ -66,7 +66,7 @@ pub(crate) enum Cause {
 }
 
 /// A failure to record that recovery is complete.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FenceError {
     #[error(transparent)]
     Blob(#[from] BlobError),

@@ -130,7 +130,7 @@ impl From<CommitError> for RequestError {
 #[derive(Debug)]
 pub(crate) struct MetadataLog {
     state: Mutex<LogState>,
-    /// Reservation while this node proposes a change. Two local proposals would only preempt each other.
+    /// Held while this node proposes a change. Two local proposals would only preempt each other.
     proposer_lock: Mutex<()>,
     /// The largest epoch observed. `fetching` is set while a task catches up with it.
     heard: AtomicU64,
@@ -267,11 +267,16 @@ fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), 
     Ok((next, change, entry.id))
 }
 
+/// The error of a [`MetadataListener`], whose concrete type belongs to a higher layer.
+pub(crate) type ListenerError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Prepares local data for new metadata.
 pub(crate) trait MetadataListener: Send + Sync {
-    /// Called before `metadata` becomes visible to requests, and again until it succeeds. The error is text
-    /// for the log, because its type belongs to a higher layer.
-    fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>>;
+    /// Called before `metadata` becomes visible to requests, and again until it succeeds.
+    fn before_publish<'a>(
+        &'a self,
+        metadata: &'a Metadata,
+    ) -> BoxFuture<'a, Result<(), ListenerError>>;
 }
 
 impl<W: World> EpochListener for MetadataServiceInner<W> {
@@ -635,7 +640,7 @@ impl<W: World> MetadataService<W> {
         }
         while let Err(why) = self.inner().listener.before_publish(&metadata).await {
             tracing::error!(
-                why,
+                why = why.to_string(),
                 "failed to clear old data from the ranges that this node gains; will retry"
             );
             self.world().sleep(ENGINE_RETRY_PAUSE).await;

@@ -3,7 +3,7 @@
 use super::LocalReplica;
 use super::storage_error::StorageError;
 use crate::World;
-use crate::membership::metadata_log::MetadataListener;
+use crate::membership::metadata_log::{ListenerError, MetadataListener};
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use futures_util::future::{BoxFuture, try_join_all};
@@ -51,11 +51,7 @@ impl<W: World> LocalReplica<W> {
         let known = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
-            self.inner()
-                .acceptor
-                .ranges_have_moved(self)
-                .await
-                .map_err(|error| error.to_string())?;
+            self.inner().acceptor.ranges_have_moved(self).await?;
         }
         let Some(movement) = &metadata.movement else {
             return Ok(());
@@ -94,10 +90,10 @@ impl<W: World> LocalReplica<W> {
 }
 
 impl<W: World> MetadataListener for LocalReplica<W> {
-    fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(
-            self.clear_gained(metadata)
-                .map_err(|error| error.to_string()),
-        )
+    fn before_publish<'a>(
+        &'a self,
+        metadata: &'a Metadata,
+    ) -> BoxFuture<'a, Result<(), ListenerError>> {
+        Box::pin(self.clear_gained(metadata).map_err(ListenerError::from))
     }
 }

@@ -6,7 +6,7 @@ use crate::context::world::BlobError;
 use quorate_engine::EngineError;
 
 /// A failure to read or change the local state of a range.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StorageError {
     /// A small file could not be read or replaced.
     #[error(transparent)]

@@ -15,7 +15,7 @@ const AHEAD_MICROS: u64 = 2_000_000;
 const LEFT_MICROS_MIN: u64 = 1_000_000;
 
 /// A failure to read or write the upper bound on promised ballots.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CeilingError {
     /// The file cannot be read or written.
     #[error(transparent)]
@@ -31,7 +31,7 @@ pub(super) struct Ceiling {
     /// The durable bound in microseconds since 1970.
     known: AtomicU64,
     at_start: u64,
-    /// Reservation while the blob is written.
+    /// Held while the blob is written.
     write_lock: tokio::sync::Mutex<()>,
 }
 
