@@ -28,7 +28,7 @@ const MUTATION_BYTES: usize = 300;
 const TIME: Duration = Duration::from_millis(1_500);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CLUSTER: &str = "bench";
-const STANDING: MessageHeader = MessageHeader {
+const HEADER: MessageHeader = MessageHeader {
     epoch: Epoch(7),
     clock: WriteTimestamp::MIN,
 };
@@ -121,7 +121,7 @@ impl Handler for Acknowledging {
     }
 
     fn header(&self) -> MessageHeader {
-        STANDING
+        HEADER
     }
 }
 
@@ -159,7 +159,7 @@ async fn stream_call(mutation: Bytes) -> anyhow::Result<Call> {
     });
     Ok(Box::new(move || {
         let request = PeerRequest::Mutate(mutation.clone());
-        let answered = peers.call(&to, STANDING, TIMEOUT, request);
+        let answered = peers.call(&to, HEADER, TIMEOUT, request);
         answered.map(|answer| Ok(answer.map(drop)?)).boxed()
     }))
 }

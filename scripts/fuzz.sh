@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fuzzes what reads bytes from strangers: each target of tests/fuzz for some time, guided
+# Fuzzes the parsers of untrusted input: each target of tests/fuzz for some time, guided
 # by which code an input reaches, beginning with the corpus that is committed there.
 #
 #   scripts/fuzz.sh [seconds]       each target for so long (60); fails when an input crashes one

@@ -32,7 +32,7 @@ ROOT = Path(__file__).resolve().parent.parent
 # The parts of scripts/test-release.sh that consist of Rust tests.
 PARTS = ["process", "drivers", "latte", "processor", "upgrade", "wasm"]
 # This suite floods a node and checks that it still answers other clients in time.
-REAL_TIME_SUITE = "strangers"
+REAL_TIME_SUITE = "untrusted"
 # Clusters mostly wait, so more of them than there are processors can run at once.
 CLUSTERS_AT_ONCE = min(len(os.sched_getaffinity(0)) + 1, 8)
 # A job that takes longer is considered hung. Some tests first compile a tool or an old release.

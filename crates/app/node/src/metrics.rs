@@ -71,7 +71,7 @@ labels! {
 
 labels! {
     /// The outcome of a hint.
-    pub(crate) HintFate {
+    pub(crate) HintOutcome {
         Stored "stored"
         Delivered "delivered"
         Expired "expired"
@@ -133,7 +133,7 @@ struct Tally {
     reads: [AtomicU64; COVERAGES.len() * VERDICTS.len()],
     /// By coverage.
     writes: [AtomicU64; COVERAGES.len()],
-    hints: [AtomicU64; HintFate::LABELS.len()],
+    hints: [AtomicU64; HintOutcome::LABELS.len()],
     dropped: [AtomicU64; Dropped::LABELS.len()],
     /// Speculative retries that lost, and those that won.
     speculated: [AtomicU64; 2],
@@ -247,8 +247,8 @@ impl Metrics {
         self.count(|tally| add(&tally.writes, coverage as usize, 1));
     }
 
-    pub(crate) fn hints(&self, fate: HintFate, count: u64) {
-        self.count(|tally| add(&tally.hints, fate as usize, count));
+    pub(crate) fn hints(&self, outcome: HintOutcome, count: u64) {
+        self.count(|tally| add(&tally.hints, outcome as usize, count));
     }
 
     /// Counts a request whose plan a replica rejected.
@@ -400,9 +400,9 @@ impl Metrics {
                 .sum();
             samples.put(&catalogue::DIGESTS, &[verdict], count);
         }
-        for (index, fate) in HintFate::LABELS.iter().enumerate() {
+        for (index, outcome) in HintOutcome::LABELS.iter().enumerate() {
             let count = self.sum(|tally| tally.hints.get(index));
-            samples.put(&catalogue::HINTS, &[fate], count);
+            samples.put(&catalogue::HINTS, &[outcome], count);
         }
         let replanned = self.sum(|tally| Some(&tally.replanned));
         samples.put(&catalogue::REPLANNED, &[], replanned);

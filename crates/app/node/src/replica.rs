@@ -130,11 +130,11 @@ impl<W: World> LocalReplica<W> {
             return on_complete(Err(PeerFailure::stale()));
         };
         let replica = self.clone();
-        let room = match access {
+        let admission = match access {
             Access::Read => DiskAdmission::Repairs,
             Access::Write => DiskAdmission::Everything,
         };
-        self.apply_here_then(mutation, room, move |applied| {
+        self.apply_here_then(mutation, admission, move |applied| {
             on_complete(match applied {
                 // The metadata may have changed during the write.
                 Ok(()) if !replica.is_still_valid(admitted) => Err(PeerFailure::stale()),
@@ -192,13 +192,14 @@ impl<W: World> LocalReplica<W> {
         mutation: &Mutation,
         wanted: DiskAdmission,
     ) -> Result<(), EngineError> {
-        let room = self.engine().disk_admission();
-        let wanted = if room < wanted && mutation.only_deletes() {
+        let admission = self.engine().disk_admission();
+        let wanted = if admission < wanted && mutation.only_deletes() {
             DiskAdmission::Deletions
         } else {
             wanted
         };
-        room.check(wanted)
+        admission
+            .check(wanted)
             .inspect_err(|_| self.metrics().dropped(Dropped::DiskFull))
     }
 
@@ -219,10 +220,10 @@ impl<W: World> LocalReplica<W> {
     pub(crate) fn apply_here_then(
         &self,
         mutation: EncodedMutation,
-        room: DiskAdmission,
+        admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
-        if let Err(full) = self.check_disk_space(&mutation, room) {
+        if let Err(full) = self.check_disk_space(&mutation, admission) {
             return on_complete(Err(full));
         }
         if mutation.has_paxos_state() {

@@ -472,7 +472,7 @@ struct Stored {
     faults: Faults,
     is_closed: bool,
     applied: usize,
-    life: u64,
+    incarnation: u64,
     sweeps: u64,
 }
 
@@ -504,7 +504,7 @@ impl TestEngine {
     /// Simulates a restart in which all data of a table is lost because it was not synced.
     pub(crate) fn lose_power(&self, table: TableId) {
         let mut stored = lock(&self.0);
-        stored.life += 1;
+        stored.incarnation += 1;
         stored.tables.insert(table, MemoryTable::default());
     }
 
@@ -524,7 +524,7 @@ impl TestEngine {
     }
 }
 
-fn no_room() -> EngineError {
+fn disk_full() -> EngineError {
     EngineError::DiskFull("as asked".to_owned())
 }
 
@@ -533,7 +533,7 @@ impl Stored {
         let fails =
             self.faults.writes_fail || self.faults.paxos_state_fails && mutation.has_paxos_state();
         if self.is_closed || fails {
-            return Err(no_room());
+            return Err(disk_full());
         }
         if self.truncated.get(&mutation.table) > Some(&mutation.epoch) {
             return Err(EngineError::Stale(mutation.table));
@@ -604,7 +604,7 @@ impl Engine for TestEngine {
     async fn write_mark(&self, _: TableId, _: TokenRange) -> Result<WriteMark, EngineError> {
         let stored = lock(&self.0);
         Ok(WriteMark {
-            life: stored.life,
+            incarnation: stored.incarnation,
             write: stored.applied as u64,
         })
     }
@@ -656,7 +656,7 @@ impl Engine for TestEngine {
             return Either::Left(std::future::pending());
         }
         if stored.faults.hints_fail || stored.is_closed {
-            return Either::Right(ready(Err(no_room())));
+            return Either::Right(ready(Err(disk_full())));
         }
         stored.last_hint += 1;
         let number = stored.last_hint;

@@ -1,7 +1,7 @@
 //! Generates Prometheus alert rules, a Grafana dashboard and the metrics reference from the metrics
 //! catalogue. A test checks that the committed copies are current.
 
-use quorate_node::metrics::catalogue::{ALERTS, CATALOGUE, Kind, Metric, Question};
+use quorate_node::metrics::catalogue::{ALERTS, CATALOGUE, Kind, Metric, MetricTopic};
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -91,7 +91,7 @@ fn unit_of(metric: &Metric) -> &'static str {
 /// Returns the Grafana dashboard, with a row for each question of the catalogue.
 pub(crate) fn dashboard() -> String {
     let mut panels = Vec::new();
-    let mut asked: Option<Question> = None;
+    let mut asked: Option<MetricTopic> = None;
     let (mut row, mut column) = (0, 0);
     for metric in CATALOGUE {
         if asked != Some(metric.question) {
@@ -141,7 +141,7 @@ mod tests {
 
     fn documentation() -> String {
         let mut text = "# Metrics\n\n<!-- Generated from crates/app/node/src/metrics/catalogue.rs. Do not edit. -->\n\nEach node exports these metrics in the Prometheus format at `/metrics` on its [HTTP port](../operate/monitoring.md). It also serves the alert rules and the Grafana dashboard for its version at `/monitoring/alerts.yaml` and `/monitoring/dashboard.json`. The repository has copies of both in `deploy/monitoring`.\n".to_owned();
-        let mut asked: Option<Question> = None;
+        let mut asked: Option<MetricTopic> = None;
         for metric in CATALOGUE {
             if asked != Some(metric.question) {
                 asked = Some(metric.question);

@@ -138,7 +138,7 @@ pub struct Step {
 
 impl ReplicaReceipt {
     /// Returns the replica's response as text, or an empty string if it was not contacted.
-    pub fn said(&self) -> String {
+    pub fn answer_text(&self) -> String {
         match self.answer {
             None if self.asked => "no answer yet".to_owned(),
             None => String::new(),

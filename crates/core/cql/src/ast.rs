@@ -21,7 +21,7 @@
 //!              │                └─ Insert, Update, Delete, Batch                (modify.rs)
 //!              ├─ SchemaStatement ── CreateTable, AlterTable, … DropIndex       (schema.rs)
 //!              ├─ RoleStatement ── CreateRole, Grant, …                         (access.rs)
-//!              ├─ Question ── Describe, ListRoles, …                            (here)
+//!              ├─ MetadataQuery ── Describe, ListRoles, …                            (here)
 //!              └─ Use, Truncate, Settle, ExplainConsistency                       (here)
 //!   leaves: QualifiedName, TypeName, Expression, Literal, BindMarker   (expression.rs, types.rs)
 //! ```
@@ -80,7 +80,7 @@ pub enum Statement {
     /// Changes roles and permissions.
     Roles(RoleStatement),
     /// Lists or describes schema objects, roles or permissions.
-    Question(Question),
+    MetadataQuery(MetadataQuery),
     /// `TRUNCATE [TABLE] t`
     Truncate(QualifiedName),
     /// `SETTLE ticket`: resolves a lightweight transaction whose outcome was unknown. A Quorate
@@ -188,7 +188,7 @@ pub enum RoleStatement {
 
 /// A read-only statement about the schema or the roles: LIST or DESCRIBE.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Question {
+pub enum MetadataQuery {
     /// `LIST permissions …`
     ListPermissions(Box<ListPermissions>),
     /// `LIST ROLES …`
@@ -268,7 +268,7 @@ impl Statement {
             Self::Rows(statement) => statement.name(),
             Self::Schema(statement) => statement.name(),
             Self::Roles(statement) => statement.name(),
-            Self::Question(question) => question.name(),
+            Self::MetadataQuery(question) => question.name(),
             Self::Truncate(_) => "TRUNCATE",
             Self::Settle(_) => "SETTLE",
             Self::Use(_) => "USE",
@@ -338,7 +338,7 @@ impl RoleStatement {
     }
 }
 
-impl Question {
+impl MetadataQuery {
     /// See [`Statement::name`].
     pub const fn name(&self) -> &'static str {
         match self {

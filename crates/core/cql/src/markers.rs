@@ -38,7 +38,7 @@ impl MarkerCollector {
             // The parser refuses markers in all of these.
             Statement::Schema(_)
             | Statement::Roles(_)
-            | Statement::Question(_)
+            | Statement::MetadataQuery(_)
             | Statement::Use(_)
             | Statement::Settle(_)
             | Statement::Truncate(_) => {}

@@ -248,7 +248,7 @@ pub struct HintSummary {
 pub struct WriteMark {
     /// The engine's incarnation: a random number chosen at each opening. Write numbers are not persistent, so marks
     /// from different incarnations never compare equal.
-    pub life: u64,
+    pub incarnation: u64,
     /// The sequence number of the last write in this incarnation.
     pub write: u64,
 }

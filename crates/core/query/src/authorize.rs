@@ -39,7 +39,7 @@ impl Plan {
                 vec![(Permission::Modify, of_table(table))]
             }
             // Role statements do their own checks, LIST filters by role, and the schema is public.
-            Self::Roles(_) | Self::Question(_) | Self::Use(_) => Vec::new(),
+            Self::Roles(_) | Self::MetadataQuery(_) | Self::Use(_) => Vec::new(),
         }
     }
 }

@@ -12,7 +12,7 @@
 //!   text ──prepare──▶ Plan ─┬─ Rows ─┬─ ModifyPlan, BatchPlan ──bind──▶ mutations
 //!                           │        └─ SelectPlan ──bind──▶ SelectExecution ⇄ reads / replies ─▶ ResultSet
 //!                           ├─ Schema, Roles ──transformation──▶ an entry of the metadata log
-//!                           └─ Question ──execute──▶ ResultSet
+//!                           └─ MetadataQuery ──execute──▶ ResultSet
 //! ```
 //!
 //! The modules are layered. Each uses only the layers above it in this table:

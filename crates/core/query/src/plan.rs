@@ -66,7 +66,7 @@ pub enum Plan {
     /// CREATE, ALTER, DROP, GRANT, REVOKE of roles and permissions.
     Roles(RolePlan),
     /// DESCRIBE and LIST.
-    Question(MetadataQueryPlan),
+    MetadataQuery(MetadataQueryPlan),
     /// USE, with a keyspace that was checked to exist.
     Use(String),
     /// SETTLE: resolves the unknown outcome of an LWT.
@@ -192,8 +192,8 @@ impl Plan {
             Statement::Rows(rows) => Self::Rows(RowPlan::new(rows, names)?),
             Statement::Schema(change) => Self::Schema(Box::new(schema::change(change, names)?)),
             Statement::Roles(change) => Self::Roles(schema::change_roles(change, names)?),
-            Statement::Question(question) => {
-                Self::Question(MetadataQueryPlan::new(question, names)?)
+            Statement::MetadataQuery(question) => {
+                Self::MetadataQuery(MetadataQueryPlan::new(question, names)?)
             }
             Statement::Use(name) => {
                 let is_known = quorate_system::is_system_keyspace(name)
@@ -283,7 +283,7 @@ impl Summary {
                 columns: explanation::columns(),
                 ..Self::of_rows(rows)
             },
-            Plan::Question(question) => Self {
+            Plan::MetadataQuery(question) => Self {
                 columns: Arc::clone(question.columns()),
                 is_idempotent: true,
                 ..Self::default()

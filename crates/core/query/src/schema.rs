@@ -21,7 +21,7 @@ pub(crate) use roles::compile as change_roles;
 use crate::ResultSet;
 use crate::names::{ColumnSpec, Names};
 use quorate_cluster::Metadata;
-use quorate_cql::ast::Question;
+use quorate_cql::ast::MetadataQuery;
 use quorate_types::RequestError;
 use std::sync::Arc;
 
@@ -36,12 +36,12 @@ enum Kind {
 }
 
 impl MetadataQueryPlan {
-    pub(crate) fn new(question: &Question, names: &Names<'_>) -> Result<Self, RequestError> {
+    pub(crate) fn new(question: &MetadataQuery, names: &Names<'_>) -> Result<Self, RequestError> {
         let kind = match question {
-            Question::Describe(describe) => Kind::Describe(DescribePlan::new(describe, names)),
-            Question::ListUsers => Kind::List(listing::users()),
-            Question::ListRoles(list) => Kind::List(listing::roles(list)),
-            Question::ListPermissions(list) => Kind::List(listing::permissions(list, names)?),
+            MetadataQuery::Describe(describe) => Kind::Describe(DescribePlan::new(describe, names)),
+            MetadataQuery::ListUsers => Kind::List(listing::users()),
+            MetadataQuery::ListRoles(list) => Kind::List(listing::roles(list)),
+            MetadataQuery::ListPermissions(list) => Kind::List(listing::permissions(list, names)?),
         };
         Ok(Self(kind))
     }

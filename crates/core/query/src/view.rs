@@ -144,26 +144,26 @@ impl<'a> ViewMapping<'a> {
 
     /// Returns the view entries for the rows of a base mutation. Yields an error for each row whose values are
     /// too long for the view's key.
-    pub fn pointers(
+    pub fn view_entries(
         self,
         written: &'a Mutation,
         now_micros: i64,
     ) -> impl Iterator<Item = Result<ViewEntry, RequestError>> + 'a {
         let is_row = |entry: &&Entry| EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Row);
-        let pointer = move |entry: &Entry| {
+        let view_entry = move |entry: &Entry| {
             let target = RowKey {
                 key: written.key.clone(),
                 clustering: entry.suffix.slice(1..),
             };
             let row = Row::decode_shared(&entry.fragment).map_err(corrupt)?;
-            self.pointer(target, &row, now_micros)
+            self.view_entry(target, &row, now_micros)
         };
         let rows = written.entries.iter().filter(is_row);
-        rows.filter_map(move |entry| pointer(entry).transpose())
+        rows.filter_map(move |entry| view_entry(entry).transpose())
     }
 
     /// Returns the view entry for a row or a write to a row, or `None` if it maps to no view key.
-    pub fn pointer(
+    pub fn view_entry(
         &self,
         target: RowKey,
         row: &Row,
@@ -233,7 +233,7 @@ impl<'a> ViewMapping<'a> {
     /// Checks a view entry against the reply to a read of only its base row (**VP1**).
     pub fn follow(
         &self,
-        pointer: &ViewEntry,
+        view_entry: &ViewEntry,
         reply: &DataReply,
         now: NowInSeconds,
     ) -> Result<ViewLookup, RequestError> {
@@ -243,11 +243,11 @@ impl<'a> ViewMapping<'a> {
         let live = live_rows(partition, now).map_err(corrupt)?.rows.pop();
         // A row whose values are too long for a key is not in the view.
         let belongs = |row: &Row| {
-            let place = self.place(&pointer.target, row);
-            place.is_ok_and(|place| place.as_ref() == Some(&pointer.place))
+            let place = self.place(&view_entry.target, row);
+            place.is_ok_and(|place| place.as_ref() == Some(&view_entry.place))
         };
         let Some(mut row) = live.map(|(_, row)| row).filter(belongs) else {
-            let superseded = self.superseded_until(partition, &pointer.target.clustering)?;
+            let superseded = self.superseded_until(partition, &view_entry.target.clustering)?;
             return Ok(ViewLookup::Stale(superseded));
         };
         // The row is live, even if only through columns that the view does not select.
@@ -256,7 +256,7 @@ impl<'a> ViewMapping<'a> {
         let is_shown = |cell: &Cell| self.table.column_by_id(cell.column).is_some();
         row.cells.retain(is_shown);
         Ok(ViewLookup::Row(Entry {
-            suffix: row_suffix(&pointer.place.clustering),
+            suffix: row_suffix(&view_entry.place.clustering),
             fragment: row.encode(),
         }))
     }
@@ -418,17 +418,17 @@ impl ViewEntry {
 }
 
 /// Groups view entries into mutations, one for each view partition.
-pub fn mutations(metadata: &Metadata, mut pointers: Vec<ViewEntry>) -> Vec<Mutation> {
-    pointers.sort_by(|a, b| (a.view, &a.place).cmp(&(b.view, &b.place)));
+pub fn mutations(metadata: &Metadata, mut view_entries: Vec<ViewEntry>) -> Vec<Mutation> {
+    view_entries.sort_by(|a, b| (a.view, &a.place).cmp(&(b.view, &b.place)));
     let mut mutations: Vec<Mutation> = Vec::new();
-    for pointer in pointers {
-        let RowKey { key, clustering } = pointer.place;
-        let is_other = |last: &Mutation| last.table != pointer.view || last.key != key;
+    for view_entry in view_entries {
+        let RowKey { key, clustering } = view_entry.place;
+        let is_other = |last: &Mutation| last.table != view_entry.view || last.key != key;
         if mutations.last().is_none_or(is_other) {
-            mutations.push(Mutation::new(pointer.view, metadata.epoch, key));
+            mutations.push(Mutation::new(view_entry.view, metadata.epoch, key));
         }
         let row = Row {
-            cells: pointer.cells,
+            cells: view_entry.cells,
             ..Row::default()
         };
         if let Some(last) = mutations.last_mut() {

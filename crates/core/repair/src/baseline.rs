@@ -136,8 +136,8 @@ impl Baseline {
 
     /// Checks that no replica has restarted between the baseline and these later states.
     pub fn check_incarnations(&self, states: &[ReplicaState]) -> Result<(), WatermarkError> {
-        let before = self.marks.iter().map(|(_, mark)| mark.life);
-        let is_same = before.eq(states.iter().map(|state| state.mark.life));
+        let before = self.marks.iter().map(|(_, mark)| mark.incarnation);
+        let is_same = before.eq(states.iter().map(|state| state.mark.incarnation));
         is_same
             .then_some(())
             .ok_or(WatermarkError::ReplicaRestarted)

@@ -15,9 +15,9 @@ pub(crate) fn range(start: i64, end: i64) -> TokenRange {
     TokenRange::new(start, Token::new(end)).unwrap()
 }
 
-/// Returns the write position after `write` writes in the engine incarnation `life`.
-pub(crate) const fn mark(life: u64, write: u64) -> WriteMark {
-    WriteMark { life, write }
+/// Returns the write position after `write` writes in the engine incarnation `incarnation`.
+pub(crate) const fn mark(incarnation: u64, write: u64) -> WriteMark {
+    WriteMark { incarnation, write }
 }
 
 /// Returns the state of a replica that has this watermark and clock, and has not been written.

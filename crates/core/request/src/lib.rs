@@ -3,18 +3,18 @@
 //!
 //! A protocol server decodes an [`Execute`], a [`Batch`] or a prepare request, passes it to its [`Frontend`],
 //! and encodes the [`Response`] or [`RequestError`]. The crate also accounts for the memory that clients use
-//! (`Memory`) and limits the requests in flight on a connection (`Pace`). Start with [`Frontend`].
+//! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
 mod memory;
-mod pace;
+mod throttle;
 
 pub use memory::{
     FREE_BYTES, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, Reservation, SLOW_AFTER,
     SLOW_BYTES, Share,
 };
-pub use pace::Pace;
 pub use quorate_cluster::Login;
 pub use quorate_system::{ClientView, SslView};
+pub use throttle::ResponseThrottle;
 
 use bytes::Bytes;
 use quorate_cluster::{Metadata, RoutineKind, RoutineName};

@@ -399,7 +399,7 @@ impl Engine for SimEngine {
         let written = state.written.get(&table).into_iter().flatten();
         let inside = written.filter(|(token, _)| range.contains(**token));
         Ok(WriteMark {
-            life: state.incarnation,
+            incarnation: state.incarnation,
             write: inside.map(|(_, number)| *number).max().unwrap_or(0),
         })
     }

@@ -432,12 +432,12 @@ impl Network {
         &self,
         from: &Sender,
         (asked, index): (&Node<SimWorld>, NodeIndex),
-        (table, range, errand): (TableId, TokenRange, RangeCommand),
+        (table, range, command): (TableId, TokenRange, RangeCommand),
         was_kept: bool,
     ) {
         let comparison = ((from.host, from.index), table, range);
         let replica = (asked.identity().host_id, index);
-        match errand {
+        match command {
             RangeCommand::Look if !was_kept => {
                 let both = [comparison.0, replica].into_iter();
                 let held = both.filter_map(|one| Some((one, self.snapshot_of(one, table, range)?)));
@@ -502,17 +502,17 @@ impl Network {
             if let Some(bug) = network.0.injected {
                 tampering::tamper(bug, &mut request, &node, network.0.gc_grace);
             }
-            let errand = match &request {
+            let command = match &request {
                 PeerRequest::Range {
                     table,
                     range,
-                    errand,
+                    command,
                     ..
-                } => Some((*table, *range, *errand)),
+                } => Some((*table, *range, *command)),
                 _ => None,
             };
-            if let Some(errand) = errand {
-                network.observe_repair(&from, (&node, index), errand, false);
+            if let Some(command) = command {
+                network.observe_repair(&from, (&node, index), command, false);
             }
             let handled = Box::pin(node.handle(from.host, header, timeout, request));
             let Either::Left((response, _)) = select(handled, breaks).await else {
@@ -522,8 +522,8 @@ impl Network {
                     .note(format_args!("n{index} loses n{}", from.index));
                 return;
             };
-            if let (Some(errand), PeerReply::Range(_)) = (errand, &response) {
-                network.observe_repair(&from, (&node, index), errand, true);
+            if let (Some(command), PeerReply::Range(_)) = (command, &response) {
+                network.observe_repair(&from, (&node, index), command, true);
             }
             if let Some(reply) = reply {
                 let answered = Answered {
@@ -594,7 +594,7 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::Mutate(bytes) => ("mutate", of(bytes)),
         PeerRequest::Hint { mutation, .. } => ("hint", of(mutation)),
         PeerRequest::Repair { mutation, .. } => ("repair", of(mutation)),
-        PeerRequest::Range { errand, .. } => (range_command_kind(errand), 0),
+        PeerRequest::Range { command, .. } => (range_command_kind(command), 0),
         PeerRequest::Compare(bytes) => ("compare", of(bytes)),
         PeerRequest::Read(bytes) => ("read", of(bytes)),
         PeerRequest::ReadDigest(bytes) => ("digest", of(bytes)),
@@ -607,8 +607,8 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
     }
 }
 
-const fn range_command_kind(errand: &RangeCommand) -> &'static str {
-    match errand {
+const fn range_command_kind(command: &RangeCommand) -> &'static str {
+    match command {
         RangeCommand::Look => "look at range",
         RangeCommand::Keep => "keep range",
         RangeCommand::Note(_) => "note proof",

@@ -45,7 +45,7 @@ fn replica(entry: &ReplicaReceipt) -> proto::receipt::Replica {
         datacenter: entry.replica.datacenter.to_string(),
         asked: entry.asked,
         alive: entry.alive,
-        answer: entry.said(),
+        answer: entry.answer_text(),
         micros: entry.took.as_micros() as u64,
     }
 }

@@ -8,7 +8,7 @@ use crate::{convert, errors, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
 use prost::Message;
-use quorate_request::{FREE_BYTES, Frontend, Options, Pace, Reservation};
+use quorate_request::{FREE_BYTES, Frontend, Options, Reservation, ResponseThrottle};
 use quorate_types::RequestError;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
@@ -362,7 +362,7 @@ async fn serve_session<F: Frontend>(
         let _ = stops.wait_for(|stops| *stops).await;
         sleep(SESSION_GRACE).await;
     });
-    let mut pace = Pace::new(caller.share.clone());
+    let mut pace = ResponseThrottle::new(caller.share.clone());
     let mut in_flight = FuturesUnordered::new();
     let mut open = true;
     let mut broken = None;

@@ -53,16 +53,16 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             table,
             epoch,
             range,
-            errand,
+            command,
         } => RequestBody::Range(proto::RangeRequest {
             table: id_to_bytes(table.0),
             epoch: epoch.0,
             start: range.start(),
             end: range.end().value(),
-            errand: Some(match errand {
+            errand: Some(match command {
                 RangeCommand::Look => ErrandKind::Look(proto::Nothing {}),
                 RangeCommand::Keep => ErrandKind::Keep(proto::Nothing {}),
-                RangeCommand::Note(proof) => ErrandKind::Note(proof_to_proto(proof)),
+                RangeCommand::Note(watermark) => ErrandKind::Note(watermark_to_proto(watermark)),
             }),
         }),
         PeerRequest::Compare(command) => RequestBody::Compare(command),
@@ -119,10 +119,10 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             epoch: Epoch(request.epoch),
             range: TokenRange::new(request.start, Token::new(request.end))
                 .ok_or(Malformed("a range"))?,
-            errand: match request.errand.ok_or(Malformed("the range command"))? {
+            command: match request.errand.ok_or(Malformed("the range command"))? {
                 ErrandKind::Look(_) => RangeCommand::Look,
                 ErrandKind::Keep(_) => RangeCommand::Keep,
-                ErrandKind::Note(proof) => RangeCommand::Note(proof_from_proto(proof)),
+                ErrandKind::Note(watermark) => RangeCommand::Note(watermark_from_proto(watermark)),
             },
         },
         RequestBody::Compare(command) => PeerRequest::Compare(command),
@@ -186,9 +186,9 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
                 stopped_at,
             })
         }
-        PeerReply::Range(RangeState { proof, mark }) => ReplyBody::Range(proto::RangeReply {
-            proof: Some(proof_to_proto(proof)),
-            life: mark.life,
+        PeerReply::Range(RangeState { watermark, mark }) => ReplyBody::Range(proto::RangeReply {
+            proof: Some(watermark_to_proto(watermark)),
+            life: mark.incarnation,
             write: mark.write,
         }),
         PeerReply::Metadata(reply) => ReplyBody::Metadata(proto::MetadataReply {
@@ -217,9 +217,9 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
             PeerReply::Compared(digest_from_bytes(&page.digest)?, page.stopped_at)
         }
         ReplyBody::Range(reply) => PeerReply::Range(RangeState {
-            proof: proof_from_proto(reply.proof.unwrap_or_default()),
+            watermark: watermark_from_proto(reply.proof.unwrap_or_default()),
             mark: WriteMark {
-                life: reply.life,
+                incarnation: reply.life,
                 write: reply.write,
             },
         }),
@@ -235,19 +235,19 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
     })
 }
 
-const fn proof_to_proto(proof: WatermarkReport) -> proto::RangeProof {
+const fn watermark_to_proto(watermark: WatermarkReport) -> proto::RangeProof {
     proto::RangeProof {
-        purge_before_secs: proof.purge_before_secs,
-        age_secs: proof.age_secs,
-        clock_secs: proof.clock_secs,
+        purge_before_secs: watermark.purge_before_secs,
+        age_secs: watermark.age_secs,
+        clock_secs: watermark.clock_secs,
     }
 }
 
-const fn proof_from_proto(proof: proto::RangeProof) -> WatermarkReport {
+const fn watermark_from_proto(watermark: proto::RangeProof) -> WatermarkReport {
     WatermarkReport {
-        purge_before_secs: proof.purge_before_secs,
-        age_secs: proof.age_secs,
-        clock_secs: proof.clock_secs,
+        purge_before_secs: watermark.purge_before_secs,
+        age_secs: watermark.age_secs,
+        clock_secs: watermark.clock_secs,
     }
 }
 

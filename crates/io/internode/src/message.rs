@@ -87,7 +87,7 @@ pub enum PeerRequest {
         /// The range.
         range: TokenRange,
         /// The command to execute before replying.
-        errand: RangeCommand,
+        command: RangeCommand,
     },
     /// A gossip message. It has no reply; responses are sent as separate messages.
     Gossip {
@@ -141,7 +141,7 @@ pub enum RangeCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeState {
     /// The newest repair watermark that covers the whole range.
-    pub proof: WatermarkReport,
+    pub watermark: WatermarkReport,
     /// Marks the writes that the replica has received for the range.
     pub mark: WriteMark,
 }

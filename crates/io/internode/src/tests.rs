@@ -20,7 +20,7 @@ use tokio::time::{Instant, advance};
 use uuid::Uuid;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const STANDING: MessageHeader = MessageHeader {
+const HEADER: MessageHeader = MessageHeader {
     epoch: Epoch(1),
     clock: WriteTimestamp::MIN,
 };
@@ -92,7 +92,7 @@ impl Handler for Node {
     }
 
     fn header(&self) -> MessageHeader {
-        STANDING
+        HEADER
     }
 }
 
@@ -155,7 +155,7 @@ fn read(
     bytes: usize,
 ) -> impl Future<Output = Result<PeerReply, CallError>> + use<> {
     let command = Bytes::copy_from_slice(&(bytes as u32).to_be_bytes());
-    let asked = peers.call(to, STANDING, TIMEOUT, PeerRequest::Read(command));
+    let asked = peers.call(to, HEADER, TIMEOUT, PeerRequest::Read(command));
     async move { asked.await.map(|Answered { reply, .. }| reply) }
 }
 
@@ -197,7 +197,7 @@ async fn request_with_dropped_owner_is_not_sent() {
     let gone: RequestOwner = Weak::<()>::new();
     let (sender, receiver) = oneshot::channel();
     let request = PeerRequest::Read(Bytes::from_static(&[0; 4]));
-    peers.call_then(&to, STANDING, TIMEOUT, request, Some(gone), |outcome| {
+    peers.call_then(&to, HEADER, TIMEOUT, request, Some(gone), |outcome| {
         drop(sender.send(outcome));
     });
     assert_eq!(receiver.await, Ok(Err(CallError::TimedOut)));
@@ -258,7 +258,7 @@ async fn open_connections_do_not_delay_shutdown() {
     let address = (to.address.host.as_str(), to.address.port);
     let _silent = TcpStream::connect(address).await.unwrap();
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
-    let snapshot = peers.call(&to, STANDING, TIMEOUT, PeerRequest::MetadataSnapshot);
+    let snapshot = peers.call(&to, HEADER, TIMEOUT, PeerRequest::MetadataSnapshot);
     assert!(snapshot.await.is_ok(), "by a stream");
     drop(stop);
     let (begun, limit) = (Instant::now(), Duration::from_secs(3));
@@ -281,7 +281,7 @@ async fn call_times_out_on_busy_connection() {
     let (_, to, peers) = start().await;
     let soon = Duration::from_millis(300);
     // This call is never answered, so it must time out.
-    let mut late = pin!(peers.call(&to, STANDING, soon, PeerRequest::Mutate(NEVER)));
+    let mut late = pin!(peers.call(&to, HEADER, soon, PeerRequest::Mutate(NEVER)));
     let begun = Instant::now();
     let outcome = loop {
         // The connection has traffic much more often than it checks for expired calls.

@@ -36,7 +36,7 @@ use quorate_frame::{
 use quorate_net::{
     ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, Sending, send,
 };
-use quorate_request::{Frontend, Pace, Reservation, SLOW_AFTER, SLOW_BYTES};
+use quorate_request::{Frontend, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES};
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -201,7 +201,7 @@ struct Connection<F> {
     /// Held while the password is being checked.
     password_check: Option<PasswordCheck>,
     /// Tracks the memory of requests and unsent responses, and limits how many more may start.
-    pace: Pace,
+    pace: ResponseThrottle,
     /// Reads whose responses did not fit in the memory share. They are run again when memory is
     /// available.
     postponed: VecDeque<PlainFrame>,
@@ -254,7 +254,7 @@ impl<F: Frontend> Connection<F> {
             registered: Vec::new(),
             incoming: Incoming::new(share.clone()),
             outgoing: Outgoing::new(share.nothing()),
-            pace: Pace::new(share),
+            pace: ResponseThrottle::new(share),
         }
     }
 

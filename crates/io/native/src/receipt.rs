@@ -44,7 +44,7 @@ fn replica(entry: &ReplicaReceipt) -> Value {
         "datacenter": &*entry.replica.datacenter,
         "asked": entry.asked,
         "alive": entry.alive,
-        "answer": entry.said(),
+        "answer": entry.answer_text(),
         "micros": entry.took.as_micros() as u64,
     })
 }

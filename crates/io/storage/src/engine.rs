@@ -438,8 +438,8 @@ impl Engine for DiskEngine {
             let write = run_on_writer(&inner.state, &inner.writer, move |_| {
                 Ok(table.written.last_in(range))
             })?;
-            let life = inner.state.incarnation;
-            Ok(WriteMark { life, write })
+            let incarnation = inner.state.incarnation;
+            Ok(WriteMark { incarnation, write })
         })
     }
 

@@ -139,8 +139,10 @@ impl<W: World> MetricsReader<W> {
             samples.put(&catalogue::MOVEMENT_WAITS, &[], waits_for);
             let gossip = self.gossip();
             let mine = gossip.endpoint(self.me());
-            let told = mine.and_then(|mine| mine.value(ApplicationState::Copying));
-            let copied = told.and_then(CopyProgress::of_text).unwrap_or_default();
+            let published = mine.and_then(|mine| mine.value(ApplicationState::Copying));
+            let copied = published
+                .and_then(CopyProgress::of_text)
+                .unwrap_or_default();
             let left = copied.bytes_total.saturating_sub(copied.bytes);
             samples.put(&catalogue::MOVEMENT_BYTES, &["done"], copied.bytes as f64);
             samples.put(&catalogue::MOVEMENT_BYTES, &["left"], left as f64);
@@ -170,10 +172,10 @@ impl<W: World> MetricsReader<W> {
                 let stats = self.engine().table_stats(table.id);
                 bytes.put(name, stats.bytes_on_disk as f64, |sum, one| sum + one);
                 tombstones.put(name, stats.tombstones_read as f64, |sum, one| sum + one);
-                let equality = self.repairer().status(table);
-                let never = equality.unproved as f64;
+                let status = self.repairer().status(table);
+                let never = status.unproved as f64;
                 unproved.put(name, never, |sum, one| sum + one);
-                if let Some(age) = equality.oldest_secs {
+                if let Some(age) = status.oldest_secs {
                     ages.put(name, f64::from(age), f64::max);
                 }
             }

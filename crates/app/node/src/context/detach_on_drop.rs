@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 /// ended without a result.
 pub(crate) struct DetachOnDrop<W: World, T> {
     work: Arc<Work<W>>,
-    told: oneshot::Receiver<T>,
+    result_rx: oneshot::Receiver<T>,
 }
 
 /// A handle that moves the work to its own task, so that it no longer depends on the caller.
@@ -37,17 +37,17 @@ struct State {
 
 impl<W: World, T: Send + 'static> DetachOnDrop<W, T> {
     pub(crate) fn new(world: W, work: impl Future<Output = T> + Send + 'static) -> Self {
-        let (tell, told) = oneshot::channel();
+        let (result_tx, result_rx) = oneshot::channel();
         let rest: BoxFuture<'static, ()> = Box::pin(async move {
             // The caller may have been dropped.
-            let _ = tell.send(work.await);
+            let _ = result_tx.send(work.await);
         });
         let state = Mutex::new(State {
             rest: Some(rest),
             is_alone: false,
         });
         let work = Arc::new(Work { world, state });
-        Self { work, told }
+        Self { work, result_rx }
     }
 
     pub(crate) fn handle(&self) -> Arc<dyn Detach> {
@@ -96,7 +96,7 @@ impl<W: World, T> Future for DetachOnDrop<W, T> {
                 state.rest = Some(rest);
             }
         }
-        Pin::new(&mut self.told).poll(context).map(Result::ok)
+        Pin::new(&mut self.result_rx).poll(context).map(Result::ok)
     }
 }
 
@@ -117,11 +117,11 @@ mod tests {
         with_nodes(1, async |cluster| {
             let begin = || {
                 let (go, wait) = oneshot::channel::<()>();
-                let (tell, done) = oneshot::channel();
+                let (result_tx, done) = oneshot::channel();
                 let world = cluster.node(1).world().clone();
                 let work = DetachOnDrop::new(world, async move {
                     let _ = wait.await;
-                    let _ = tell.send(());
+                    let _ = result_tx.send(());
                     7
                 });
                 (go, work, done)

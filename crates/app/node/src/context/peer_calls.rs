@@ -124,8 +124,8 @@ impl<W: World> NodeContext<W> {
 }
 
 impl From<CorruptMutation> for PeerFailure {
-    fn from(damage: CorruptMutation) -> Self {
-        Self::damaged(damage)
+    fn from(corruption: CorruptMutation) -> Self {
+        Self::damaged(corruption)
     }
 }
 

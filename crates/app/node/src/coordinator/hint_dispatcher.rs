@@ -8,7 +8,7 @@ use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::hints::{HintStore, accepts_late_writes};
 use crate::coordinator::write_path::Writer;
-use crate::metrics::HintFate;
+use crate::metrics::HintOutcome;
 use crate::replica::LocalReplica;
 use futures_util::future::join_all;
 use quorate_coordinator::is_past_gc_grace;
@@ -163,8 +163,8 @@ impl<W: World> HintDispatcher<W> {
                 tracing::error!(target = self.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
                 return;
             }
-            self.metrics().hints(HintFate::Expired, expired);
-            self.metrics().hints(HintFate::Delivered, delivered);
+            self.metrics().hints(HintOutcome::Expired, expired);
+            self.metrics().hints(HintOutcome::Delivered, delivered);
             let pace = bytes as f64 / self.config().hint_bytes_per_second.max(1) as f64;
             self.world().sleep(Duration::from_secs_f64(pace)).await;
         }
@@ -235,8 +235,8 @@ impl<W: World> HintDispatcher<W> {
                     .write_late(mutation, hint.created_millis)
                     .await
             }
-            Err(damage) => {
-                tracing::error!(%damage, "discarding a corrupt hint; the replica will miss the write until it is repaired");
+            Err(corruption) => {
+                tracing::error!(%corruption, "discarding a corrupt hint; the replica will miss the write until it is repaired");
                 true
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::metrics::HintFate;
+use crate::metrics::HintOutcome;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_coordinator::HintRefusal;
@@ -150,11 +150,11 @@ impl<W: World> HintStore<W> {
         async move {
             if let Err(refusal) = service.may_hint(target) {
                 tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
-                service.metrics().hints(HintFate::Refused, 1);
+                service.metrics().hints(HintOutcome::Refused, 1);
                 return Input::HintRefused(target);
             }
             if service.is_full(service.me()) {
-                service.metrics().hints(HintFate::Refused, 1);
+                service.metrics().hints(HintOutcome::Refused, 1);
                 return Input::HintFailed(target);
             }
             let bytes = work.mutation.len() as u64;
@@ -178,7 +178,7 @@ impl<W: World> HintStore<W> {
             match stored {
                 Ok(()) => {
                     *lock(&book.bytes).entry(target).or_default() += bytes;
-                    service.metrics().hints(HintFate::Stored, 1);
+                    service.metrics().hints(HintOutcome::Stored, 1);
                     Input::HintStored(target)
                 }
                 Err(failure) => {

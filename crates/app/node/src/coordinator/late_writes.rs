@@ -85,10 +85,10 @@ impl<W: World> Writer<W> {
                 "the write was rejected because it is older than the table's gc_grace_seconds";
             return Err(PeerFailure::new(FailureReason::Unknown, message));
         }
-        let proof = self
+        let watermark = self
             .replica()
             .newest_watermark(mutation.table, TokenRange::only(token));
-        if can_resurrect && created_millis / 1_000 < u64::from(proof.purge_before_secs) {
+        if can_resurrect && created_millis / 1_000 < u64::from(watermark.purge_before_secs) {
             // The range was repaired long after this write, and tombstones that cover it may have been
             // purged.
             return Ok(());

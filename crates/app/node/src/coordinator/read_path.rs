@@ -612,7 +612,7 @@ impl<W: World> Running<W> {
     fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
         let (asked, running) = (self.reader.now(), Arc::downgrade(self));
         let wanted: RequestOwner = running.clone();
-        let told = move |answered| {
+        let on_reply = move |answered| {
             // The read has finished without this replica.
             let Some(running) = running.upgrade() else {
                 return;
@@ -620,8 +620,8 @@ impl<W: World> Running<W> {
             let input = match answered {
                 Ok(PeerReply::Data(bytes)) => match DataReply::decode(bytes) {
                     Ok(reply) => Input::Data(host, reply),
-                    Err(damage) => {
-                        tracing::error!(%host, %damage, "a replica sent corrupt rows; its reply counts as a failure");
+                    Err(corruption) => {
+                        tracing::error!(%host, %corruption, "a replica sent corrupt rows; its reply counts as a failure");
                         Input::Failed(host, FailureReason::Unknown)
                     }
                 },
@@ -638,7 +638,7 @@ impl<W: World> Running<W> {
             running.on_input(input);
         };
         self.reader
-            .ask_peer_then(host, request, self.deadline, Some(wanted), told);
+            .ask_peer_then(host, request, self.deadline, Some(wanted), on_reply);
     }
 
     /// Sends a replica the data that it lacks, even if the caller no longer waits. Read repairs are not

@@ -68,7 +68,7 @@ impl<W: World> Writer<W> {
     ) -> impl Iterator<Item = Result<ViewEntry, RequestError>> + 'a {
         let views = metadata.views_since(mutation.table, epoch);
         let views = views.filter_map(|table| ViewMapping::of(metadata, table.id));
-        views.flat_map(|view| view.pointers(mutation, self.next_timestamp().micros()))
+        views.flat_map(|view| view.view_entries(mutation, self.next_timestamp().micros()))
     }
 
     /// Returns whether a mutation was planned before one of its table's views was created.

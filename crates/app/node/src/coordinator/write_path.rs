@@ -623,12 +623,12 @@ impl<W: World> Running<W> {
 
     fn mutate(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
-        let told = move |answered: Result<_, PeerFailure>| {
+        let on_reply = move |answered: Result<_, PeerFailure>| {
             running.on_input(input_for(host, answered.map(drop)));
         };
         let request = PeerRequest::Mutate(self.work.mutation.clone());
         self.writer
-            .ask_peer_then(host, request, self.deadline, None, told);
+            .ask_peer_then(host, request, self.deadline, None, on_reply);
     }
 
     fn write_hint(self: &Arc<Self>, host: HostId) {
@@ -642,7 +642,7 @@ impl<W: World> Running<W> {
     /// Decodes the mutation.
     fn mutation(&self) -> Result<Mutation, RequestError> {
         Mutation::decode(self.work.mutation.clone())
-            .map_err(|damage| RequestError::Server(damage.to_string()))
+            .map_err(|corruption| RequestError::Server(corruption.to_string()))
     }
 
     /// Waits until the client can be answered.

@@ -50,7 +50,7 @@ impl Departure {
 pub fn may_erase_data_directory(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
 ) -> bool {
-    load_blob(LEAVING_BLOB).is_ok_and(|said| said.as_deref() == Some(RETIRED))
+    load_blob(LEAVING_BLOB).is_ok_and(|stored| stored.as_deref() == Some(RETIRED))
 }
 
 /// Returns whether the next entry completes the departure of a live node, or cancels its join.

@@ -212,7 +212,7 @@ fn read_files(
     };
     let mut records = match load_blob(LOG_BLOB)? {
         Some(bytes) => LogFile::decode(bytes.clone())
-            .or_else(|damage| legacy::convert(bytes, metadata.cluster_id).ok_or(damage))?,
+            .or_else(|corruption| legacy::convert(bytes, metadata.cluster_id).ok_or(corruption))?,
         None => LogFile::default(),
     };
     let mut log = records.log()?;
@@ -485,7 +485,7 @@ impl<W: World> MetadataService<W> {
         made_from: Option<Epoch>,
     ) -> Result<(), CommitError> {
         let metadata =
-            Metadata::decode(bytes).map_err(|damage| CommitError::Disk(damage.into()))?;
+            Metadata::decode(bytes).map_err(|corruption| CommitError::Disk(corruption.into()))?;
         let name = &self.config().cluster_name;
         if metadata.cluster_name != *name {
             return Err(CommitError::Refused(Refused::Node(format!(

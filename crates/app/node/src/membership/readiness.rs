@@ -205,7 +205,7 @@ impl<W: World> ReadinessProbe<W> {
         let me = self.me().to_string();
         let gossip = self.gossip();
         let mut live = gossip.peers().filter(|(.., verdict)| verdict.up);
-        let names_me = |said: &str| said.split(' ').any(|host| host == me);
+        let names_me = |hosts_text: &str| hosts_text.split(' ').any(|host| host == me);
         live.find(|(_, state, _)| state.value(ApplicationState::Missed).is_some_and(names_me))
             .map(|(host, ..)| host)
     }

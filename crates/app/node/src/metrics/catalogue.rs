@@ -3,7 +3,7 @@
 
 /// The operator's question that a metric answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Question {
+pub enum MetricTopic {
     /// Is the cluster healthy?
     Healthy,
     /// Are the replicas equal, and do requests get what they ask for?
@@ -18,7 +18,7 @@ pub enum Question {
     UnderWay,
 }
 
-impl Question {
+impl MetricTopic {
     /// Returns the question as text.
     pub const fn text(self) -> &'static str {
         match self {
@@ -64,7 +64,7 @@ pub struct Metric {
     /// The names of the labels.
     pub labels: &'static [&'static str],
     /// The question that the metric answers.
-    pub question: Question,
+    pub question: MetricTopic,
     /// A description in one sentence.
     pub help: &'static str,
 }
@@ -77,7 +77,7 @@ macro_rules! catalogue {
                 name: $name,
                 kind: Kind::$kind,
                 labels: &[$($label),*],
-                question: Question::$question,
+                question: MetricTopic::$question,
                 help: $help,
             };
         )*)*

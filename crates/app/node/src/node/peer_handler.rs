@@ -307,17 +307,17 @@ impl<W: World> PeerHandler<W> {
                 table,
                 epoch,
                 range,
-                errand,
+                command,
             } => {
-                let told = async {
+                let range_state = async {
                     self.metadata_service()
                         .wait_for_plan_epoch(from, epoch)
                         .await?;
                     self.replica()
-                        .state_of_range((table, epoch), range, errand)
+                        .state_of_range((table, epoch), range, command)
                         .await
                 };
-                told.await.map_or_else(failed, PeerReply::Range)
+                range_state.await.map_or_else(failed, PeerReply::Range)
             }
             PeerRequest::Compare(command) => self
                 .compare_for(from, command, timeout)

@@ -206,7 +206,7 @@ impl<W: World> LocalReplica<W> {
         }
         let newest = WatermarkReport::of(self.newest_watermark(table, range), now);
         Ok(RangeState {
-            proof: newest,
+            watermark: newest,
             mark,
         })
     }

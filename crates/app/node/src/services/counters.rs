@@ -300,7 +300,7 @@ impl Counters {
                 return Err(too_late);
             }
             let increment = EncodedMutation::decode(increment)
-                .map_err(|damage| RequestError::Server(damage.to_string()))?;
+                .map_err(|corruption| RequestError::Server(corruption.to_string()))?;
             let increment = increment.planned_under(request.metadata.epoch);
             planned = service.writer().plan_write(&request, increment, made)?;
         }
@@ -636,8 +636,9 @@ async fn count<W: World>(
     }
     let increment = &planned.mutation;
     let partition = (increment.table, increment.key.clone());
-    let increments = Increments::of(increment)
-        .map_err(|damage| RequestError::Server(format!("a counter update is corrupt: {damage}")))?;
+    let increments = Increments::of(increment).map_err(|corruption| {
+        RequestError::Server(format!("a counter update is corrupt: {corruption}"))
+    })?;
     let queued = IncrementRequest::Count(increments, attempt);
     let queues = &service.inner().counters.queues;
     match queues

@@ -39,12 +39,12 @@ pub(crate) struct Passwords {
     /// A key known only to this process. It lets the cache recognize a password without storing it.
     key: hmac::Key,
     permits: Permits,
-    known: Mutex<Known>,
+    known: Mutex<LoginCache>,
 }
 
 /// Keyed digests of login attempts, each covering a hash and the password given for it.
 #[derive(Debug, Default)]
-struct Known {
+struct LoginCache {
     /// The successful attempts, which are accepted again at once. A new password has a new hash, so no entry
     /// outlives a change.
     proven: HashMap<String, Digest>,
@@ -72,7 +72,7 @@ impl Passwords {
     }
 
     /// Locks the cache. Nothing panics while the lock is held.
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, LoginCache> {
         lock(&self.known)
     }
 

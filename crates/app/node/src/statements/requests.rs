@@ -700,7 +700,7 @@ impl<W: World> Executor<W> {
             Plan::Roles(roles) => {
                 Box::pin(self.access().change_roles(request.options, roles)).await
             }
-            Plan::Question(question) => {
+            Plan::MetadataQuery(question) => {
                 let login = request.options.login.as_ref();
                 let rows = question.execute(&request.metadata, login.map(|login| &*login.role))?;
                 Ok(Outcome::Rows(rows).into())

@@ -3,7 +3,7 @@
 use super::{Parsed, Parser};
 use crate::ast::{
     AddIdentity, AlterRole, AlterUser, CreateRole, CreateUser, DropIdentity, DropRole, Grant,
-    GrantRole, ListPermissions, ListRoles, Permissions, Question, Resource, RoleOption,
+    GrantRole, ListPermissions, ListRoles, MetadataQuery, Permissions, Resource, RoleOption,
     RoleStatement, UserPassword,
 };
 use crate::lexer::TokenKind;
@@ -319,10 +319,10 @@ impl Parser<'_> {
         self.keyspace_name()
     }
 
-    pub(super) fn list_statement(&mut self) -> Parsed<Question> {
+    pub(super) fn list_statement(&mut self) -> Parsed<MetadataQuery> {
         self.expect("LIST")?;
         if self.accept("USERS") {
-            return Ok(Question::ListUsers);
+            return Ok(MetadataQuery::ListUsers);
         }
         if self.accept("ROLES") {
             let role = if self.accept("OF") {
@@ -331,7 +331,7 @@ impl Parser<'_> {
                 None
             };
             let recursive = !self.accept("NORECURSIVE");
-            return Ok(Question::ListRoles(ListRoles { role, recursive }));
+            return Ok(MetadataQuery::ListRoles(ListRoles { role, recursive }));
         }
         let permissions = self.permissions()?;
         let resource = if self.accept("ON") {
@@ -351,6 +351,6 @@ impl Parser<'_> {
             role,
             recursive,
         };
-        Ok(Question::ListPermissions(Box::new(list)))
+        Ok(MetadataQuery::ListPermissions(Box::new(list)))
     }
 }

@@ -1,10 +1,10 @@
 //! Grammar rules for DESCRIBE.
 
 use super::{Parsed, Parser};
-use crate::ast::{Describe, DescribeTarget, Question};
+use crate::ast::{Describe, DescribeTarget, MetadataQuery};
 
 impl Parser<'_> {
-    pub(super) fn describe(&mut self) -> Parsed<Question> {
+    pub(super) fn describe(&mut self) -> Parsed<MetadataQuery> {
         if !self.accept("DESCRIBE") {
             self.expect("DESC")?;
         }
@@ -13,7 +13,7 @@ impl Parser<'_> {
         if with_internals {
             self.expect("INTERNALS")?;
         }
-        Ok(Question::Describe(Describe {
+        Ok(MetadataQuery::Describe(Describe {
             target,
             with_internals,
         }))

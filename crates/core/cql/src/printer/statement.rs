@@ -5,7 +5,7 @@ use super::expression::{FunctionName, UserTypeName};
 use super::schema::IF_EXISTS;
 use super::{Name, optional};
 use crate::ast::{
-    Describe, DescribeTarget, DropNamed, DropRole, Question, RoleStatement, RowStatement,
+    Describe, DescribeTarget, DropNamed, DropRole, MetadataQuery, RoleStatement, RowStatement,
     SchemaStatement, Statement,
 };
 use crate::quote::quote_string;
@@ -18,7 +18,7 @@ impl Display for Statement {
             Self::Rows(statement) => statement.fmt(f),
             Self::Schema(statement) => statement.fmt(f),
             Self::Roles(statement) => statement.fmt(f),
-            Self::Question(question) => question.fmt(f),
+            Self::MetadataQuery(question) => question.fmt(f),
             Self::Truncate(table) => write!(f, "TRUNCATE {table}"),
             Self::Settle(ticket) => write!(f, "SETTLE {ticket}"),
             Self::Use(keyspace) => write!(f, "USE {}", Name(keyspace)),
@@ -117,7 +117,7 @@ impl Display for RoleStatement {
     }
 }
 
-impl Display for Question {
+impl Display for MetadataQuery {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::ListPermissions(node) => node.fmt(f),

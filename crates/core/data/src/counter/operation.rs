@@ -142,7 +142,7 @@ pub fn named_at(operation: Uuid) -> Option<i64> {
 ///
 /// # Errors
 /// [`InvalidOperationId`].
-pub fn judge(operation: Uuid, now_micros: i64) -> Result<i64, InvalidOperationId> {
+pub fn check_id(operation: Uuid, now_micros: i64) -> Result<i64, InvalidOperationId> {
     let named_at = named_at(operation).ok_or(InvalidOperationId::NotTimeUuid(operation))?;
     let age = now_micros.saturating_sub(named_at);
     if (-AHEAD_MAX_MICROS..=AGE_MAX_MICROS).contains(&age) {
@@ -248,13 +248,13 @@ mod tests {
     #[test]
     fn operation_id_is_accepted_for_five_minutes() {
         let operation = attempt(None).operation;
-        let named_at = |later: i64| judge(operation, NOW_MICROS + later * MICROS_PER_SEC);
+        let named_at = |later: i64| check_id(operation, NOW_MICROS + later * MICROS_PER_SEC);
         assert_eq!([0, 300, -10].map(named_at), [Ok(NOW_MICROS); 3]);
         let late = Err(InvalidOperationId::OutOfTime(attempt(None).operation));
         assert_eq!([301, -11].map(named_at), [late; 2]);
         let nameless = Uuid::from_u128(7);
         let refused = Err(InvalidOperationId::NotTimeUuid(nameless));
-        assert_eq!(judge(nameless, NOW_MICROS), refused);
+        assert_eq!(check_id(nameless, NOW_MICROS), refused);
     }
 
     #[test]

@@ -88,7 +88,7 @@ fn run_as(db: &mut TestDb, actor: &str, statement: &str) -> String {
         let prepared = db.prepare(statement)?;
         prepared.plan.authorize(&db.metadata, actor)?;
         let asked = match &prepared.plan {
-            Plan::Question(question) => {
+            Plan::MetadataQuery(question) => {
                 let rows = question.execute(&db.metadata, Some(actor))?;
                 return Ok(shown(&rows));
             }

@@ -305,7 +305,7 @@ impl TestDb {
                 Ok(None)
             }
             Plan::Settle { .. } => panic!("nothing is ever unknown here"),
-            Plan::Question(question) => question.execute(&self.metadata, None).map(Some),
+            Plan::MetadataQuery(question) => question.execute(&self.metadata, None).map(Some),
             Plan::Roles(role) => {
                 // These tests never log in, so any hash will do.
                 let hash = format!("$2a$10${}", "x".repeat(53));

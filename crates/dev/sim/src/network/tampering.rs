@@ -88,9 +88,9 @@ pub(super) fn tamper(
                 *bytes = mutation.encode();
             }
         }
-        (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
-            (InjectedBug::ProveWithoutAll, errand @ RangeCommand::Look) => {
-                *errand = RangeCommand::Note(WatermarkReport {
+        (_, PeerRequest::Range { command, .. }) => match (bug, command) {
+            (InjectedBug::ProveWithoutAll, command @ RangeCommand::Look) => {
+                *command = RangeCommand::Note(WatermarkReport {
                     purge_before_secs: now_secs - grace_secs,
                     age_secs: 0,
                     clock_secs: now_secs,

@@ -3,18 +3,18 @@
 use super::*;
 use prost::Message as _;
 
-const PROOF: WatermarkReport = WatermarkReport {
+const WATERMARK: WatermarkReport = WatermarkReport {
     purge_before_secs: 5,
     age_secs: 6,
     clock_secs: 7,
 };
 
-fn about_range(errand: RangeCommand) -> PeerRequest {
+fn about_range(command: RangeCommand) -> PeerRequest {
     PeerRequest::Range {
         table: TableId(Uuid::from_u128(4)),
         epoch: Epoch(3),
         range: TokenRange::new(-1, Token::new(2)).unwrap(),
-        errand,
+        command,
     }
 }
 
@@ -124,7 +124,7 @@ fn requests() -> Vec<PeerRequest> {
         },
         about_range(RangeCommand::Look),
         about_range(RangeCommand::Keep),
-        about_range(RangeCommand::Note(PROOF)),
+        about_range(RangeCommand::Note(WATERMARK)),
         PeerRequest::Compare(value.clone()),
         PeerRequest::Hint {
             mutation: value.clone(),
@@ -213,8 +213,11 @@ fn replies() -> Vec<PeerReply> {
         PeerReply::NotCounted,
         PeerReply::Stale,
         PeerReply::Range(RangeState {
-            proof: PROOF,
-            mark: WriteMark { life: 8, write: 9 },
+            watermark: WATERMARK,
+            mark: WriteMark {
+                incarnation: 8,
+                write: 9,
+            },
         }),
         PeerReply::Compared(RowDigest(5), None),
         PeerReply::Compared(RowDigest(6), Some(value.clone())),

@@ -256,7 +256,7 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
 mod tests {
     use super::*;
 
-    const STANDING: MessageHeader = MessageHeader {
+    const HEADER: MessageHeader = MessageHeader {
         epoch: Epoch(5),
         clock: WriteTimestamp::MIN,
     };
@@ -281,10 +281,10 @@ mod tests {
             PeerRequest::ReadDigest(payload.clone()),
         ] {
             let mut out = BytesMut::new();
-            put_request(7, STANDING, TIMEOUT, &request, &mut out);
+            put_request(7, HEADER, TIMEOUT, &request, &mut out);
             let decoded = RequestFrame {
                 id: 7,
-                header: STANDING,
+                header: HEADER,
                 timeout: TIMEOUT,
                 request,
             };
@@ -301,9 +301,9 @@ mod tests {
             },
         ] {
             let mut out = BytesMut::new();
-            put_reply(7, STANDING, &reply, REPLY_BYTES_MAX, &mut out);
+            put_reply(7, HEADER, &reply, REPLY_BYTES_MAX, &mut out);
             let answered = Answered {
-                header: STANDING,
+                header: HEADER,
                 reply,
             };
             assert_eq!(read_reply(taken(out)), Ok((7, answered)));
@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn a_reply_above_the_callers_limit_becomes_a_failure() {
         let (mut out, reply) = (BytesMut::new(), PeerReply::Data(vec![0; 100].into()));
-        put_reply(7, STANDING, &reply, 100, &mut out);
+        put_reply(7, HEADER, &reply, 100, &mut out);
         let (_, answered) = read_reply(taken(out)).unwrap();
         assert!(matches!(answered.reply, PeerReply::Failed { .. }));
     }
@@ -322,7 +322,7 @@ mod tests {
     #[test]
     fn encoding_matches_documented_example() {
         let clock = WriteTimestamp::saturating(1_000);
-        let header = MessageHeader { clock, ..STANDING };
+        let header = MessageHeader { clock, ..HEADER };
         let mut out = BytesMut::new();
         let request = PeerRequest::Mutate(Bytes::from_static(b"\xAB\xCD"));
         put_request(1, header, TIMEOUT, &request, &mut out);
@@ -344,7 +344,7 @@ mod tests {
     fn partial_frame_does_not_reserve_its_declared_length() {
         let mut out = BytesMut::new();
         let request = PeerRequest::Read(vec![7; 100].into());
-        put_request(7, STANDING, TIMEOUT, &request, &mut out);
+        put_request(7, HEADER, TIMEOUT, &request, &mut out);
         let mut received = BytesMut::new();
         for byte in out {
             assert_eq!(take(&mut received, MESSAGE_BYTES_MAX), Ok(None));
@@ -363,7 +363,7 @@ mod tests {
         let mut out = BytesMut::new();
         put_request(
             7,
-            STANDING,
+            HEADER,
             TIMEOUT,
             &PeerRequest::Read(Bytes::new()),
             &mut out,

@@ -266,11 +266,11 @@ impl<W: World> MetadataService<W> {
         deadline: Deadline,
     ) -> Vec<HostId> {
         let up = hosts.filter(|host| self.is_peer_up(*host));
-        let told = up.map(async |host| {
+        let notified = up.map(async |host| {
             let is_known = host == self.me() || self.until_peer_knows(host, epoch, deadline).await;
             is_known.then_some(host)
         });
-        join_all(told).await.into_iter().flatten().collect()
+        join_all(notified).await.into_iter().flatten().collect()
     }
 
     async fn until_peer_knows(&self, host: HostId, epoch: Epoch, deadline: Deadline) -> bool {

@@ -51,9 +51,9 @@ impl<W: World> MetadataService<W> {
             let epoch = state.value(quorate_gossip::ApplicationState::Epoch)?;
             epoch.parse().ok().map(Epoch)
         };
-        let told = self.gossip_states().into_iter();
-        let mut told = told.filter(|(host, ..)| self.is_peer_up(*host));
-        let newer = told.find(|(_, state, _)| epoch_of(state) > Some(metadata.epoch));
+        let published = self.gossip_states().into_iter();
+        let mut published = published.filter(|(host, ..)| self.is_peer_up(*host));
+        let newer = published.find(|(_, state, _)| epoch_of(state) > Some(metadata.epoch));
         if let Some((host, ..)) = newer {
             return invalid(format!(
                 "node {} has newer metadata: run the command on that node, or retry in a moment",
@@ -75,8 +75,8 @@ impl<W: World> MetadataService<W> {
             .await?;
         let ends = self.now().after(self.config().metadata_timeout);
         while self.now() < ends {
-            let told = self.gossip_states().into_iter();
-            let followed = told.filter(|(host, state, _)| {
+            let published = self.gossip_states().into_iter();
+            let followed = published.filter(|(host, state, _)| {
                 deciders.contains(host) && epoch_of(state) >= Some(epoch)
             });
             if followed.count() > deciders.len() / 2 {

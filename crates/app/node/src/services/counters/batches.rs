@@ -363,7 +363,7 @@ fn decide<W: World>(
         let Some(attempt) = request.attempt() else {
             return Decision::Count;
         };
-        let Ok(named_at) = operation::judge(attempt.operation, service.world().unix_micros())
+        let Ok(named_at) = operation::check_id(attempt.operation, service.world().unix_micros())
         else {
             return Decision::Refuse(Refusal::KeyOutOfRange);
         };

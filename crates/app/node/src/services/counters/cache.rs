@@ -30,12 +30,12 @@ pub(super) struct ShardCache {
 /// Two generations of entries. When the younger one is full, the older one is dropped.
 #[derive(Debug, Default)]
 struct Halves {
-    younger: HashMap<Box<[u8]>, Known>,
-    older: HashMap<Box<[u8]>, Known>,
+    younger: HashMap<Box<[u8]>, CachedShard>,
+    older: HashMap<Box<[u8]>, CachedShard>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct CachedShard {
     era: Era,
     shard: Shard,
 }
@@ -99,7 +99,7 @@ impl ShardCache {
                 halves.older = std::mem::take(&mut halves.younger);
             }
             let shard = *shard;
-            halves.younger.insert(key, Known { era, shard });
+            halves.younger.insert(key, CachedShard { era, shard });
         }
     }
 }

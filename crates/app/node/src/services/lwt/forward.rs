@@ -222,8 +222,8 @@ impl<W: World> LwtCall<'_, W> {
                 Ok((Outcome::Applied(written_at), receipt(&report)))
             }
             Answer::Shown(rows, report) => {
-                let rows = DataReply::decode(rows).map_err(|damage| {
-                    RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {damage}"))
+                let rows = DataReply::decode(rows).map_err(|corruption| {
+                    RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {corruption}"))
                 })?;
                 Ok((Outcome::Shown(rows), receipt(&report)))
             }

@@ -206,10 +206,10 @@ impl<W: World> ViewService<W> {
         let (clock, mut view_entries) = (self.next_timestamp().micros(), Vec::new());
         for partition in &page.partitions {
             let live = live_rows(partition, now);
-            let live = live.map_err(|damage| RequestError::Server(damage.to_string()))?;
+            let live = live.map_err(|corruption| RequestError::Server(corruption.to_string()))?;
             for (clustering, row) in live.rows {
                 let key = partition.key.clone();
-                match mapping.pointer(RowKey { key, clustering }, &row, clock) {
+                match mapping.view_entry(RowKey { key, clustering }, &row, clock) {
                     Ok(view_entry) => view_entries.extend(view_entry),
                     Err(why) => {
                         tracing::warn!(%why, "skipping a row that cannot be stored in the materialized view");

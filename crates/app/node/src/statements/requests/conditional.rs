@@ -8,7 +8,7 @@ use crate::services::lwt::{
 };
 use crate::services::prepared::CachedStatement;
 use quorate_cluster::{ReplicationStrategy, TableSchema};
-use quorate_data::counter::operation::{InvalidOperationId, judge};
+use quorate_data::counter::operation::{InvalidOperationId, check_id};
 use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind, request_uuid};
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
@@ -106,7 +106,7 @@ impl<W: World> Executor<W> {
             return Ok(None);
         };
         let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
-        let micros = judge(operation.id, self.world().unix_micros()).map_err(refused)?;
+        let micros = check_id(operation.id, self.world().unix_micros()).map_err(refused)?;
         // Omit the results of user-defined functions, which may differ on a retry.
         let mut statements = to_wire_statements(own);
         for (statement, (cached, _)) in statements.iter_mut().zip(own) {

@@ -72,15 +72,15 @@ fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
 }
 
 fn describe_replica(one: &ReplicaReceipt) -> String {
-    let said = match one.said() {
-        said if said.is_empty() && one.alive => "not asked".to_owned(),
-        said if said.is_empty() => "down".to_owned(),
-        said => said,
+    let answer_text = match one.answer_text() {
+        answer_text if answer_text.is_empty() && one.alive => "not asked".to_owned(),
+        answer_text if answer_text.is_empty() => "down".to_owned(),
+        answer_text => answer_text,
     };
     let (address, datacenter) = (&one.replica.address, &one.replica.datacenter);
     let micros = one.took.as_micros();
     if micros == 0 {
-        return format!("{address} in {datacenter}: {said}");
+        return format!("{address} in {datacenter}: {answer_text}");
     }
-    format!("{address} in {datacenter}: {said} after {micros} µs")
+    format!("{address} in {datacenter}: {answer_text} after {micros} µs")
 }

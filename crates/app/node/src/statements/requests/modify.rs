@@ -5,7 +5,7 @@ use crate::World;
 use crate::coordinator::read_path::ReadRequest;
 use crate::coordinator::write_path::WriteRequest;
 use quorate_coordinator::Receipt;
-use quorate_data::counter::operation::judge;
+use quorate_data::counter::operation::check_id;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_query::{BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
 use quorate_request::{Operation, Outcome, Reservation, Response, Share};
@@ -81,7 +81,7 @@ impl<W: World> Executor<W> {
                         .to_owned(),
                 ));
             }
-            judge(id, self.world().unix_micros())
+            check_id(id, self.world().unix_micros())
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
         }
         let single = mutations.len() <= 1;

@@ -34,7 +34,7 @@ impl<W: World> RepairSession<'_, W> {
                 table,
                 epoch,
                 range,
-                errand: command,
+                command,
             };
             match self.ask(*host, request).await? {
                 PeerReply::Range(state) => Ok(state),
@@ -45,10 +45,7 @@ impl<W: World> RepairSession<'_, W> {
         });
         // Do not stop at the first failure, so that the other replicas still get the command.
         let states = join_all(asked).await.into_iter();
-        let to_state = |RangeState { proof, mark }| ReplicaState {
-            watermark: proof,
-            mark,
-        };
+        let to_state = |RangeState { watermark, mark }| ReplicaState { watermark, mark };
         states.map(|state| state.map(to_state)).collect()
     }
 

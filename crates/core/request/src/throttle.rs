@@ -12,13 +12,13 @@ const DECAY_DIVISOR: usize = 8;
 
 /// Estimates the response size of one connection and decides whether it may start another request.
 #[derive(Debug)]
-pub struct Pace {
+pub struct ResponseThrottle {
     share: Share,
     /// The estimated size of each future response, in bytes.
     expected: usize,
 }
 
-impl Pace {
+impl ResponseThrottle {
     /// Creates the estimator for a connection with this share.
     pub fn new(share: Share) -> Self {
         Self {
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn concurrency_grows_with_small_responses_and_shrinks_after_a_large_one() {
-        let mut pace = Pace::new(Memory::new(256 << 20).share());
+        let mut pace = ResponseThrottle::new(Memory::new(256 << 20).share());
         assert!(pace.has_capacity_beside(15) && !pace.has_capacity_beside(16));
         for _ in 0..100 {
             pace.note(100);

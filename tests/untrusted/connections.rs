@@ -142,7 +142,11 @@ fn unauthenticated_connections_are_limited_in_memory_and_time() -> anyhow::Resul
             held.push(native);
         }
         let grown = cluster.resident_bytes(1)?.saturating_sub(before);
-        ensure!(grown < 64 * MIB, "strangers hold {} MiB", grown / MIB);
+        ensure!(
+            grown < 64 * MIB,
+            "unauthenticated clients hold {} MiB",
+            grown / MIB
+        );
         for native in &mut held {
             let is_closed = native.is_closed_within(Duration::from_secs(30)).await;
             ensure!(is_closed, "a stranger stays");

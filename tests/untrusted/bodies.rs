@@ -107,7 +107,11 @@ fn unauthenticated_calls_are_rejected_before_their_bodies_are_read() -> anyhow::
             held.push((http, bodies));
         }
         let grown = cluster.resident_bytes(1)?.saturating_sub(before);
-        ensure!(grown < 32 * MIB, "strangers hold {} MiB", grown / MIB);
+        ensure!(
+            grown < 32 * MIB,
+            "unauthenticated clients hold {} MiB",
+            grown / MIB
+        );
         Ok(held)
     })
 }
@@ -188,7 +192,11 @@ fn hpack_expanded_headers_use_bounded_memory() -> anyhow::Result<()> {
         }
         tokio::time::sleep(Duration::from_secs(2)).await;
         let grown = cluster.resident_bytes(1)?.saturating_sub(before);
-        ensure!(grown < 96 * MIB, "strangers hold {} MiB", grown / MIB);
+        ensure!(
+            grown < 96 * MIB,
+            "unauthenticated clients hold {} MiB",
+            grown / MIB
+        );
         Ok(held)
     })
 }
