@@ -28,7 +28,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use watermarks::RepairState;
 
-/// Receives the changes of local data that invalidate the state of the counter leader.
+/// A listener for the changes of local data that invalidate the counter values that this node has cached.
 pub(crate) trait CounterListener<W: World>: Send + Sync {
     /// Called after a mutation that may delete counters has been applied.
     fn rows_deleted(&self);

@@ -130,7 +130,7 @@ pub enum DigestVerdict {
 /// A step of the write or read path that was done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// Its number and name, as in ARCHITECTURE.md: `W4 coordinate`.
+    /// The step's code in ARCHITECTURE.md, followed by a short label, such as `W4 coordinate`.
     pub name: &'static str,
     /// From the request's start to its end.
     pub done_after: Duration,

@@ -67,8 +67,8 @@ struct Inner {
 }
 
 impl DiskEngine {
-    /// Opens or creates an engine and replays its log. Column families are made for `tables` that
-    /// have none; tables on disk that are not among them are left for [`DiskEngine::set_tables`].
+    /// Opens or creates an engine and replays its log. Creates a column family for each of `tables` that has none.
+    /// Tables that are on disk but not in `tables` are left for [`DiskEngine::set_tables`].
     ///
     /// # Errors
     /// Fails if the commit log is corrupt or in use, or on an I/O error.
@@ -229,7 +229,8 @@ impl DiskEngine {
         }
         let path = state.config.snapshots_directory().join(name);
         fs::create_dir_all(&path).map_err(|error| error::io("create", &path, &error))?;
-        // Taken before the checkpoint: each table's own position in it is at or after this.
+        // Read the log position before the checkpoint, so that each table's position in the checkpoint is at or after
+        // it.
         let position = state.log.applied_to();
         Checkpoint::new(&state.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path.join("rocksdb")))
@@ -660,7 +661,7 @@ impl Inner {
         self.readers.stop();
         self.trim_signal.stop();
         self.state.indexer.stop();
-        // It may have ended already.
+        // The disk space monitor may have stopped already.
         let _ = self.stop_watching.send(());
         if let Err(error) = self.writer.join() {
             tracing::error!(%error, "the commit log was not closed cleanly");

@@ -28,7 +28,7 @@ const INLINE_ROWS_MAX: u32 = 256;
 /// The maximum number of reads in each queue.
 const QUEUE_MAX: usize = 4_096;
 
-// R6 read the replica.
+// R6 Read on this replica.
 /// Executes a read: inline if it is short and its data is in memory, otherwise on a read thread.
 pub(crate) async fn read(
     state: Arc<State>,

@@ -1,8 +1,8 @@
 //! The read path, from a read command to merged rows.
 //!
 //! The state machine in `quorate_coordinator::read` makes the decisions, and [`Reader`] sends the requests, waits and
-//! performs read repair. Steps R1 and R2 come earlier (`io/grpc`, `core/query`). R6 runs on each replica
-//! (`io/storage`), and R7 in the state machine (`core/data`).
+//! performs read repair. Steps R1 (`io/grpc`, `io/native`) and R2 (`core/query`) come earlier. R6 runs on each replica
+//! (`io/storage`), and R7 in the state machine, which merges replies with `core/data`.
 
 mod nearest;
 
@@ -133,8 +133,8 @@ impl<W: World> Reader<W> {
         }
     }
 
-    /// Chooses the indexed restriction with the fewest entries on this node to drive the read. The local
-    /// ranges are a fair sample. Any choice finds the same rows, so a failure here is ignored.
+    /// Chooses the restriction whose index the read scans: the one with the fewest entries on this node, whose ranges
+    /// are a fair sample of the table. Any choice finds the same rows, so a failure here is ignored.
     pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut ReplicaFilter) {
         let everything = ReadTarget::Range(TokenRange::FULL);
         let now = self.now_in_seconds();
@@ -353,7 +353,7 @@ impl<W: World> Reader<W> {
             |replica| {
                 // Prefer this node, then its rack, then its datacenter. Latency breaks ties.
                 let place = if self.is_impaired(replica.host_id) {
-                    // An impaired replica lacks recent writes.
+                    // An impaired replica (its disk is full or stalled) may lack recent writes.
                     4
                 } else if replica.host_id == identity.host_id {
                     0

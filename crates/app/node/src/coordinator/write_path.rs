@@ -1,8 +1,8 @@
 //! The write path, from an encoded mutation to the client's reply.
 //!
 //! The state machine in `quorate_coordinator::write` makes the decisions, and [`Writer`] sends the mutation, waits and
-//! stores hints. Steps W1 and W2 come earlier (`io/grpc`, `core/query`). W6 and W7 run on each replica (`io/commitlog`,
-//! `io/storage`).
+//! stores hints. Steps W1 (`io/grpc`, `io/native`) and W2 (`core/query`) come earlier. W6 and W7 run on each replica
+//! (`io/commitlog`, `io/storage`).
 
 use crate::World;
 use crate::context::NodeContext;
@@ -201,8 +201,8 @@ impl<W: World> Writer<W> {
         }
     }
 
-    /// Catches up with the metadata of `host` and updates the request. Returns `false` if its deadline has
-    /// passed.
+    /// Catches up with the metadata of `host` and puts the new snapshot in `request`. Returns `false` if the request's
+    /// deadline has passed.
     pub(crate) async fn replan(&self, request: &mut WriteRequest, host: HostId) -> bool {
         self.metrics().replanned();
         self.metadata_service()
@@ -252,8 +252,9 @@ impl<W: World> Writer<W> {
         (Ok(Some(receipt)), running)
     }
 
-    /// Delivers a late write to its current replicas, directly or as a hint. Returns whether no retry is
-    /// needed.
+    /// Delivers a late write (one that was created earlier, at `created_millis`, such as a replayed batch) to its
+    /// current replicas, directly or as a hint. Returns `true` if it was delivered or is obsolete, and `false` if the
+    /// caller must retry.
     pub(crate) async fn write_late(&self, mutation: Mutation, created_millis: u64) -> bool {
         let metadata = self.current_metadata();
         let Some(table) = metadata.table_by_id(mutation.table) else {
@@ -366,9 +367,9 @@ impl<W: World> Writer<W> {
         WritePlan::new(level, strategy, &replicas, datacenter, is_up)
     }
 
-    /// Delivers a decided LWT to all replicas, with hints for those that are down. Its rows were read at
-    /// `since_millis`, and it can no longer be rejected. Also returns whether its consistency level can still
-    /// be reached.
+    /// Starts to deliver a decided LWT to all replicas, with hints for those that are down. The LWT read its rows at
+    /// `since_millis`, and can no longer be rejected. Returns the running write, and whether enough replicas are up for
+    /// the request's consistency level.
     pub(crate) fn write_decided(
         &self,
         request: &WriteRequest,
@@ -395,8 +396,8 @@ impl<W: World> Writer<W> {
         Ok((Running::begin(self, request, planned), is_level_up))
     }
 
-    /// Replicates the result of an increment that this node has applied. It is too late to reject it, because
-    /// a rejected client would retry.
+    /// Replicates the result of a counter increment that this node has applied. The write must not be rejected now,
+    /// because the client would retry and the increment would count twice.
     pub(crate) async fn write_counted(
         &self,
         request: &WriteRequest,
@@ -425,17 +426,18 @@ impl<W: World> Writer<W> {
     }
 }
 
-/// The replicas to which a now decided change was proposed, each with its pending reply.
+/// The replicas that were sent the proposal of a decided LWT, each with a future for its reply.
 pub(crate) type Accepting = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
 
 /// The way in which a write reaches its replicas.
 #[derive(Clone)]
 enum WriteKind {
-    /// A decided LWT. A replica that accepts the proposal has also applied it.
+    /// A decided LWT. A replica in the map has applied the change if it replies that it accepted the proposal. The
+    /// other replicas are sent the change.
     Decided(Arc<Accepting>),
     /// A client's write.
     New,
-    /// A late write. Each replica checks whether it is too old.
+    /// A write that was created earlier: a hint or a replayed batch. Each replica checks whether it is too old.
     Late,
     /// A counter update that this node has already applied.
     Counted,
@@ -534,7 +536,7 @@ impl<W: World> Running<W> {
             // The level is `ANY`, and not even a hint was stored.
             progress.answer = Some(Err(Unanswered::Failed(machine.timeout())));
         }
-        // A waiter with a different condition checks it and waits again.
+        // Wake the waiting task whenever its condition may hold. If the condition does not hold, the task waits again.
         let is_news =
             is_over || progress.answer.is_some() || matches!(self.kind, WriteKind::Decided(_));
         let waiting = is_news.then(|| progress.waiting.take()).flatten();
@@ -669,7 +671,8 @@ impl<W: World> Running<W> {
         self.lock().machine.block_for().total()
     }
 
-    /// Waits until each replica has acknowledged or has a stored hint. Returns whether the write is settled.
+    /// Waits until no reply or hint is outstanding. Returns `true` if the write needs no retry: at least one replica
+    /// has the write or a hint, and no hint failed to be stored.
     pub(crate) async fn settled(&self) -> bool {
         let settled = |progress: &mut Progress| {
             let machine = &progress.machine;
@@ -701,8 +704,9 @@ impl<W: World> InProgress for Running<W> {
             (machine.is_over(), machine.is_answered())
         };
         let has_client = !is_answered && !matches!(self.kind, WriteKind::Late);
-        // Calls to peers have their own timeouts, and the local commit log has none. When the node stops,
-        // every replica that has not replied gets a hint at once.
+        // The deadline applies only while a client waits: calls to peers have their own timeouts, and a write to the
+        // local commit log has none. After that, stopping the node gives every replica that has not replied a hint at
+        // once.
         let is_due = if has_client {
             self.deadline.0 <= now
         } else {

@@ -177,7 +177,8 @@ impl Acceptor {
         known: &OutcomeCache,
         last: Ballot,
     ) -> u64 {
-        // Ids from a clock that once ran ahead would no longer be accepted. A clock that was behind at
+        // Cap the ceiling of the previous run. If the clock once ran ahead, ids from that time would no longer be
+        // accepted anyway. The start time is computed from the current clock, because a clock that was behind at
         // startup may have been corrected since.
         let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
         let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
@@ -290,9 +291,9 @@ impl Acceptor {
             let covered = self.ceiling.cover(replica, ballot.micros).await;
             return covered.map_err(failed);
         }
-        // The ballot is far in the future, so store it in the partition, where it affects no other. The
-        // request ids are not, and the ceiling must cover them so that a restarted node knows that it may
-        // have forgotten their outcomes.
+        // The ballot is far in the future, so store the promise in the partition's Paxos state, where it affects no
+        // other partition. The request ids are not far in the future, and the ceiling must cover them so that a
+        // restarted node knows that it may have forgotten their outcomes.
         let now = unix_micros(replica);
         let newest_id = newest_id.clamp(now, now.saturating_add(ID_AHEAD_MAX_MICROS));
         let covered = self.ceiling.cover(replica, newest_id).await;

@@ -5,20 +5,21 @@
 //!   coordinator ──C3──▶ leader ──C4 prepare──▶ replicas     forward.rs │ leader.rs, round.rs │ replica/acceptor.rs
 //!                         C5 evaluate: rows, conditions, unfinished proposals
 //!                         C6 accept locally, on disk
-//!                         ──C7 propose──▶ replicas: with the leader they are a majority, and apply
-//!   client ◀──C8 reply── the leader applies too
+//!                         ──C7 propose──▶ replicas accept, and apply if each forms a majority with the leader
+//!   client ◀──C8 reply── the leader commits the change as an ordinary write
 //! ```
 //!
-//! The leader is the first live replica, preferably in the client's datacenter. Having one
-//! leader avoids contention, but safety never depends on it. A coordinator that cannot reach it tries the next replica
-//! with the same request id. The decisions of a round are made in [`quorate_lwt`].
+//! The leader is the first live replica, preferring those whose disk is neither full nor stalled, and then those in the
+//! coordinator's datacenter. Having one leader avoids contention, but safety never depends on it. A coordinator that
+//! cannot reach the leader tries the next replica with the same request id. The decisions of a round are made in
+//! [`quorate_lwt`].
 //!
 //! # Invariants
 //!
 //! * **CD1** A request that was sent is retried only with the same id.
 //! * **CD2** A client is told that nothing was written only if no attempt with that id has been or will be accepted.
 //! * **CD3** Every ballot is later than the request ids that it decides, so a replica that has forgotten an outcome
-//!   knows that it may have.
+//!   can detect that the outcome may be missing.
 
 mod forward;
 mod leader;
@@ -54,9 +55,9 @@ pub(crate) struct SerialRequest {
     pub(crate) metadata: Arc<Metadata>,
     /// Identifies the Paxos state.
     pub(crate) instance: PaxosInstance,
-    /// SERIAL or LOCAL_SERIAL.
+    /// The serial consistency level: `SERIAL` or `LOCAL_SERIAL`.
     pub(crate) serial_level: ConsistencyLevel,
-    /// How many replicas must have applied what is written.
+    /// The consistency level of the commit, which determines how many replicas must apply the write.
     pub(crate) level: ConsistencyLevel,
     pub(crate) started: Monotonic,
     /// The time from the start until the statement was bound.
@@ -78,7 +79,8 @@ pub(crate) type Statements = [(Arc<CachedStatement>, Vec<BoundValue>)];
 
 /// The outcome of a decided request.
 pub(crate) enum Outcome {
-    /// The write was applied with the ballot of this microsecond. None of its timestamps is later.
+    /// The write was applied. The value is the time of its ballot in microseconds, and none of the write's timestamps
+    /// is later.
     Applied(u64),
     /// The rows on which the conditions were evaluated, or the result of a read.
     Shown(DataReply),

@@ -23,8 +23,8 @@ const REPLY_MARGIN: Duration = Duration::from_millis(100);
 const MOVES_MAX: u32 = 16;
 
 impl<W: World> LwtService<W> {
-    /// Has the partition's leader decide a request. `statements` are its plans, used if this node is the
-    /// leader.
+    /// Sends a request to the partition's leader and returns the outcome. `statements` holds the request's plans and
+    /// values, which are used if this node is the leader.
     pub(crate) async fn decide_serially(
         &self,
         request: &SerialRequest,
@@ -175,8 +175,8 @@ impl<W: World> LwtCall<'_, W> {
         None
     }
 
-    /// Returns the first live replica that was not tried yet, preferring unimpaired ones and then this
-    /// datacenter.
+    /// Returns the first live replica that was not tried yet, preferring those whose disk is neither full nor stalled,
+    /// and then those in this node's datacenter.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let voters = Voters::of(&self.request.metadata, &self.request.instance)?;

@@ -74,8 +74,8 @@ impl<W: World> LwtService<W> {
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     ) -> Answer {
         if request.id.micros > unix_micros(self).saturating_add(ID_AHEAD_MAX_MICROS) {
-            // Its ballots, and so its timestamps, would be in the future. If this node's clock is behind
-            // instead, another leader may accept it.
+            // The request id is in the future, so the request's ballots and write timestamps would be too. If the cause
+            // is that this node's clock is behind, another leader may accept the request.
             return match request.kind {
                 RequestKind::Settle => Answer::Forgotten,
                 RequestKind::Read(_) | RequestKind::Write { .. } => {

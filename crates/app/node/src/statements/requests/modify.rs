@@ -114,7 +114,7 @@ impl<W: World> Executor<W> {
         Ok(written(receipt, warnings))
     }
 
-    /// Performs the reads that a write needs first, at the write's consistency level.
+    /// Reads the existing data that a write needs before its mutations can be built, at the write's consistency level.
     pub(super) async fn find(
         &self,
         request: &Request<'_>,

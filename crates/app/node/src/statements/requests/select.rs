@@ -50,7 +50,7 @@ impl<W: World> Executor<W> {
             if request.level.is_serial() && commands.len() > 1 {
                 return Err(one_partition_only());
             }
-            // Many programs take a short page for the last one, so a page grows while memory allows.
+            // Many applications mistake a short page for the last one, so a page grows while memory allows.
             if let Some(share) = &request.options.share
                 && request.options.message_limit.is_none()
             {

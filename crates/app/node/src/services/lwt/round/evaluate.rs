@@ -1,4 +1,5 @@
-//! Runs the evaluation of a round's requests (step C5), and evaluates their CQL conditions for it.
+//! Evaluates a round's requests (step C5). `quorate_lwt` makes the decisions, and this module checks the CQL
+//! conditions.
 
 use super::{Item, RoundContext, Rounds};
 use crate::World;
@@ -15,7 +16,7 @@ use quorate_types::RequestError;
 type RoundResult = (Vec<RoundReply>, Option<(LwtOutcomes, Mutation)>);
 
 impl<W: World> Rounds<W> {
-    /// Evaluates all requests in order. Their timestamps follow `before`.
+    /// Evaluates all requests in order. Their write timestamps are later than `before`.
     pub(super) fn evaluate(
         &self,
         round_context: &RoundContext,
@@ -75,7 +76,8 @@ impl<W: World> Rounds<W> {
                 return Ok(None);
             }
             let written = conditional.write(&check.rows, context)?;
-            // Reject rows that a view cannot store here, where that affects no other request.
+            // Reject rows that a view cannot store now, while the error fails only this request and not the whole
+            // round.
             self.lwt
                 .writer()
                 .view_entries_of(metadata, std::slice::from_ref(&written))?;

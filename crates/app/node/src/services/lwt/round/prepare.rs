@@ -96,7 +96,7 @@ impl<W: World> Rounds<W> {
             instance: self.instance.clone(),
             epoch,
             ballot,
-            // This node need not return the rows of its last change to itself.
+            // Claim to know the highest ballot, so that the local acceptor omits the rows of its last change.
             knows: Ballot {
                 micros: u64::MAX,
                 proposer: replica.me(),

@@ -25,7 +25,8 @@ use std::sync::Arc;
 /// The delivery of a chosen proposal to all replicas.
 pub(super) struct Commit<W: World> {
     running: Arc<Running<W>>,
-    /// Whether enough replicas are up for its consistency level, and its view entries have reached theirs.
+    /// Whether enough replicas are up for the commit's consistency level, and the proposal's view entries were written
+    /// at their consistency level.
     can_meet_level: bool,
 }
 
@@ -127,7 +128,7 @@ impl<W: World> Rounds<W> {
         written.map_err(|error| RoundError::Failed(error.to_string()))
     }
 
-    /// Sends a proposal to the other live replicas, and returns their future votes.
+    /// Sends a proposal to the other live replicas, and returns a future for the vote of each.
     fn send_proposal(
         &self,
         round_context: &RoundContext,
