@@ -124,7 +124,7 @@ pub fn read_counting<P: Pairs>(
 ) -> Result<DataReply, ReadError<P::Error>> {
     let mut scan = Scan::new(command);
     let scanned = match &command.target {
-        _ if scan.wants(&ReadOutput::Lead) => Ok(()),
+        _ if scan.wants(&ReadOutput::BestIndex) => Ok(()),
         ReadTarget::Partition(key) => read_partition(pairs, key, &mut scan),
         ReadTarget::Range(range) => read_range(pairs, *range, &mut scan),
         ReadTarget::Points(_, points) => read_points(pairs, points, &mut scan),
@@ -154,7 +154,7 @@ pub fn read_indexed<P: Pairs>(
         return Ok(None);
     };
     let mut scan = Scan::new(command);
-    if choice.wanted == ReadOutput::Lead {
+    if choice.wanted == ReadOutput::BestIndex {
         let mut reply = scan.finish();
         if let Some(chosen) = &mut reply.chosen {
             chosen.count = indexed::best_lead(pairs, choice, indexes)? as u64;

@@ -36,7 +36,7 @@ enum Stage {
 pub struct RequestState {
     stage: Stage,
     was_sent: bool,
-    may_move: bool,
+    may_redirect: bool,
     begun: Monotonic,
     until: Monotonic,
     /// The progress to report to the client.
@@ -53,7 +53,7 @@ impl RequestState {
         Self {
             stage: Stage::Queued,
             was_sent: request.was_sent,
-            may_move: request.may_move,
+            may_redirect: request.may_redirect,
             begun: now,
             until: now.after(Duration::from_micros(request.timeout_micros)),
             report: RoundReport::default(),
@@ -228,7 +228,7 @@ impl RequestState {
 
     /// Redirects the request to another leader, if it may move and is not yet proposed.
     pub fn hand_over(&mut self, leader: HostId) -> Option<Answer> {
-        if !self.may_move {
+        if !self.may_redirect {
             return None;
         }
         self.refuse_unless_proposed(Answer::NotLeader(leader))
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(proposed().hand_over(host(2)), None);
         assert_eq!(
             RequestState {
-                may_move: false,
+                may_redirect: false,
                 ..queued()
             }
             .hand_over(host(2)),

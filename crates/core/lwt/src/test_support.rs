@@ -91,7 +91,7 @@ pub(crate) fn write(micros: u64) -> LeaderRequest {
         instance: instance(),
         id: id(micros),
         was_sent: false,
-        may_move: true,
+        may_redirect: true,
         epoch: Epoch::NONE,
         level: ConsistencyLevel::Quorum,
         datacenter: Bytes::from_static(b"dc1"),

@@ -153,7 +153,7 @@ struct Shared<S: Sink> {
     /// once the log is closed.
     writer: Mutex<Option<Box<Batches<S>>>>,
     /// See [`LogWriter::allow_inline_commits`].
-    will_take_turn: OnceLock<fn() -> bool>,
+    will_commit_when_idle: OnceLock<fn() -> bool>,
     /// Wakes the log's thread.
     wake: Condvar,
     /// Signalled when the log is closed and the sink dropped.
@@ -297,12 +297,12 @@ impl<S: Sink> fmt::Debug for LogWriter<S> {
 }
 
 impl<S: Sink> LogWriter<S> {
-    /// Enables inline commits. On each submission, `will_take_turn` reports whether the submitting
+    /// Enables inline commits. On each submission, `will_commit_when_idle` reports whether the submitting
     /// thread will call [`LogWriter::try_commit_inline`] before it blocks. If not, the log's thread is
     /// woken.
-    pub fn allow_inline_commits(&self, will_take_turn: fn() -> bool) {
+    pub fn allow_inline_commits(&self, will_commit_when_idle: fn() -> bool) {
         // A second call would pass the same function, so it is ignored.
-        let _ = self.shared.will_take_turn.set(will_take_turn);
+        let _ = self.shared.will_commit_when_idle.set(will_commit_when_idle);
     }
 
     /// Returns the remaining group commit delay, which lets more writes share a sync. Zero if
@@ -373,10 +373,10 @@ impl<S: Sink> LogWriter<S> {
         queue.long += usize::from(is_long);
         queue.items.push_back((item, bytes));
         if queue.can_commit_inline()
-            && let Some(will_take_turn) = self.shared.will_take_turn.get()
+            && let Some(will_commit_when_idle) = self.shared.will_commit_when_idle.get()
         {
             drop(queue);
-            if will_take_turn() {
+            if will_commit_when_idle() {
                 return Ok(());
             }
             queue = self.shared.lock();
@@ -460,7 +460,7 @@ fn spawn_with_clock<S: Sink>(
         clock,
         queue: Mutex::new(queue),
         writer: Mutex::new(Some(Box::new(writer))),
-        will_take_turn: OnceLock::new(),
+        will_commit_when_idle: OnceLock::new(),
         wake: Condvar::new(),
         ended: Condvar::new(),
         thread: Mutex::new(None),

@@ -105,7 +105,7 @@ pub(crate) async fn run<F: Frontend>(
             // Release the memory of the bytes that were sent.
             connection.outgoing.count();
             let (running, take_next) = (executor.len(), Connection::take_next);
-connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
+            connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
             let sleeping = || permit.idle_runtimes();
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);

@@ -122,10 +122,12 @@ impl DiskEngine {
     }
 
     /// Lets otherwise idle threads run commit batches, so that a write need not wake the writer thread.
-    /// `will_take_turn` is called on each submitting thread, and returns whether that thread will call
+    /// `will_commit_when_idle` is called on each submitting thread, and returns whether that thread will call
     /// [`DiskEngine::try_commit_inline`] before it blocks.
-    pub fn allow_inline_commits(&self, will_take_turn: fn() -> bool) {
-        self.inner.writer.allow_inline_commits(will_take_turn);
+    pub fn allow_inline_commits(&self, will_commit_when_idle: fn() -> bool) {
+        self.inner
+            .writer
+            .allow_inline_commits(will_commit_when_idle);
     }
 
     /// Returns the group commit delay: the time to wait for more writes, so that they share one sync.

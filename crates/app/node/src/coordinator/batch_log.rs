@@ -16,7 +16,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::Unanswered;
 use crate::coordinator::view_entries::is_view_entry;
-use crate::coordinator::write_path::{Planned, WriteRequest, Writer, sum_up};
+use crate::coordinator::write_path::{Planned, WriteRequest, Writer, combine_outcomes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -149,7 +149,7 @@ impl<W: World> Writer<W> {
                 service.remove_batch(contacted, forgotten).await; // BL2
             }
         });
-        Ok(sum_up(request, outcomes)?)
+        Ok(combine_outcomes(request, outcomes)?)
     }
 
     fn batch_log_replicas(

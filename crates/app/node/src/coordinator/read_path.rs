@@ -135,13 +135,13 @@ impl<W: World> Reader<W> {
 
     /// Chooses the restriction whose index the read scans: the one with the fewest entries on this node, whose ranges
     /// are a fair sample of the table. Any choice finds the same rows, so a failure here is ignored.
-    pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut ReplicaFilter) {
+    pub(crate) async fn choose_index(&self, table: &TableSchema, choice: &mut ReplicaFilter) {
         let everything = ReadTarget::Range(TokenRange::FULL);
         let now = self.now_in_seconds();
         let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
         command.limits.tombstones = 0;
         command.choice = Some(ReplicaFilter {
-            wanted: quorate_data::read::ReadOutput::Lead,
+            wanted: quorate_data::read::ReadOutput::BestIndex,
             ..choice.clone()
         });
         let reply = self.engine().read(command).await;
@@ -185,7 +185,7 @@ impl<W: World> Reader<W> {
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?
             .clone();
         match &command.target {
-            _ if looks_for_nearest(&command) => {
+            _ if is_vector_search(&command) => {
                 Box::pin(self.read_nearest(request, &keyspace, command)).await
             }
             ReadTarget::Partition(key) => {
@@ -390,7 +390,7 @@ impl<W: World> Reader<W> {
     }
 }
 
-fn looks_for_nearest(command: &ReadCommand) -> bool {
+fn is_vector_search(command: &ReadCommand) -> bool {
     let choice = command.choice.as_ref();
     choice.is_some_and(|choice| choice.nearest().is_some())
 }

@@ -117,7 +117,7 @@ impl<W: World> Writer<W> {
         let writes = planned
             .into_iter()
             .map(async |planned| self.write_one(request, planned).await);
-        sum_up(request, join_all(writes).await)
+        combine_outcomes(request, join_all(writes).await)
     }
 
     // W3 Plan: check the size, find the replicas and the required acknowledgements, or fail with
@@ -729,7 +729,7 @@ fn input_for(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
 }
 
 /// Returns the combined receipt of all writes of a request, or the first error.
-pub(crate) fn sum_up(
+pub(crate) fn combine_outcomes(
     request: &WriteRequest,
     outcomes: Vec<Result<Option<Receipt>, RequestError>>,
 ) -> Result<Option<Receipt>, RequestError> {

@@ -32,7 +32,7 @@ use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::Unanswered;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::{BlobError, random_bytes};
-use crate::coordinator::write_path::{Planned, WriteRequest, Writer, sum_up};
+use crate::coordinator::write_path::{Planned, WriteRequest, Writer, combine_outcomes};
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::{CounterListener, LocalReplica};
 use arc_swap::ArcSwap;
@@ -276,7 +276,7 @@ impl Counters {
                 known => known,
             })
         });
-        sum_up(request, join_all(outcomes).await)
+        combine_outcomes(request, join_all(outcomes).await)
     }
 
     /// Applies one partition's increments, planning again until its leaders accept the plan.

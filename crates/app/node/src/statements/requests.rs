@@ -336,7 +336,7 @@ impl<W: World> Executor<W> {
         let mut tables = statements.iter().map(|(plan, _)| plan.table());
         let has_counters = tables.any(|table| table.is_counter());
         let bound = self.with_context(&request, &[], None, |context| {
-            self.date_deletions(context, has_counters);
+            self.timestamp_counter_deletions(context, has_counters);
             quorate_query::batch(batch.kind, &statements, context, &found)
         })?;
         let mut response = self.write_bound(&request, bound).await?;

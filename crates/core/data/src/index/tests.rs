@@ -362,7 +362,7 @@ fn predicate_with_fewest_entries_becomes_lead() {
     };
     for (values, best) in [(&[0, 1][..], 1), (&[1, 0], 0), (&[0, 2, 1], 1)] {
         let choice = Some(ReplicaFilter {
-            wanted: ReadOutput::Lead,
+            wanted: ReadOutput::BestIndex,
             ..choice(values.iter().copied().map(test).collect())
         });
         let (reply, _) = replica.read(&ReadCommand {

@@ -108,7 +108,7 @@ pub struct LeaderRequest {
     /// Whether the request may have been sent before, to this leader or another.
     pub was_sent: bool,
     /// Whether the request may be redirected to another leader.
-    pub may_move: bool,
+    pub may_redirect: bool,
     /// The epoch that it was planned under.
     pub epoch: Epoch,
     /// The consistency level for the commit.
@@ -252,7 +252,7 @@ fields! {
     Prepare { instance, epoch, ballot, knows, requests, reads }
     Promise { paxos_state, last, rows, outcomes, remembers_since }
     Propose { instance, ballot, mutation }
-    LeaderRequest { instance, id, was_sent, may_move, epoch, level, datacenter, timeout_micros, kind }
+    LeaderRequest { instance, id, was_sent, may_redirect, epoch, level, datacenter, timeout_micros, kind }
     Statement { prepared, text, keyspace, values }
     RoundReport { ballot, round_trips, contentions, received, block_for, hosts, steps }
 }
@@ -585,7 +585,7 @@ mod tests {
                 instance: instance(),
                 id: id(),
                 was_sent: true,
-                may_move: false,
+                may_redirect: false,
                 epoch: Epoch(9),
                 level: ConsistencyLevel::Quorum,
                 datacenter: Bytes::from_static(b"dc1"),

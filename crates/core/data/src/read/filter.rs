@@ -48,7 +48,7 @@ pub enum ReadOutput {
     /// reply's count is 1 if rows were omitted only because their keys are too long.
     Nearest(Box<Nearest>),
     /// No rows. The reply's count is the position of the indexed predicate with the fewest index entries.
-    Lead,
+    BestIndex,
 }
 
 /// The parameters of a nearest-neighbour search.
@@ -153,7 +153,7 @@ impl ReplicaFilter {
     pub fn nearest(&self) -> Option<&Nearest> {
         match &self.wanted {
             ReadOutput::Nearest(nearest) => Some(nearest),
-            ReadOutput::Rows | ReadOutput::Count | ReadOutput::Keys | ReadOutput::Lead => None,
+            ReadOutput::Rows | ReadOutput::Count | ReadOutput::Keys | ReadOutput::BestIndex => None,
         }
     }
 
@@ -215,7 +215,7 @@ impl ReplicaFilter {
             ReadOutput::Count => COUNT,
             ReadOutput::Keys => KEYS,
             ReadOutput::Nearest(_) => NEAREST,
-            ReadOutput::Lead => LEAD,
+            ReadOutput::BestIndex => LEAD,
         };
         match self.indexed {
             0 => out.push(wanted),
@@ -246,7 +246,7 @@ impl ReplicaFilter {
             COUNT => ReadOutput::Count,
             KEYS => ReadOutput::Keys,
             NEAREST => ReadOutput::Nearest(read_nearest(input, bytes)?),
-            LEAD => ReadOutput::Lead,
+            LEAD => ReadOutput::BestIndex,
             _ => return Err(wrong),
         };
         let has_static_rows = read_bool(input, "a boolean")?;

@@ -20,7 +20,7 @@ use uuid::Uuid;
 /// its progress.
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
 /// The maximum number of times that a request gets a new id or is sent to another leader.
-const MOVES_MAX: u32 = 16;
+const REDIRECTS_MAX: u32 = 16;
 
 impl<W: World> LwtService<W> {
     /// Sends a request to the partition's leader and returns the outcome. `statements` holds the request's plans and
@@ -77,7 +77,7 @@ impl<W: World> LwtCall<'_, W> {
         let (lwt, request) = (self.lwt, self.request);
         let is_read = self.is_read;
         let (mut wanted, mut failed) = (None, None);
-        for moves in 0..MOVES_MAX {
+        for moves in 0..REDIRECTS_MAX {
             let sent_after = lwt.now().since(request.started);
             let leader = match wanted.take() {
                 Some(leader) => Some(leader),
@@ -92,7 +92,7 @@ impl<W: World> LwtCall<'_, W> {
                 instance: request.instance.clone(),
                 id: self.id,
                 was_sent: self.was_sent && !is_read,
-                may_move: moves < 2,
+                may_redirect: moves < 2,
                 epoch: request.metadata.epoch,
                 level: request.level,
                 datacenter: datacenter_bytes(&lwt.identity().datacenter),

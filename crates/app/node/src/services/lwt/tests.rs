@@ -439,7 +439,7 @@ fn an_unknown_outcome_is_settled() {
 }
 
 #[test]
-fn what_one_replica_accepted_is_taken_along() {
+fn proposal_accepted_by_one_replica_is_carried() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
@@ -471,7 +471,7 @@ async fn named(
 }
 
 #[test]
-fn what_has_a_name_happens_once_however_often_it_is_asked_for() {
+fn lwt_retried_with_same_operation_id_applies_once() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
@@ -539,7 +539,7 @@ fn operation_id_cannot_be_reused_for_another_lwt() {
 
 /// The failed condition of a possible retry is recorded, because another leader may still hold a copy.
 #[test]
-fn a_refusal_of_what_was_sent_before_stays_one() {
+fn failed_condition_of_a_retried_lwt_is_recorded() {
     for is_repeated in [true, false] {
         with_nodes(3, async |cluster| {
             cluster.create_table(3, DAY);
@@ -670,7 +670,7 @@ fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> LeaderR
             unique: Uuid::nil(),
         },
         was_sent,
-        may_move: false,
+        may_redirect: false,
         epoch: Epoch::NONE,
         level: One,
         datacenter: Bytes::from_static(b"dc1"),

@@ -24,7 +24,7 @@ impl<W: World> Executor<W> {
         let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
         let found = self.find(request, reads).await?;
         let bound = self.with_context(request, values, names, |context| {
-            self.date_deletions(context, plan.table().is_counter());
+            self.timestamp_counter_deletions(context, plan.table().is_counter());
             plan.bind(context, &found)
         })?;
         self.write_bound(request, bound).await
@@ -32,7 +32,11 @@ impl<W: World> Executor<W> {
 
     /// Gives counter deletions a timestamp from the cluster's clock, which orders them against later
     /// increments.
-    pub(super) fn date_deletions(&self, context: &mut Context<'_>, has_counters: bool) {
+    pub(super) fn timestamp_counter_deletions(
+        &self,
+        context: &mut Context<'_>,
+        has_counters: bool,
+    ) {
         if has_counters {
             context.timestamp = self.next_timestamp();
         }
@@ -50,7 +54,7 @@ impl<W: World> Executor<W> {
         let found = self.find(request, reads).await?;
         let has_counters = plan.tables().any(|table| table.is_counter());
         let bound = self.with_context(request, values, names, |context| {
-            self.date_deletions(context, has_counters);
+            self.timestamp_counter_deletions(context, has_counters);
             plan.bind(context, &found)
         })?;
         self.write_bound(request, bound).await
@@ -91,7 +95,7 @@ impl<W: World> Executor<W> {
             (false, false) => WriteType::UnloggedBatch,
         };
         let write = self.write_request(request, write_type);
-        let write = self.heard_by_next_leaders(write, &mutations);
+        let write = self.raise_level_of_counter_deletion(write, &mutations);
         let has_view_entries = self
             .writer()
             .add_view_entries(&request.metadata, &mut mutations)?;
@@ -167,7 +171,11 @@ impl<W: World> Executor<W> {
 
     /// Raises the level of a counter deletion to `ALL` if all replicas are up. Any replica may lead the next
     /// increment, and one that missed the deletion would continue from the old value.
-    fn heard_by_next_leaders(&self, write: WriteRequest, mutations: &[Mutation]) -> WriteRequest {
+    fn raise_level_of_counter_deletion(
+        &self,
+        write: WriteRequest,
+        mutations: &[Mutation],
+    ) -> WriteRequest {
         let first = mutations.first();
         let table = first.and_then(|first| write.metadata.table_by_id(first.table));
         if !table.is_some_and(|table| table.is_counter()) {

@@ -39,7 +39,7 @@ impl<W: World> Executor<W> {
         let nothing = || empty_reservation(request);
         let mut held = nothing();
         if let Some(choice) = execution.open_choice() {
-            Box::pin(self.reader().choose_lead(plan.table(), choice)).await;
+            Box::pin(self.reader().choose_index(plan.table(), choice)).await;
         }
         let mut elapsed = Duration::ZERO;
         loop {
