@@ -187,6 +187,43 @@ fn batch_log_replica_that_fails_before_it_is_marked_down_is_replaced() {
 }
 
 #[test]
+fn batch_goes_to_the_only_working_batch_log() {
+    with_nodes(4, async |cluster| {
+        cluster.create_table(3, WEEK);
+        let fail = |number| {
+            cluster.node(number).engine().set_faults(Faults {
+                writes_fail: true,
+                ..Faults::default()
+            });
+        };
+        let batch = twenty_rows("");
+        let run = |level| cluster.execute(1, &batch, level);
+        fail(2);
+        fail(3);
+        // The first choice is random, and omits node 4 in one of three batches.
+        for _ in 0..20 {
+            run(ConsistencyLevel::One).await.unwrap();
+        }
+
+        // Only at ANY is the coordinator's own log enough.
+        fail(4);
+        run(ConsistencyLevel::Any).await.unwrap();
+        fail(1);
+        let error = run(ConsistencyLevel::Any).await.unwrap_err();
+        assert!(
+            matches!(
+                error,
+                RequestError::WriteTimeout {
+                    write_type: WriteType::BatchLog,
+                    ..
+                }
+            ),
+            "{error}"
+        );
+    });
+}
+
+#[test]
 fn batch_expires_after_gc_grace() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, 2 * WEEK);
