@@ -184,7 +184,7 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
                     let Some(tally) = tallies.get(key as usize) else {
                         return;
                     };
-                    let mut tally = lock(&tally);
+                    let mut tally = lock(tally);
                     match outcome {
                         Outcome::Applied => tally.applied.insert(name),
                         Outcome::NotApplied => tally.refused.insert(name),
@@ -209,7 +209,7 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
                 .split(", ")
                 .filter_map(|name| name.parse().ok())
                 .collect();
-            let tally = lock(&tally);
+            let tally = lock(tally);
             ensure!(
                 value as usize == names.len(),
                 "{value} is the sum of {}",

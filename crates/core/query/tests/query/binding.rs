@@ -367,7 +367,9 @@ fn batch_of(
         .collect();
     let bound = db.in_context(&[], |context| {
         let list = prepared.iter().zip(statements);
-        let list = list.map(|(prepared, (_, values))| Ok((prepared.modification()?, *values)));
+        let list = list.map(|(prepared, (_, values))| {
+            Ok::<_, quorate_types::RequestError>((prepared.modification()?, *values))
+        });
         batch(
             kind,
             &list.collect::<Result<Vec<_>, _>>()?,
