@@ -492,7 +492,14 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
             }
         }
     }
-    let placement = |(_, key): &PartitionName| {
+    let placement = |(table, key): &PartitionName| {
+        // A view cannot be read until it is built, so the final reads have not repaired it. They accept that
+        // only if a replica is missing, which stops the build.
+        let schema = keyspace.tables.get(table);
+        let view = schema.and_then(|schema| schema.view.as_ref());
+        if view.is_some_and(|view| view.unbuilt().is_some()) {
+            return Vec::new();
+        }
         let natural = metadata.replicas(keyspace, Token::of_key(key)).natural;
         let hosts = natural.iter().map(|replica| replica.host_id);
         let left: Vec<HostId> = hosts.filter(|host| replicas.contains_key(host)).collect();

@@ -78,6 +78,15 @@ fn check_guarantees(offsets: Range<u64>) {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+/// A lost replica can interrupt a view build for the rest of a run. No read can then repair the view.
+#[test]
+fn replicas_of_an_unbuilt_view_may_differ() {
+    for seed in [11_974, 14_059] {
+        let failures = run_seeds(seed..seed + 1, None, false);
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
+    }
+}
+
 #[test]
 fn same_seed_produces_the_same_trace() {
     let run = |seed| -> Report { run_seed(seed, None, None) };
