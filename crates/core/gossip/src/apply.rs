@@ -58,6 +58,17 @@ pub(crate) fn merge(known: &mut EndpointState, delta: Delta) -> MergeOutcome {
     }
 }
 
+/// Returns whether `copy` differs from `original`, of the same generation, in a value that no later delta will
+/// replace. By GA2, that cannot happen if all deltas came from one run.
+pub(crate) fn has_diverged(copy: &EndpointState, original: &EndpointState) -> bool {
+    let copied_until = copy.version_max();
+    let is_unknown = |name| !original.states.contains_key(name);
+    copy.states.keys().any(is_unknown)
+        || original.states.iter().any(|(name, versioned)| {
+            versioned.version <= copied_until && copy.states.get(name) != Some(versioned)
+        })
+}
+
 fn merge_same_generation(known: &mut EndpointState, update: EndpointState) -> MergeOutcome {
     let version_before = known.version_max();
     let heartbeat = update.heartbeat > known.heartbeat;

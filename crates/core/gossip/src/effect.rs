@@ -23,8 +23,9 @@ pub enum Effect {
     /// An application state of the peer is new or has changed. Read it with
     /// [`Gossip::endpoint`](crate::Gossip::endpoint).
     StateChanged(HostId, ApplicationState),
-    /// The peers know a newer run with this node's host id, such as a clone of its data directory. This is
-    /// reported once for each generation. [`Effect::Outlived`] follows when that run falls silent.
+    /// The peers know another run with this node's host id and the same or a later generation, such as a clone of
+    /// its data directory. This is reported once for each generation. [`Effect::Outlived`] follows when that run
+    /// falls silent.
     Impostor {
         /// The peer that reported it.
         from: Endpoint,

@@ -26,6 +26,9 @@
 //! * **G5** Gossip about a removed node is ignored until its quarantine ends, so that a peer that has not removed
 //!   it yet cannot reintroduce it.
 //! * **G6** After its shutdown a node sends nothing.
+//! * **G7** Two runs with one host id can have the same generation, and a peer then merges their states. Versions
+//!   cannot reveal that, so the answer to a `Syn` includes all that is known about its sender. If the sender did not
+//!   publish that state, it has a rival, and it replaces the state by moving to a later generation.
 
 use crate::apply::MergeOutcome;
 use crate::config::Config;
@@ -62,7 +65,7 @@ pub struct Gossip {
     stopped: bool,
 }
 
-/// Another run with this node's host id, which the peers consider newer.
+/// Another run with this node's host id, which the peers consider newer or have merged with this run (G7).
 #[derive(Debug, Clone, Copy)]
 struct Rival {
     generation: Generation,
@@ -366,6 +369,8 @@ impl Gossip {
     fn on_syn(&mut self, digests: Vec<GossipDigest>, inbox: &mut Inbox<'_>) {
         let mut wanted = Vec::new();
         let mut deltas = Vec::new();
+        let sender = digests.first().map(|digest| digest.host);
+        let sender = sender.filter(|host| *host != self.config.me);
         // A map, so that a repeated digest is answered once.
         let theirs: BTreeMap<HostId, GossipDigest> =
             digests.into_iter().map(|d| (d.host, d)).collect();
@@ -375,14 +380,15 @@ impl Gossip {
             }
             match exchange::compare(self.endpoint(*host), *digest) {
                 Exchange::Want(more) if *host != self.config.me => wanted.push(more),
-                Exchange::Send(delta) => deltas.push(delta),
-                Exchange::Want(_) | Exchange::Nothing => {}
+                Exchange::Send(delta) if Some(*host) != sender => deltas.push(delta),
+                Exchange::Want(_) | Exchange::Send(_) | Exchange::Nothing => {}
             }
         }
-        let unmentioned = self.known().filter(|(host, _)| !theirs.contains_key(host));
+        let in_full = self
+            .known()
+            .filter(|(host, _)| !theirs.contains_key(host) || Some(*host) == sender); // G7
         deltas.extend(
-            unmentioned
-                .map(|(host, state)| exchange::delta_after(host, state, HeartbeatVersion::NONE)),
+            in_full.map(|(host, state)| exchange::delta_after(host, state, HeartbeatVersion::NONE)),
         );
         inbox.answer(Message::Ack { wanted, deltas });
     }
@@ -402,11 +408,33 @@ impl Gossip {
         for delta in deltas {
             let version_max = delta.state.version_max();
             let generation = delta.state.generation;
-            let ignored = self.is_ignored(delta.host, generation, version_max, inbox);
-            if ignored || delta.host == self.config.me {
-                continue; // G3
+            if self.is_ignored(delta.host, generation, version_max, inbox) {
+                continue;
             }
-            self.apply(delta, inbox);
+            if delta.host == self.config.me {
+                self.check_own_state(delta, inbox); // G3
+            } else {
+                self.apply(delta, inbox);
+            }
+        }
+    }
+
+    /// Detects a rival with this run's generation in a peer's copy of this node's state (G7).
+    fn check_own_state(&mut self, delta: Delta, inbox: &mut Inbox<'_>) {
+        let generation = self.mine.generation;
+        // A merged copy advances with this run's own heartbeats, so it does not show that a known rival is alive.
+        if self.rival.is_none()
+            && let Some(copy) = apply::first(delta)
+            && copy.generation == generation
+            && apply::has_diverged(&copy, &self.mine)
+        {
+            self.rival = Some(Rival {
+                generation,
+                version: copy.version_max(),
+                heard: self.now,
+            });
+            let from = inbox.from.clone();
+            inbox.effects.push(Effect::Impostor { from, generation });
         }
     }
 

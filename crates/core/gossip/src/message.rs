@@ -42,14 +42,14 @@ pub enum Message {
     Syn {
         /// The sender's cluster; another cluster's is not answered.
         cluster: String,
-        /// A digest of every node that the sender knows, including itself.
+        /// A digest of every node that the sender knows, beginning with itself.
         digests: Vec<GossipDigest>,
     },
     /// Answers a `Syn`.
     Ack {
         /// The state that the sender of this message requests.
         wanted: Vec<GossipDigest>,
-        /// The state that the recipient lacks.
+        /// The state that the recipient lacks, and the recipient's own state for it to check.
         deltas: Vec<Delta>,
     },
     /// Ends the exchange.

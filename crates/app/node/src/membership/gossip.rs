@@ -242,7 +242,7 @@ impl<W: World> Gossiper<W> {
                 Effect::StateChanged(host, state) => self.on_peer_state_changed(host, state),
                 Effect::Impostor { from, generation } => {
                     self.raise_fence(Cause::LostWrites(format!(
-                        "the peer at {from} knows a newer process with this node's host id (generation {generation})"
+                        "the peer at {from} knows another process with this node's host id (generation {generation})"
                     )));
                 }
                 Effect::Outlived(generation) => {

@@ -193,6 +193,64 @@ fn a_node_restarted_elsewhere_is_taken_at_its_new_address() {
     }
 }
 
+/// Runs until every node has node 7 up, with the values that it has published.
+fn assert_original_is_restored(cluster: &mut Cluster, seed: u64) {
+    let is_restored = |cluster: &Cluster| {
+        let states = |node: &Gossip| node.endpoint(host(7)).map(|state| state.states.clone());
+        let original = states(&cluster.nodes[&address(7)]);
+        cluster.nodes.values().all(|node| states(node) == original) && all_up(cluster)
+    };
+    assert!(cluster.until(100, is_restored).is_some(), "G7, seed {seed}");
+}
+
+#[test]
+fn condition_of_a_clone_with_the_same_generation_does_not_outlast_it() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::new(10, 5, seed);
+        cluster.rounds(50);
+        cluster.start(7, 77, 100);
+        let mut clone = cluster.nodes.remove(&address(77)).unwrap();
+        clone.set(ApplicationState::Conditions, "fenced".to_owned());
+        let state = clone.endpoint(host(7)).unwrap();
+        let delta = exchange::delta_after(host(7), state, HeartbeatVersion::NONE);
+        let (to, deltas) = (address(3), vec![delta]);
+        let message = Message::Ack2 { deltas };
+        cluster.carry_out(&address(77), vec![Effect::Send { to, message }]);
+        cluster.rounds(1);
+        assert_original_is_restored(&mut cluster, seed);
+    }
+}
+
+#[test]
+fn address_of_a_clone_with_the_same_generation_does_not_outlast_it() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::new(10, 5, seed);
+        let mut original = cluster.nodes.remove(&address(7)).unwrap();
+        cluster.start(7, 77, 100);
+        cluster.rounds(20);
+        cluster.nodes.remove(&address(77));
+        // The original has a higher version than the clone has ever had.
+        for load in 0..100 {
+            original.set(ApplicationState::Load, load.to_string());
+        }
+        cluster.nodes.insert(address(7), original);
+        assert_original_is_restored(&mut cluster, seed);
+    }
+}
+
+#[test]
+fn changing_values_are_not_mistaken_for_a_clone() {
+    let mut cluster = Cluster::new(10, 20, 1);
+    for round in 0..300 {
+        let node = cluster.nodes.get_mut(&address(round % 3)).unwrap();
+        let name = ApplicationState::from_code(3 + (round % 5) as u16);
+        node.set(name, (round % 7).to_string());
+        cluster.rounds(1);
+    }
+    let is_impostor = |(_, effect): &(Endpoint, Effect)| matches!(effect, Effect::Impostor { .. });
+    assert!(!cluster.events.iter().any(is_impostor));
+}
+
 #[test]
 fn node_at_reused_address_is_not_mistaken_for_previous_one() {
     let mut cluster = Cluster::new(10, 0, 5);

@@ -130,6 +130,7 @@ fn delta(word: &str) -> Delta {
         let (value, version) = value.split_once('@').unwrap();
         let name = match name {
             "Address" => ApplicationState::InternodeAddress,
+            "Rack" => ApplicationState::Rack,
             "Load" => ApplicationState::Load,
             "Shutdown" => ApplicationState::Shutdown,
             "Draining" => ApplicationState::Draining,
@@ -438,7 +439,7 @@ fn duplicate_host_id_is_reported_once_and_not_applied() {
         "G3"
     );
     assert_eq!(play("a100.3"), "Impostor(100)", "same second, other node");
-    assert_eq!(play("a99.50 a100.2"), "", "my own past");
+    assert_eq!(play("a99.50 a100.0:Rack=r1@2"), "", "my own past");
     assert_eq!(
         answer("", "a101.9"),
         "Impostor(101) b<-Ack(;)",
@@ -459,6 +460,20 @@ fn a_superseded_node_takes_its_identity_back_when_the_rival_falls_silent() {
 }
 
 #[test]
+fn a_rival_of_the_same_generation_is_detected_behind_this_nodes_version() {
+    for (copy, why) in [
+        ("a100.4:Rack=r2@2", "another value"),
+        ("a100.4:Rack=r1@3", "another version"),
+        ("a100.4", "a missing value"),
+        ("a100.0:Load=7@1", "a value that was never set"),
+    ] {
+        let script = format!("+5 {copy} +8 {copy} +3 {copy}");
+        assert_eq!(play(&script), "Impostor(100) Outlived(101)", "G7: {why}");
+    }
+    assert_eq!(play("+5 a100.0 a100.4:Rack=r1@2 a100.4>3"), "", "outdated");
+}
+
+#[test]
 fn generation_advances_past_earlier_run_known_to_peers() {
     let mut node = Node::new();
     node.gossip.outlive(Generation(900));
@@ -472,11 +487,18 @@ fn generation_advances_past_earlier_run_known_to_peers() {
 #[test]
 fn a_syn_is_answered_with_what_each_lacks() {
     assert_eq!(answer("", "b5.9 a100.2"), "b<-Ack(b0.0;)");
-    assert_eq!(answer("b5.9", "b5.12 a100.2"), "b<-Ack(b5.9;)");
-    assert_eq!(answer("b5.9", "b5.7 a100.2"), "b<-Ack(;b5.9+0>7)");
+    assert_eq!(answer("b5.9", "b5.12 a100.2"), "b<-Ack(b5.9;b5.9+1>0)");
+    assert_eq!(answer("c5.9", "b5.1 c5.7 a100.2"), "b<-Ack(b0.0;c5.9+0>7)");
+    assert_eq!(answer("b5.9", "b5.7 a100.2"), "b<-Ack(;b5.9+1>0)");
     assert_eq!(answer("b5.9", "b4.7 a100.2"), "b<-Ack(;b5.9+1>0)");
-    assert_eq!(answer("b5.9", "b5.9 a100.1"), "b<-Ack(;a100.0+1>1)");
-    assert_eq!(answer("b5.9", "b5.9 a99.77"), "b<-Ack(;a100.0+2>0)");
+    assert_eq!(
+        answer("b5.9", "b5.9 a100.1"),
+        "b<-Ack(;a100.0+1>1,b5.9+1>0)"
+    );
+    assert_eq!(
+        answer("b5.9", "b5.9 a99.77"),
+        "b<-Ack(;a100.0+2>0,b5.9+1>0)"
+    );
 }
 
 #[test]
