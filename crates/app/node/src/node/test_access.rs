@@ -12,6 +12,7 @@ use crate::replica::LocalReplica;
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
+use crate::services::recovery::RecoveryService;
 use crate::services::repair::RepairService;
 use crate::services::repair::session::RangeComparer;
 use crate::services::tombstone_gc::TombstoneGc;
@@ -74,6 +75,10 @@ impl<W: World> Node<W> {
 
     pub(crate) fn tombstone_gc(&self) -> &TombstoneGc<W> {
         &self.0.data.tombstone_gc
+    }
+
+    pub(crate) fn recovery(&self) -> &RecoveryService<W> {
+        &self.0.data.recovery
     }
 
     pub(crate) fn movements(&self) -> &MovementService<W> {

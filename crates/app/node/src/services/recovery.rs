@@ -287,11 +287,17 @@ impl<W: World> Recovery<W> {
     /// Sends the readable rows of a corrupt table to the replicas that lack them. This is best effort: it saves
     /// writes at level ONE that reached no other replica.
     async fn salvage(&self, table: TableId) {
-        for range in self.ranges_of(table) {
+        let mut left = Some(TokenRange::FULL);
+        while let Some(rest) = left {
+            // Ranges may move meanwhile, so each range and its replicas must come from the same metadata.
             let metadata = self.service.current_metadata();
-            let Some(set) = metadata.replicas_in(table, range.end()) else {
+            let Some((range, set)) = first_part(&metadata, table, rest) else {
                 return;
             };
+            left = remainder(rest, range, None);
+            if !set.contains(self.service.me()) {
+                continue;
+            }
             let others = Sources::of(&self.service, &set).healthy();
             let mut session = self.session(table, metadata.epoch, others);
             session.read_only.push(self.service.me());
@@ -359,3 +365,6 @@ impl<W: World> Recovery<W> {
         self.service.world().sleep(RETRY_PAUSE).await;
     }
 }
+
+#[cfg(test)]
+mod tests;
