@@ -78,13 +78,22 @@ fn check_guarantees(offsets: Range<u64>) {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// A lost replica can interrupt a view build for the rest of a run. No read can then repair the view.
-#[test]
-fn replicas_of_an_unbuilt_view_may_differ() {
-    for seed in [11_974, 14_059] {
+fn check_seeds(seeds: &[u64]) {
+    for &seed in seeds {
         let failures = run_seeds(seed..seed + 1, None, false);
         assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
+}
+
+/// A lost replica can interrupt a view build for the rest of a run. No read can then repair the view.
+#[test]
+fn replicas_of_an_unbuilt_view_may_differ() {
+    check_seeds(&[11_974, 14_059]);
+}
+
+#[test]
+fn cluster_converges_after_a_clone_with_the_same_generation() {
+    check_seeds(&[12_863, 13_277]);
 }
 
 #[test]
