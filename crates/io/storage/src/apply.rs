@@ -12,29 +12,30 @@
 //! the point at which replay must start (**E2**).
 
 mod control;
+mod index_entries;
+
+pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
 
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::error;
-use crate::index::{Derived, put_all};
-use crate::state::{RESUME_PERIOD, resume_after_full_disk};
-pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
-use quorate_types::sync::lock;
-use std::time::{Duration, Instant};
-
 use crate::health::Health;
+use crate::index_set::put_all;
 use crate::rocks::{POSITION_KEY, position_value, write_options};
-use crate::state::State;
-use crate::sweep::SweepWatch;
+use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
+use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
+use index_entries::DerivedEntries;
 use quorate_commitlog::{Applied, CommitLog, LogError, LogPosition, Sink};
 use quorate_data::EncodedMutation;
 use quorate_data::key::{EntryKind, partition_prefix};
 use quorate_engine::EngineError;
+use quorate_types::sync::lock;
 use rocksdb::{BoundColumnFamily, ErrorKind, WriteBatch, WriteOptions};
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::{Duration, Instant};
 
 /// Larger mutations take so long to sync that request threads leave them to the writer thread.
 const QUICK_BYTES_MAX: usize = 64 << 10;
@@ -57,14 +58,14 @@ pub(crate) struct PreparedEntries {
     prefix: Vec<u8>,
     mutation: EncodedMutation,
     /// The index entries that were derived from the mutation.
-    derived: Option<Box<Derived>>,
+    derived: Option<Box<DerivedEntries>>,
 }
 
 impl PreparedEntries {
     pub(crate) fn new(table: &Table, mutation: EncodedMutation) -> Self {
         let prefix = partition_prefix(mutation.token(), &mutation.key);
         Self {
-            derived: Derived::of(table, &prefix, &mutation),
+            derived: DerivedEntries::of(table, &prefix, &mutation),
             prefix,
             mutation,
         }
@@ -108,7 +109,7 @@ impl PreparedEntries {
         // IX4: the indexes may have changed since the mutation was prepared.
         if let Some(derived) = self.derived.as_ref().filter(|it| it.is_current(table)) {
             put_all(&derived.entries, family, batch);
-        } else if let Some(derived) = Derived::of(table, &self.prefix, &self.mutation) {
+        } else if let Some(derived) = DerivedEntries::of(table, &self.prefix, &self.mutation) {
             put_all(&derived.entries, family, batch);
         }
     }

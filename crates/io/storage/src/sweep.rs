@@ -24,7 +24,6 @@ mod scan;
 
 #[cfg(test)]
 pub(crate) use chunk::SweepChunk;
-pub(crate) use chunk::SweepWatch;
 
 use crate::apply::ApplySink;
 use crate::state::State;

@@ -2,7 +2,7 @@
 //!
 //! A truncation replaces the column family, so access to its handle is synchronized here.
 
-use crate::index::{CleanupQueue, Indexes};
+use crate::index_set::{CleanupQueue, Indexes};
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;

@@ -1,11 +1,12 @@
 //! Tracks which token ranges of a table were written since the engine was opened, so that repair can skip the others.
 
-use crate::rocks::PREFIX_BYTES;
 use quorate_types::TokenRange;
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+/// The length of the token at the start of a storage key.
+const TOKEN_BYTES: usize = size_of::<u64>();
 /// The number of leading bits of the sorted token that select a part of the ring.
 const PART_BITS: u32 = 12;
 
@@ -24,7 +25,7 @@ impl WriteTracker {
         let parts = self
             .parts
             .get_or_init(|| (0..1 << PART_BITS).map(|_| AtomicU64::new(0)).collect());
-        let token = key.first_chunk::<PREFIX_BYTES>();
+        let token = key.first_chunk::<TOKEN_BYTES>();
         let part = token.and_then(|token| parts.get(part_of(u64::from_be_bytes(*token))));
         if let Some(part) = part {
             part.store(self.last.fetch_add(1, Relaxed) + 1, Relaxed);

@@ -6,7 +6,7 @@
 use super::{ApplySink, Item};
 use crate::dirty::DirtyTables;
 use crate::state::State;
-use crate::sweep::SweepWatch;
+use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
 use crate::truncation::truncate;
 use crate::truncation_file::Truncation;
@@ -56,6 +56,12 @@ impl Control {
 }
 
 impl WriterContext<'_> {
+    /// Starts tracking the written partitions of a table for a sweep. Returns the table's generation.
+    pub(crate) fn watch_writes(&mut self, table: &Table) -> u64 {
+        *self.watch = Some(SweepWatch::new(table.id));
+        table.generation()
+    }
+
     /// Deletes all rows of a table, for the TRUNCATE with this epoch.
     pub(crate) fn truncate(&mut self, table: &Table, epoch: Epoch) -> Result<(), EngineError> {
         let position = self.position;

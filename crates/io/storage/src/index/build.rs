@@ -15,11 +15,9 @@
 //! * **IX6** A build's progress is written in the same batch as the entries up to that point.
 
 use super::cleanup::{clean, expiry_cutoff};
-use super::{
-    CENTROIDS, GenerationRecord, LocalGeneration, ROWS_START, change, failed, pairs_of, put_all,
-    write,
-};
+use super::{CENTROIDS, ROWS_START, change, failed, pairs_of, write};
 use crate::apply::{ApplySink, WriterContext, run_on_writer};
+use crate::index_set::{GenerationRecord, LocalGeneration, put_all};
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;

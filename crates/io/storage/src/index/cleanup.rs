@@ -1,8 +1,9 @@
 //! Deletes the stale index entries that reads have found. Each entry is checked again on the writer thread, where no
 //! write can intervene.
 
-use super::{END, LocalGeneration, pairs_of, write};
+use super::{pairs_of, write};
 use crate::apply::{ApplySink, WriterContext, run_on_writer};
+use crate::index_set::END;
 use crate::pairs::{ReadStop, StoredPairs};
 use crate::state::State;
 use crate::table::Table;
@@ -11,53 +12,17 @@ use quorate_data::index::SuspectEntry;
 use quorate_data::partition::{Built, ReadError, is_stale};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::NowInSeconds;
-use quorate_types::sync::lock;
 use rocksdb::WriteBatch;
-use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
 /// The maximum number of entries that are checked in one control operation.
 const CHUNK_ENTRIES: usize = 128;
 /// The maximum number of dead rows and range tombstones to step over for one entry. All writes wait meanwhile.
 const STEPS_MAX: u32 = 128;
-/// The maximum size of the queued keys. A later read finds the dropped ones again.
-const PENDING_BYTES_MAX: usize = 2 << 20;
 /// The tolerated clock skew. A coordinator that is this far behind still finds the data that is live by its clock.
 const CLOCK_SKEW_SECS: u32 = 60;
-
-/// The pending cleanup of a table's indexes.
-#[derive(Debug, Default)]
-pub(crate) struct CleanupQueue(Mutex<PendingCleanup>);
-
-#[derive(Debug, Default)]
-struct PendingCleanup {
-    entries: BTreeSet<SuspectEntry>,
-    bytes: usize,
-    /// Generations whose deletion is in memtables, where it slows every read.
-    deleted: Vec<Arc<LocalGeneration>>,
-}
-
-impl CleanupQueue {
-    fn lock(&self) -> MutexGuard<'_, PendingCleanup> {
-        lock(&self.0)
-    }
-
-    pub(crate) fn add(&self, suspects: Vec<SuspectEntry>) {
-        let mut pending = self.lock();
-        for suspect in suspects {
-            let bytes = suspect.key().len();
-            if pending.bytes < PENDING_BYTES_MAX && pending.entries.insert(suspect) {
-                pending.bytes += bytes;
-            }
-        }
-    }
-
-    pub(super) fn note_deleted(&self, generations: Vec<Arc<LocalGeneration>>) {
-        self.lock().deleted.extend(generations);
-    }
-}
 
 /// Returns the expiry cutoff: data that has expired by this time needs no index entry.
 pub(super) fn expiry_cutoff(state: &State) -> NowInSeconds {

@@ -2,57 +2,12 @@
 
 use crate::apply::WriterContext;
 use crate::error;
-use crate::rocks::PREFIX_BYTES;
 use crate::table::Table;
 use quorate_data::reconcile::SweepVerdict;
 use quorate_data::{CorruptFragment, Row, Tombstone, reconcile};
 use quorate_engine::{EngineError, PurgePolicy};
-use quorate_types::TableId;
 use rocksdb::WriteBatch;
-use std::collections::HashSet;
 use std::sync::Arc;
-
-/// The maximum number of written partitions to track. Beyond it, all partitions count as written.
-const WRITTEN_MAX: usize = 65_536;
-
-/// The partitions of a table that were written since the current leg of a sweep began. They are tracked by token, so
-/// partitions with the same token all count as written.
-#[derive(Debug)]
-pub(crate) struct SweepWatch {
-    table: TableId,
-    written: HashSet<[u8; PREFIX_BYTES]>,
-    overflowed: bool,
-}
-
-impl SweepWatch {
-    /// Starts tracking the written partitions of a table. Returns the table's generation.
-    pub(crate) fn begin(context: &mut WriterContext<'_>, table: &Table) -> u64 {
-        *context.watch = Some(Self {
-            table: table.id,
-            written: HashSet::new(),
-            overflowed: false,
-        });
-        table.generation()
-    }
-
-    /// Records a write to the partition of a storage key.
-    pub(crate) fn note_write(&mut self, table: TableId, key: &[u8]) {
-        if table != self.table || self.overflowed {
-            return;
-        }
-        match key.first_chunk() {
-            Some(token) if self.written.len() < WRITTEN_MAX => {
-                self.written.insert(*token);
-            }
-            Some(_) | None => self.overflowed = true,
-        }
-    }
-
-    fn is_written(&self, table: TableId, key: &[u8]) -> bool {
-        let noted = |token: &[u8; PREFIX_BYTES]| self.written.contains(token);
-        table != self.table || self.overflowed || key.first_chunk().is_none_or(noted)
-    }
-}
 
 /// An entry in which the scan found data to purge.
 #[derive(Debug)]

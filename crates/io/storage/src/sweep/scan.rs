@@ -3,7 +3,7 @@
 //! Runs on its own thread and writes nothing.
 
 use super::SweepReport;
-use super::chunk::{Candidate, CandidateKind, SweepChunk, SweepWatch};
+use super::chunk::{Candidate, CandidateKind, SweepChunk};
 use crate::apply::{ApplySink, Control, WriterContext, run_on_writer, submit_control};
 use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::state::State;
@@ -143,7 +143,7 @@ impl Sweeper<'_> {
     fn watch(&mut self) -> Result<(), EngineError> {
         let table = Arc::clone(&self.table);
         self.generation = run_on_writer(self.state, self.writer, move |context| {
-            Ok(SweepWatch::begin(context, &table))
+            Ok(context.watch_writes(&table))
         })?;
         Ok(())
     }

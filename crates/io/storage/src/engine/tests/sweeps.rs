@@ -250,7 +250,7 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
     let watched = Arc::clone(&table);
     let generation = run_on_writer(state, writer, move |context| {
-        Ok(sweep::SweepWatch::begin(context, &watched))
+        Ok(context.watch_writes(&watched))
     })
     .unwrap();
     // After the sweep looked, before it purges.
