@@ -139,13 +139,13 @@ struct Tally {
     speculated: [AtomicU64; 2],
     replanned: AtomicU64,
     /// Other threads take this lock only for a scrape.
-    keyed: Mutex<Keyed>,
+    keyed: Mutex<KeyedStats>,
 }
 
 /// The statistics that need more than one atomic addition. Tables and peers are keyed by their ids as
 /// integers, which compare faster.
 #[derive(Debug, Default)]
-struct Keyed {
+struct KeyedStats {
     /// By operation, level and outcome.
     requests: [[[u64; Outcome::LABELS.len()]; LEVELS]; Operation::LABELS.len()],
     durations: [Distribution; Operation::LABELS.len()],
@@ -162,12 +162,12 @@ struct TableTally {
 
 impl Tally {
     /// Locks the keyed statistics. Nothing panics while the lock is held.
-    fn keyed(&self) -> MutexGuard<'_, Keyed> {
+    fn keyed(&self) -> MutexGuard<'_, KeyedStats> {
         lock(&self.keyed)
     }
 }
 
-impl Keyed {
+impl KeyedStats {
     fn requests(
         &mut self,
         operation: usize,
@@ -355,7 +355,7 @@ impl Metrics {
         counters.map(|counter| counter.load(Relaxed)).sum::<u64>() as f64
     }
 
-    fn distribution(&self, of: impl Fn(&Keyed) -> Option<&Distribution>) -> Distribution {
+    fn distribution(&self, of: impl Fn(&KeyedStats) -> Option<&Distribution>) -> Distribution {
         let mut sum = Distribution::default();
         for tally in &self.0 {
             if let Some(counted) = of(&tally.keyed()) {

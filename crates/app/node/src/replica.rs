@@ -144,7 +144,10 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Reads local data, unless a metadata change has invalidated the plan of the read.
-    pub(crate) async fn read_here(&self, command: ReadCommand) -> Result<DataReply, PeerFailure> {
+    pub(crate) async fn read_locally(
+        &self,
+        command: ReadCommand,
+    ) -> Result<DataReply, PeerFailure> {
         let range = || command.target.tokens();
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
@@ -177,12 +180,12 @@ impl<W: World> LocalReplica<W> {
         deadline: Deadline,
     ) -> Result<DataReply, PeerFailure> {
         if host == self.me() {
-            return self.read_here(command.clone()).await;
+            return self.read_locally(command.clone()).await;
         }
         let request = PeerRequest::Read(command.encode());
         match self.ask_peer(host, request, deadline).await? {
-            PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::damaged),
-            _ => Err(PeerFailure::damaged("the replica's reply contains no data")),
+            PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::corrupt),
+            _ => Err(PeerFailure::corrupt("the replica's reply contains no data")),
         }
     }
 

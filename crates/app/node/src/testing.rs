@@ -99,7 +99,7 @@ pub(crate) fn with_config<T>(
             metadata = metadata.apply(&joining(&node, number)).unwrap().0;
             lock(&cluster.0.nodes).push(node);
         }
-        cluster.tell(&metadata);
+        cluster.publish(&metadata);
         for number in 1..=count {
             cluster.node(number).context().set_serving(true);
             cluster.set_up(number, true);
@@ -194,7 +194,7 @@ impl TestCluster {
     }
 
     /// Publishes this metadata on every node.
-    pub(crate) fn tell(&self, metadata: &Metadata) {
+    pub(crate) fn publish(&self, metadata: &Metadata) {
         for node in self.nodes() {
             Self::publish_on(&node, metadata);
         }
@@ -240,11 +240,11 @@ impl TestCluster {
 
     /// Creates the keyspace `ks` with this many replicas, and the table `t` in it, on all nodes.
     pub(crate) fn create_table(&self, replicas: u32, gc_grace_secs: u32) -> Arc<TableSchema> {
-        self.tell(&self.changed(&format!(
+        self.publish(&self.changed(&format!(
             "CREATE KEYSPACE ks WITH replication = \
              {{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
         )));
-        self.tell(&self.changed(&format!(
+        self.publish(&self.changed(&format!(
             "CREATE TABLE ks.t (k int PRIMARY KEY, v int) WITH gc_grace_seconds = {gc_grace_secs}"
         )));
         self.table()

@@ -360,7 +360,7 @@ impl Settings {
             CLIENT_BYTES_MIN >> 20
         );
         self.sync_mode()?;
-        self.damage_policy()?;
+        self.corruption_policy()?;
         self.consistency()?;
         self.seed_endpoints()?;
         ensure!(
@@ -419,7 +419,7 @@ impl Settings {
         })
     }
 
-    fn damage_policy(&self) -> anyhow::Result<CorruptionPolicy> {
+    fn corruption_policy(&self) -> anyhow::Result<CorruptionPolicy> {
         Ok(match self.commit_log_damage.as_str() {
             "refuse" => CorruptionPolicy::Refuse,
             "skip" => CorruptionPolicy::Skip,
@@ -547,7 +547,7 @@ impl Settings {
     pub(crate) fn engine(&self) -> anyhow::Result<EngineConfig> {
         let mut engine = EngineConfig::new(&self.data_directory);
         engine.log.sync_mode = self.sync_mode()?;
-        engine.log.damage_policy = self.damage_policy()?;
+        engine.log.corruption_policy = self.corruption_policy()?;
         engine.log.segment_bytes = self.commit_log_segment_bytes;
         engine.log.bytes_max = self.commit_log_bytes_max;
         engine.memory = self.budget().engine;

@@ -72,8 +72,8 @@ pub struct MemoryExhausted {
 }
 
 impl From<MemoryExhausted> for RequestError {
-    fn from(no_room: MemoryExhausted) -> Self {
-        Self::Overloaded(no_room.to_string())
+    fn from(exhausted: MemoryExhausted) -> Self {
+        Self::Overloaded(exhausted.to_string())
     }
 }
 
@@ -231,9 +231,9 @@ impl Reservation {
         };
         if bytes > self.bytes {
             let more = bytes - self.bytes;
-            if let Err(no_room) = share.add(more) {
+            if let Err(exhausted) = share.add(more) {
                 share.subtract(more);
-                return Err(no_room);
+                return Err(exhausted);
             }
         } else {
             share.subtract(self.bytes - bytes);

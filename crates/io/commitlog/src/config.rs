@@ -42,7 +42,7 @@ pub struct LogConfig {
     /// [`CommitLog`](crate::CommitLog) itself syncs only on request.
     pub sync_mode: SyncMode,
     /// The action to take on corruption.
-    pub damage_policy: CorruptionPolicy,
+    pub corruption_policy: CorruptionPolicy,
     /// Maximum number of discarded segments kept for reuse. Further ones are deleted.
     pub spare_segments_max: usize,
 }
@@ -55,7 +55,7 @@ impl LogConfig {
             directory: directory.into(),
             segment_bytes: 32 << 20,
             sync_mode: SyncMode::Group,
-            damage_policy: CorruptionPolicy::Refuse,
+            corruption_policy: CorruptionPolicy::Refuse,
             spare_segments_max: 4,
         }
     }

@@ -73,7 +73,7 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
         mut next_id,
     } = take_inventory(disk, config)?;
     let validation = validate(&written, pristine.front());
-    if config.damage_policy == CorruptionPolicy::Refuse
+    if config.corruption_policy == CorruptionPolicy::Refuse
         && let Some(damage) = validation.damage.first()
     {
         return Err(LogError::Corrupt(damage.clone()));
@@ -112,7 +112,7 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
             .map_err(|error| prepare_failed(config, error))?
     };
     if let Some(last) = written.last()
-        && !validation.last_is_damaged
+        && !validation.last_is_corrupt
     {
         let name = FileName::Segment(last.id).text();
         close_last(last, active.id).map_err(io("close", name))?;
@@ -315,7 +315,7 @@ fn split_off_empty(
 struct Validation {
     damage: Vec<LogCorruption>,
     torn_tail: Option<TornTail>,
-    last_is_damaged: bool,
+    last_is_corrupt: bool,
 }
 
 /// Classifies each segment's ending as normal, a torn tail or corruption.
@@ -368,7 +368,7 @@ fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>)
                 records_after: 0,
             }),
         };
-        validation.last_is_damaged = damage.is_some();
+        validation.last_is_corrupt = damage.is_some();
         validation.damage.extend(damage);
     }
     validation

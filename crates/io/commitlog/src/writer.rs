@@ -77,7 +77,7 @@ pub trait Sink: Send + 'static {
     /// submissions. The batch is empty if a sync between batches failed.
     ///
     /// If `may_wait` is false, a sink that would block keeps the items and returns
-    /// [`Applied::Later`]. [`Sink::go_on`] is then called next, on a thread that may block.
+    /// [`Applied::Later`]. [`Sink::resume_apply`] is then called next, on a thread that may block.
     ///
     /// Must not wait for [`LogWriter::join`].
     fn apply(
@@ -100,7 +100,7 @@ pub trait Sink: Send + 'static {
     }
 
     /// Applies the items that [`Sink::apply`] deferred. May block.
-    fn go_on(&mut self, log: &mut CommitLog) {
+    fn resume_apply(&mut self, log: &mut CommitLog) {
         let _ = log;
     }
 }

@@ -437,12 +437,12 @@ impl MeteredBody {
                 self.wait = None;
                 Ok(true)
             }
-            Err(no_room) => {
+            Err(exhausted) => {
                 if self.wait.is_none() {
                     self.wait = Arc::clone(&self.waits).try_acquire_owned().ok();
                 }
                 if self.wait.is_none() || self.waited >= RECEIVE_TIMEOUT_SECONDS {
-                    return Err(errors::status(&no_room.into()));
+                    return Err(errors::status(&exhausted.into()));
                 }
                 Ok(false)
             }

@@ -34,7 +34,7 @@ use quorate_frame::{
     RequestFrame, Response, ResponseFrame, Version, decode_request,
 };
 use quorate_net::{
-    ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, Sending, send,
+    ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, SendProgress, send,
 };
 use quorate_request::{Frontend, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES};
 use quorate_types::RequestError;
@@ -98,7 +98,7 @@ pub(crate) async fn run<F: Frontend>(
     let mut executor = Executor::new();
     let mut arrived = VecDeque::new();
     let mut deadline = pin!(tokio::time::sleep(LOGIN_TIMEOUT));
-    let mut sending = Sending::default();
+    let mut sending = SendProgress::default();
     let outcome: io::Result<()> = async {
         loop {
             let was_ready = connection.phase == Phase::Ready;
@@ -440,8 +440,8 @@ impl<F: Frontend> Connection<F> {
                         return begun;
                     }
                 }
-                Ok(Some(Received::MemoryExhausted(header, no_room))) => {
-                    self.refuse(header.stream, &no_room.into());
+                Ok(Some(Received::MemoryExhausted(header, exhausted))) => {
+                    self.refuse(header.stream, &exhausted.into());
                 }
                 Ok(Some(Received::Oversized(header))) => {
                     let error = self.too_large(&header);

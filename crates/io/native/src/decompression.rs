@@ -41,8 +41,8 @@ impl Decompressor {
             Ok(bytes) => bytes,
             Err(error) => return Some((header, Err(violation(error)), held)),
         };
-        if let Err(no_room) = held.resize(body.len() + bytes) {
-            return Some((header, Err(no_room.into()), held));
+        if let Err(exhausted) = held.resize(body.len() + bytes) {
+            return Some((header, Err(exhausted.into()), held));
         }
         let decompress = move || {
             let plain = compression.decompress_if(&header, body, bytes_max);

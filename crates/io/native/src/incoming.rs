@@ -224,9 +224,9 @@ impl Incoming {
         // Small frames are accounted for once they are complete.
         if body_bytes > FREE_BYTES
             && !is_whole
-            && let Err(no_room) = self.arriving.resize(body_bytes)
+            && let Err(exhausted) = self.arriving.resize(body_bytes)
         {
-            return Ok(Some((Received::MemoryExhausted(header, no_room), bytes)));
+            return Ok(Some((Received::MemoryExhausted(header, exhausted), bytes)));
         }
         Ok(None)
     }
@@ -237,7 +237,7 @@ impl Incoming {
         }
         match self.share.hold(body.len()) {
             Ok(held) => Received::Frame(header, body, held),
-            Err(no_room) => Received::MemoryExhausted(header, no_room),
+            Err(exhausted) => Received::MemoryExhausted(header, exhausted),
         }
     }
 
@@ -280,7 +280,7 @@ mod tests {
             incoming.note_received();
             while let Some(received) = incoming.next().unwrap() {
                 found.push(match received {
-                    Received::MemoryExhausted(_, no_room) => panic!("{no_room}"),
+                    Received::MemoryExhausted(_, exhausted) => panic!("{exhausted}"),
                     Received::Frame(header, body, _) => {
                         assert_eq!(body.len(), header.body_bytes as usize);
                         header.stream

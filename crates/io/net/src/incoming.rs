@@ -68,9 +68,10 @@ async fn accept_all<T: Send + Sync + 'static>(
                         (connection, certificate)
                     }
                 };
-                let guest = AcceptedConnection::new(connection, certificate, permit.clone(), kept);
+                let established =
+                    AcceptedConnection::new(connection, certificate, permit.clone(), kept);
                 // An error means that the server has stopped.
-                senders.send(guest).await.ok()
+                senders.send(established).await.ok()
             };
             tokio::select! {
                 () = permit.wait_for_eviction() => {}

@@ -36,4 +36,4 @@ pub use limiter::{
     ConnectionLimiter, ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck,
     WeakConnectionPermit,
 };
-pub use socket::{Sending, part, send};
+pub use socket::{SendProgress, part, send};

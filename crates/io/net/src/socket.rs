@@ -67,14 +67,14 @@ fn set(
 
 /// Progress of [`send`], kept outside the future to make it cancellation-safe.
 #[derive(Debug, Default)]
-pub struct Sending {
+pub struct SendProgress {
     /// Whether written bytes may still be in the TLS buffer and need a flush.
     needs_flush: bool,
     /// Whether the task has yielded since there was something to send.
     has_yielded: bool,
 }
 
-impl Sending {
+impl SendProgress {
     /// Returns whether `ready` has bytes to send or a flush is outstanding.
     pub fn owes(&self, ready: &BytesMut) -> bool {
         self.needs_flush || !ready.is_empty()
@@ -89,7 +89,7 @@ impl Sending {
 pub async fn send(
     writer: &mut (impl AsyncWrite + Unpin),
     ready: &mut BytesMut,
-    sending: &mut Sending,
+    sending: &mut SendProgress,
 ) -> io::Result<usize> {
     if !std::mem::replace(&mut sending.has_yielded, true) {
         tokio::task::yield_now().await;
@@ -101,7 +101,7 @@ pub async fn send(
     }
     if ready.is_empty() {
         writer.flush().await?;
-        *sending = Sending::default();
+        *sending = SendProgress::default();
     }
     Ok(sent)
 }

@@ -206,7 +206,7 @@ pub(crate) struct ApplySink {
     batch: WriteBatch,
     key: Vec<u8>,
     acks: Vec<Ack>,
-    touched: Vec<Touched>,
+    touched: Vec<StagedTable>,
     dirty: DirtyTables,
     /// Tracks the partitions written during the current sweep.
     watch: Option<SweepWatch>,
@@ -218,7 +218,7 @@ pub(crate) struct ApplySink {
 }
 
 /// A table with entries in the batch that is being staged.
-struct Touched {
+struct StagedTable {
     table: Arc<Table>,
     first: LogPosition,
     writes: u64,
@@ -276,7 +276,7 @@ impl ApplySink {
             .find(|touched| touched.table.id == write.table.id)
         {
             Some(touched) => touched.writes += 1,
-            None => self.touched.push(Touched {
+            None => self.touched.push(StagedTable {
                 table: write.table,
                 first: position,
                 writes: 1,
@@ -456,7 +456,7 @@ impl Sink for ApplySink {
         self.state.counts.syncs.record(took);
     }
 
-    fn go_on(&mut self, log: &mut CommitLog) {
+    fn resume_apply(&mut self, log: &mut CommitLog) {
         self.commit(log.end(), true);
         self.publish(log);
     }

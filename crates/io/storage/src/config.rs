@@ -35,7 +35,7 @@ pub struct LogSettings {
     /// Size of a segment's file. A mutation may take half of it.
     pub segment_bytes: u32,
     /// The action to take on opening if the log has corruption that a crash cannot explain.
-    pub damage_policy: CorruptionPolicy,
+    pub corruption_policy: CorruptionPolicy,
     /// The log size above which memtables are flushed so that old segments can be deleted. It also roughly bounds the
     /// replay after a crash.
     pub bytes_max: u64,
@@ -69,7 +69,7 @@ impl EngineConfig {
             log: LogSettings {
                 sync_mode: SyncMode::Group,
                 segment_bytes: 32 << 20,
-                damage_policy: CorruptionPolicy::Refuse,
+                corruption_policy: CorruptionPolicy::Refuse,
                 bytes_max: 256 << 20,
             },
             memory: MemorySettings {
@@ -95,7 +95,7 @@ impl EngineConfig {
         let mut config = LogConfig::new(self.directory.join("commitlog"));
         config.segment_bytes = self.log.segment_bytes;
         config.sync_mode = effective_sync_mode(self.log.sync_mode);
-        config.damage_policy = self.log.damage_policy;
+        config.corruption_policy = self.log.corruption_policy;
         config
     }
 

@@ -34,8 +34,8 @@ pub(crate) fn spawn_trimmer(
     let run = move || {
         loop {
             let full = state.health.disk_full.load(Relaxed);
-            let go_on = signal.wait(if full { RESUME_PERIOD } else { PERIOD });
-            if !go_on {
+            let is_running = signal.wait(if full { RESUME_PERIOD } else { PERIOD });
+            if !is_running {
                 break;
             }
             resume_after_full_disk(&state);

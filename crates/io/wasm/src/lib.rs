@@ -52,7 +52,7 @@ struct Compiled {
 }
 
 #[derive(Debug)]
-struct Running {
+struct WasmInstance {
     store: Store<StoreLimits>,
     memory: Memory,
     alloc: TypedFunc<u32, u32>,
@@ -80,7 +80,7 @@ impl Sandbox for Interpreter {
         let memory = instance.get_memory(&store, "memory");
         let alloc = instance.get_typed_func(&store, "alloc");
         let function = instance.get_typed_func(&store, name);
-        let running = Running {
+        let running = WasmInstance {
             memory: memory.ok_or_else(|| lacks("`memory`"))?,
             alloc: alloc.map_err(|_| lacks("`alloc(i32) -> i32`"))?,
             function: function.map_err(|_| lacks(&format!("`{name}(i32, i32) -> i64`")))?,
@@ -153,7 +153,7 @@ fn compile(text: &str) -> Result<Compiled, String> {
     Ok(Compiled { engine, module })
 }
 
-impl Instance for Running {
+impl Instance for WasmInstance {
     fn call(&mut self, input: &[u8], fuel: &mut u64) -> Result<&[u8], String> {
         let length = u32::try_from(input.len()).map_err(|_| "its arguments are too long")?;
         let address = metered(&mut self.store, fuel, |store| {

@@ -151,17 +151,20 @@ impl<W: World> MetricsReader<W> {
 
     fn read_keyspaces(&self, samples: &mut Samples) {
         let metadata = self.current_metadata();
-        let (mut without, mut near) = (Named::default(), Named::default());
-        let mut tombstones = Named::default();
-        let (mut bytes, mut ages, mut unproved) =
-            (Named::default(), Named::default(), Named::default());
+        let (mut without, mut near) = (LabeledValues::default(), LabeledValues::default());
+        let mut tombstones = LabeledValues::default();
+        let (mut bytes, mut ages, mut unproved) = (
+            LabeledValues::default(),
+            LabeledValues::default(),
+            LabeledValues::default(),
+        );
         for keyspace in metadata.keyspaces.values() {
             let (mut lost, mut next) = (0, 0);
             for (_, replicas) in metadata.replica_ranges(keyspace) {
                 match self.spare_of(keyspace, &replicas) {
-                    Some(Spare::Short) => lost += 1,
-                    Some(Spare::None) => next += 1,
-                    Some(Spare::Some) | None => {}
+                    Some(SpareReplicas::Short) => lost += 1,
+                    Some(SpareReplicas::None) => next += 1,
+                    Some(SpareReplicas::Some) | None => {}
                 }
             }
             let name = [keyspace.name.as_str()];
@@ -191,7 +194,7 @@ impl<W: World> MetricsReader<W> {
 
     /// Returns whether a range has more live replicas than `LOCAL_QUORUM` needs, or `None` if it has no
     /// replica in this datacenter.
-    fn spare_of(&self, keyspace: &Keyspace, replicas: &ReplicaSet) -> Option<Spare> {
+    fn spare_of(&self, keyspace: &Keyspace, replicas: &ReplicaSet) -> Option<SpareReplicas> {
         let datacenter = &self.identity().datacenter;
         let strategy = &keyspace.replication;
         let level = ConsistencyLevel::LocalQuorum;
@@ -203,17 +206,17 @@ impl<W: World> MetricsReader<W> {
         Some(if here.is_empty() {
             return None;
         } else if block_for.check_available(up()).is_err() {
-            Spare::Short
+            SpareReplicas::Short
         } else if here.len() > 2 && block_for.check_available(up().skip(1)).is_err() {
-            Spare::None
+            SpareReplicas::None
         } else {
-            Spare::Some
+            SpareReplicas::Some
         })
     }
 }
 
 /// The number of live replicas of a range beyond those that the consistency level needs.
-enum Spare {
+enum SpareReplicas {
     /// Too few replicas are up.
     Short,
     None,
@@ -221,12 +224,12 @@ enum Spare {
 }
 
 /// Values by label. The first [`NAMED_MAX`] are kept separately, and the rest are combined.
-struct Named<'a, const N: usize> {
+struct LabeledValues<'a, const N: usize> {
     each: Vec<([&'a str; N], f64)>,
     others: Option<f64>,
 }
 
-impl<const N: usize> Default for Named<'_, N> {
+impl<const N: usize> Default for LabeledValues<'_, N> {
     fn default() -> Self {
         Self {
             each: Vec::new(),
@@ -235,7 +238,7 @@ impl<const N: usize> Default for Named<'_, N> {
     }
 }
 
-impl<'a, const N: usize> Named<'a, N> {
+impl<'a, const N: usize> LabeledValues<'a, N> {
     fn put(&mut self, name: [&'a str; N], value: f64, join: fn(f64, f64) -> f64) {
         if self.each.len() < NAMED_MAX {
             self.each.push((name, value));

@@ -152,9 +152,9 @@ impl<W: World> Admin<W> {
         );
         for node in metadata.present_nodes().filter(|_| metadata.level < level) {
             // The gossiped build is more recent than the one in the metadata.
-            let says =
+            let gossiped =
                 |state: &EndpointState| state.value(ApplicationState::Build).map(Level::of_build);
-            let runs = self.gossip().endpoint(node.host_id).and_then(says);
+            let runs = self.gossip().endpoint(node.host_id).and_then(gossiped);
             let why = if !self.is_peer_up(node.host_id) {
                 "is down, so its version cannot be checked: start it"
             } else if runs < Some(level) {

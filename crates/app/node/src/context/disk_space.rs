@@ -38,8 +38,8 @@ impl<W: World> NodeContext<W> {
 
     /// Updates the list of full peers from gossip, and publishes any change of this node's own state at once.
     pub(crate) fn refresh_full_peers(&self) {
-        let has_said = self.gossiped_number(self.me(), ApplicationState::Free) == Some(0);
-        if has_said != self.is_full(self.me()) {
+        let gossiped_full = self.gossiped_number(self.me(), ApplicationState::Free) == Some(0);
+        if gossiped_full != self.is_full(self.me()) {
             self.publish_free_space();
         }
         let gossip = self.gossip();

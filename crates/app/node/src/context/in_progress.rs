@@ -27,15 +27,15 @@ pub(crate) trait InProgress: Send + Sync {
 
 /// The reason why an attempt at a request has no result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Unanswered {
+pub(crate) enum AttemptError {
     /// The request has failed.
     Failed(RequestError),
     /// This replica has newer metadata that invalidates the plan, so the request must be planned again. The
     /// error is for the client if no time is left for that.
-    Outdated(HostId, RequestError),
+    StalePlan(HostId, RequestError),
 }
 
-impl From<RequestError> for Unanswered {
+impl From<RequestError> for AttemptError {
     fn from(error: RequestError) -> Self {
         Self::Failed(error)
     }
@@ -145,7 +145,7 @@ mod tests {
         with_nodes(3, async |cluster| {
             cluster.create_table(3, DAY);
             let eager = "ALTER TABLE ks.t WITH speculative_retry = 'ALWAYS'";
-            cluster.tell(&cluster.changed(eager));
+            cluster.publish(&cluster.changed(eager));
             cluster.silence(3, true);
             let node = cluster.node(1);
             let quorum = ConsistencyLevel::Quorum;

@@ -115,9 +115,9 @@ mod tests {
             liveness.down_for(peer, Monotonic(3_000)),
             Duration::from_millis(2)
         );
-        let stranger = HostId(Uuid::from_u128(2));
+        let unknown = HostId(Uuid::from_u128(2));
         assert_eq!(
-            liveness.down_for(stranger, Monotonic(3_000)),
+            liveness.down_for(unknown, Monotonic(3_000)),
             Duration::from_millis(3)
         );
     }

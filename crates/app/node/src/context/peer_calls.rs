@@ -125,7 +125,7 @@ impl<W: World> NodeContext<W> {
 
 impl From<CorruptMutation> for PeerFailure {
     fn from(corruption: CorruptMutation) -> Self {
-        Self::damaged(corruption)
+        Self::corrupt(corruption)
     }
 }
 
@@ -154,7 +154,7 @@ impl PeerFailure {
     }
 
     /// Returns the failure for a message that cannot be decoded.
-    pub(crate) fn damaged(what: impl Display) -> Self {
+    pub(crate) fn corrupt(what: impl Display) -> Self {
         Self::new(FailureReason::Unknown, &what.to_string())
     }
 

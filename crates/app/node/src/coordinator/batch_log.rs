@@ -14,9 +14,9 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::Unanswered;
+use crate::context::in_progress::AttemptError;
 use crate::coordinator::view_entries::is_view_entry;
-use crate::coordinator::write_path::{Planned, WriteRequest, Writer, combine_outcomes};
+use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -85,13 +85,13 @@ impl<W: World> Writer<W> {
         loop {
             let (host, too_late) = match written {
                 Ok(receipt) => return Ok(receipt),
-                Err(Unanswered::Failed(error)) => {
+                Err(AttemptError::Failed(error)) => {
                     if !self.has_lost_view(&request.metadata, &error).await {
                         return Err(error);
                     }
                     (self.me(), error)
                 }
-                Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+                Err(AttemptError::StalePlan(host, too_late)) => (host, too_late),
             };
             if !self.replan(&mut request, host).await {
                 return Err(too_late);
@@ -113,7 +113,9 @@ impl<W: World> Writer<W> {
                 Err(_) => return Err(too_late),
             };
             written = match self.write_logged_as_planned(&request, planned).await {
-                Err(Unanswered::Failed(RequestError::Unavailable { .. })) => return Err(too_late),
+                Err(AttemptError::Failed(RequestError::Unavailable { .. })) => {
+                    return Err(too_late);
+                }
                 written => written,
             };
         }
@@ -122,12 +124,12 @@ impl<W: World> Writer<W> {
     async fn write_logged_as_planned(
         &self,
         request: &WriteRequest,
-        planned: Vec<Planned>,
-    ) -> Result<Option<Receipt>, Unanswered> {
+        planned: Vec<PlannedWrite>,
+    ) -> Result<Option<Receipt>, AttemptError> {
         let replicas = self.batch_log_replicas(request, &[])?;
         let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
         let timestamp = request.timestamp.micros();
-        let encoded = planned.iter().map(|planned| &planned.work.mutation);
+        let encoded = planned.iter().map(|planned| &planned.hint.mutation);
         let stored = batch_record(&key, self.write_millis(), timestamp, encoded);
         let contacted = self.store_batch(request, replicas, stored.into()).await?;
         let writes = planned
@@ -136,7 +138,7 @@ impl<W: World> Writer<W> {
         let (outcomes, writes): (Vec<_>, Vec<_>) = join_all(writes).await.into_iter().unzip();
         let outcomes = outcomes.into_iter().map(|outcome| match outcome {
             Ok(receipt) => Ok(Ok(receipt)),
-            Err(Unanswered::Failed(error)) => Ok(Err(error)),
+            Err(AttemptError::Failed(error)) => Ok(Err(error)),
             // The batch stays in the logs, whatever the outcome of the next plan.
             Err(outdated) => Err(outdated),
         });

@@ -8,7 +8,7 @@ mod nearest;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::{InProgress, Unanswered};
+use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
@@ -128,8 +128,10 @@ impl<W: World> Reader<W> {
         }
         match self.read_as_planned(request, command).await {
             Ok(read) => Ok(read),
-            Err(NotRead::Failed(error)) => Err(error),
-            Err(NotRead::Outdated(outdated)) => Box::pin(self.read_again(request, outdated)).await,
+            Err(ReadAttemptError::Failed(error)) => Err(error),
+            Err(ReadAttemptError::StalePlan(outdated)) => {
+                Box::pin(self.read_again(request, outdated)).await
+            }
         }
     }
 
@@ -154,21 +156,23 @@ impl<W: World> Reader<W> {
     async fn read_again(
         &self,
         request: &ReadRequest,
-        mut outdated: Box<Outdated>,
+        mut outdated: Box<StaleRead>,
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         let mut request = request.clone();
         loop {
             self.metrics().replanned();
             let next = request.metadata.epoch.next();
-            self.metadata_service().follow_to(outdated.host, next).await;
+            self.metadata_service()
+                .catch_up_to(outdated.host, next)
+                .await;
             request.metadata = self.current_metadata();
             if request.deadline.has_passed(self.now()) {
-                return Err(outdated.too_late);
+                return Err(outdated.timeout_error);
             }
             match self.read_as_planned(&request, outdated.command).await {
                 Ok(read) => return Ok(read),
-                Err(NotRead::Failed(error)) => return Err(error),
-                Err(NotRead::Outdated(again)) => outdated = again,
+                Err(ReadAttemptError::Failed(error)) => return Err(error),
+                Err(ReadAttemptError::StalePlan(again)) => outdated = again,
             }
         }
     }
@@ -177,7 +181,7 @@ impl<W: World> Reader<W> {
         &self,
         request: &ReadRequest,
         mut command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+    ) -> Result<(DataReply, Option<Receipt>), ReadAttemptError> {
         command.epoch = request.metadata.epoch;
         let keyspace = request
             .metadata
@@ -215,7 +219,7 @@ impl<W: World> Reader<W> {
         keyspace: &Keyspace,
         range: TokenRange,
         command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+    ) -> Result<(DataReply, Option<Receipt>), ReadAttemptError> {
         let mut ring = RingRead::new(&request.metadata, keyspace, range, command);
         let (mut summed, mut is_empty) = (None, true);
         loop {
@@ -232,11 +236,11 @@ impl<W: World> Reader<W> {
             {
                 let (reply, receipt) = match read {
                     Ok(read) => read,
-                    Err(NotRead::Failed(error)) => return Err(error.into()),
+                    Err(ReadAttemptError::Failed(error)) => return Err(error.into()),
                     // All subranges must be read with the same plan.
-                    Err(NotRead::Outdated(mut outdated)) => {
+                    Err(ReadAttemptError::StalePlan(mut outdated)) => {
                         outdated.command = ring.into_command();
-                        return Err(NotRead::Outdated(outdated));
+                        return Err(ReadAttemptError::StalePlan(outdated));
                     }
                 };
                 ring.take(reply)?;
@@ -275,10 +279,10 @@ impl<W: World> Reader<W> {
         } else {
             None
         };
-        let (running, own) = Running::begin(self, request, machine, effects);
+        let (running, local) = InFlightRead::begin(self, request, machine, effects);
         Ok(StartedRead {
             running,
-            own,
+            local,
             speculation_delay,
             planned_after,
         })
@@ -290,21 +294,21 @@ impl<W: World> Reader<W> {
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
         command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+    ) -> Result<(DataReply, Option<Receipt>), ReadAttemptError> {
         let StartedRead {
             running,
-            own,
+            local,
             speculation_delay,
             planned_after,
         } = self.start_read(request, keyspace, replicas, command)?;
         // R4 Track the replies, and retry speculatively.
-        let reply = match running.answered(own, speculation_delay).await {
+        let reply = match running.answered(local, speculation_delay).await {
             Ok(reply) => reply,
-            Err(Unanswered::Failed(error)) => return Err(error.into()),
-            Err(Unanswered::Outdated(host, too_late)) => {
-                return Err(NotRead::Outdated(Box::new(Outdated {
+            Err(AttemptError::Failed(error)) => return Err(error.into()),
+            Err(AttemptError::StalePlan(host, timeout_error)) => {
+                return Err(ReadAttemptError::StalePlan(Box::new(StaleRead {
                     host,
-                    too_late,
+                    timeout_error,
                     command: running.lock().machine.first_command().clone(),
                 })));
             }
@@ -352,7 +356,7 @@ impl<W: World> Reader<W> {
             is_up,
             |replica| {
                 // Prefer this node, then its rack, then its datacenter. Latency breaks ties.
-                let place = if self.is_impaired(replica.host_id) {
+                let distance = if self.is_impaired(replica.host_id) {
                     // An impaired replica (its disk is full or stalled) may lack recent writes.
                     4
                 } else if replica.host_id == identity.host_id {
@@ -365,7 +369,7 @@ impl<W: World> Reader<W> {
                     1
                 };
                 let micros = latencies.mean_micros(replica.host_id) as u64;
-                (place << 56) | micros.min((1 << 56) - 1)
+                (distance << 56) | micros.min((1 << 56) - 1)
             },
         )
     }
@@ -396,22 +400,23 @@ fn is_vector_search(command: &ReadCommand) -> bool {
 }
 
 /// The reason why an attempt at a read returned no rows.
-enum NotRead {
+enum ReadAttemptError {
     Failed(RequestError),
     /// The read must be planned again.
-    Outdated(Box<Outdated>),
+    StalePlan(Box<StaleRead>),
 }
 
-struct Outdated {
+/// A read whose plan a replica has rejected as stale.
+struct StaleRead {
     /// The replica that has newer metadata.
     host: HostId,
     /// The error for the client if no time is left to plan again.
-    too_late: RequestError,
+    timeout_error: RequestError,
     /// The command to run again.
     command: ReadCommand,
 }
 
-impl From<RequestError> for NotRead {
+impl From<RequestError> for ReadAttemptError {
     fn from(error: RequestError) -> Self {
         Self::Failed(error)
     }
@@ -419,9 +424,9 @@ impl From<RequestError> for NotRead {
 
 /// A read whose requests to remote replicas have been sent.
 struct StartedRead<W: World> {
-    running: Arc<Running<W>>,
+    running: Arc<InFlightRead<W>>,
     /// The read of the local replica, if the plan includes it.
-    own: Option<OwnRead>,
+    local: Option<LocalRead>,
     speculation_delay: Option<Duration>,
     /// The time from the start of the request until the plan was made.
     planned_after: Duration,
@@ -429,7 +434,7 @@ struct StartedRead<W: World> {
 
 /// A read in progress. The caller that waits for it owns it, and the replica connections advance it through
 /// callbacks.
-struct Running<W: World> {
+struct InFlightRead<W: World> {
     reader: Reader<W>,
     started: Monotonic,
     deadline: Deadline,
@@ -445,9 +450,9 @@ struct Progress {
     /// The target of the speculative retry.
     speculated: Option<HostId>,
     /// The result, until the caller takes it.
-    answer: Option<Result<DataReply, Unanswered>>,
+    answer: Option<Result<DataReply, AttemptError>>,
     /// The waker of the caller.
-    waiting: Option<Waker>,
+    waker: Option<Waker>,
 }
 
 impl Progress {
@@ -467,14 +472,14 @@ impl Progress {
     }
 }
 
-impl<W: World> Running<W> {
+impl<W: World> InFlightRead<W> {
     /// Starts a read. Also returns the local read, if the plan includes one.
     fn begin(
         reader: &Reader<W>,
         request: &ReadRequest,
         machine: Read,
         effects: Vec<Effect>,
-    ) -> (Arc<Self>, Option<OwnRead>) {
+    ) -> (Arc<Self>, Option<LocalRead>) {
         let running = Arc::new(Self {
             reader: reader.clone(),
             started: request.started,
@@ -485,13 +490,13 @@ impl<W: World> Running<W> {
                 round: 0,
                 speculated: None,
                 answer: None,
-                waiting: None,
+                waker: None,
             }),
         });
-        let noted: Weak<Self> = Arc::downgrade(&running);
-        reader.add_in_progress(noted);
-        let own = running.execute_effects(running.lock(), effects);
-        (running, own)
+        let weak: Weak<Self> = Arc::downgrade(&running);
+        reader.add_in_progress(weak);
+        let local = running.execute_effects(running.lock(), effects);
+        (running, local)
     }
 
     /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
@@ -503,15 +508,15 @@ impl<W: World> Running<W> {
     /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.
     async fn answered(
         self: &Arc<Self>,
-        own: Option<OwnRead>,
+        local: Option<LocalRead>,
         timeout: Option<Duration>,
-    ) -> Result<DataReply, Unanswered> {
+    ) -> Result<DataReply, AttemptError> {
         let slow = timeout.map(|timeout| self.reader.world().sleep(timeout));
-        let own = own.map(|own| own.execute(&self.reader));
-        let mut own = pin!(OptionFuture::from(own).fuse());
+        let local = local.map(|local| local.execute(&self.reader));
+        let mut local = pin!(OptionFuture::from(local).fuse());
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         poll_fn(|context| {
-            if let Poll::Ready(Some(input)) = own.as_mut().poll(context) {
+            if let Poll::Ready(Some(input)) = local.as_mut().poll(context) {
                 self.on_input(input);
             }
             if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
@@ -521,7 +526,7 @@ impl<W: World> Running<W> {
             if let Some(answer) = progress.answer.take() {
                 return Poll::Ready(answer);
             }
-            progress.waiting = Some(context.waker().clone());
+            progress.waker = Some(context.waker().clone());
             Poll::Pending
         })
         .await
@@ -535,11 +540,11 @@ impl<W: World> Running<W> {
         if is_slow && let [Effect::AskData(host) | Effect::AskDigest(host)] = effects[..] {
             progress.speculated = Some(host);
         }
-        if let Some(own) = self.execute_effects(progress, effects) {
+        if let Some(local) = self.execute_effects(progress, effects) {
             let running = Arc::clone(self);
             self.reader
                 .world()
-                .spawn(async move { running.on_input(own.execute(&running.reader).await) });
+                .spawn(async move { running.on_input(local.execute(&running.reader).await) });
         }
     }
 
@@ -549,18 +554,18 @@ impl<W: World> Running<W> {
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
         effects: Vec<Effect>,
-    ) -> Option<OwnRead> {
+    ) -> Option<LocalRead> {
         let me = self.reader.me();
-        let mut own = None;
+        let mut local = None;
         let mut asked = SmallVec::<[(HostId, PeerRequest); 3]>::new();
         let mut repairs = Vec::new();
-        let mut waiting = None;
+        let mut waker = None;
         for effect in effects {
             let is_digest = matches!(effect, Effect::AskDigest(_));
             match effect {
                 Effect::AskData(host) | Effect::AskDigest(host) if host == me => {
                     let command = progress.machine.command().clone();
-                    own = Some(OwnRead { command, is_digest });
+                    local = Some(LocalRead { command, is_digest });
                 }
                 Effect::AskData(host) => asked.push((host, PeerRequest::Read(progress.encoded()))),
                 Effect::AskDigest(host) => {
@@ -578,20 +583,20 @@ impl<W: World> Running<W> {
                             .metrics()
                             .speculated(outcome.is_ok() && progress.has_reply_of(host));
                     }
-                    progress.answer = Some(outcome.map_err(Unanswered::Failed));
-                    waiting = progress.waiting.take();
+                    progress.answer = Some(outcome.map_err(AttemptError::Failed));
+                    waker = progress.waker.take();
                 }
                 Effect::PlanAgain(host) => {
-                    let too_late = progress.machine.timeout();
-                    progress.answer = Some(Err(Unanswered::Outdated(host, too_late)));
-                    waiting = progress.waiting.take();
+                    let timeout_error = progress.machine.timeout();
+                    progress.answer = Some(Err(AttemptError::StalePlan(host, timeout_error)));
+                    waker = progress.waker.take();
                 }
             }
         }
         // Unlock first, because a callback may run immediately.
         drop(progress);
-        if let Some(waiting) = waiting {
-            waiting.wake();
+        if let Some(waker) = waker {
+            waker.wake();
         }
         for (host, request) in asked {
             self.ask(host, request);
@@ -606,12 +611,12 @@ impl<W: World> Running<W> {
                 });
             });
         }
-        own
+        local
     }
 
     fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
         let (asked, running) = (self.reader.now(), Arc::downgrade(self));
-        let wanted: RequestOwner = running.clone();
+        let owner: RequestOwner = running.clone();
         let on_reply = move |answered| {
             // The read has finished without this replica.
             let Some(running) = running.upgrade() else {
@@ -638,7 +643,7 @@ impl<W: World> Running<W> {
             running.on_input(input);
         };
         self.reader
-            .ask_peer_then(host, request, self.deadline, Some(wanted), on_reply);
+            .ask_peer_then(host, request, self.deadline, Some(owner), on_reply);
     }
 
     /// Sends a replica the data that it lacks, even if the caller no longer waits. Read repairs are not
@@ -665,16 +670,16 @@ fn failed(host: HostId, failure: &PeerFailure) -> Input {
 }
 
 /// A read of the local replica.
-struct OwnRead {
+struct LocalRead {
     command: ReadCommand,
     is_digest: bool,
 }
 
-impl OwnRead {
+impl LocalRead {
     async fn execute<W: World>(self, reader: &Reader<W>) -> Input {
         let host = reader.me();
         let digested = self.is_digest.then(|| self.command.clone());
-        match (reader.replica().read_here(self.command).await, digested) {
+        match (reader.replica().read_locally(self.command).await, digested) {
             (Ok(reply), Some(command)) => Input::Digest(host, reply.digest(&command)),
             (Ok(reply), None) => Input::Data(host, reply),
             (Err(failure), _) => {
@@ -690,7 +695,7 @@ impl OwnRead {
     }
 }
 
-impl<W: World> InProgress for Running<W> {
+impl<W: World> InProgress for InFlightRead<W> {
     fn check_deadline(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
         if self.deadline.0 <= now {
             self.on_input(Input::DeadlinePassed);

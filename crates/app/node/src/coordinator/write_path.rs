@@ -6,7 +6,7 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::{InProgress, Unanswered};
+use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::hints::{
     HintStore, PendingHint, accepts_late_writes, predates_legacy_truncation,
@@ -48,8 +48,8 @@ pub(crate) struct WriteRequest {
 
 /// A mutation that has passed all checks, with its plan.
 #[derive(Clone)]
-pub(crate) struct Planned {
-    pub(crate) work: PendingHint,
+pub(crate) struct PlannedWrite {
+    pub(crate) hint: PendingHint,
     pub(crate) mutation: EncodedMutation,
     pub(crate) plan: WritePlan,
     kind: WriteKind,
@@ -127,7 +127,7 @@ impl<W: World> Writer<W> {
         &self,
         request: &WriteRequest,
         mutations: Vec<Mutation>,
-    ) -> Result<Vec<Planned>, RequestError> {
+    ) -> Result<Vec<PlannedWrite>, RequestError> {
         let created_millis = self.write_millis();
         let epoch = request.metadata.epoch;
         mutations
@@ -142,14 +142,14 @@ impl<W: World> Writer<W> {
     async fn write_one(
         &self,
         request: &WriteRequest,
-        planned: Planned,
+        planned: PlannedWrite,
     ) -> Result<Option<Receipt>, RequestError> {
         let (written, running) = self.write_as_planned(request, planned).await;
         match written {
             Ok(receipt) => Ok(receipt),
-            Err(Unanswered::Failed(error)) => Err(error),
-            Err(Unanswered::Outdated(host, too_late)) => {
-                Box::pin(self.write_again(request, running, host, too_late)).await
+            Err(AttemptError::Failed(error)) => Err(error),
+            Err(AttemptError::StalePlan(host, timeout_error)) => {
+                Box::pin(self.write_again(request, running, host, timeout_error)).await
             }
         }
     }
@@ -159,17 +159,17 @@ impl<W: World> Writer<W> {
     async fn write_again(
         &self,
         request: &WriteRequest,
-        mut running: Arc<Running<W>>,
+        mut running: Arc<InFlightWrite<W>>,
         mut host: HostId,
-        mut too_late: RequestError,
+        mut timeout_error: RequestError,
     ) -> Result<Option<Receipt>, RequestError> {
         let mut request = request.clone();
         loop {
             if !self.replan(&mut request, host).await {
-                return Err(too_late);
+                return Err(timeout_error);
             }
             let Ok(mut mutations) = running.mutation().map(|mutation| vec![mutation]) else {
-                return Err(too_late);
+                return Err(timeout_error);
             };
             match self.add_view_entries(&request.metadata, &mut mutations) {
                 Ok(false) => {}
@@ -177,26 +177,26 @@ impl<W: World> Writer<W> {
                 Ok(true) => {
                     return match self.write_logged(&request, mutations).await {
                         Ok(receipt) => Ok(receipt),
-                        Err(_) => Err(too_late),
+                        Err(_) => Err(timeout_error),
                     };
                 }
-                Err(_) => return Err(too_late),
+                Err(_) => return Err(timeout_error),
             }
             let planned = self.plan_writes(&request, mutations);
             let planned =
-                planned.and_then(|mut planned| planned.pop().ok_or_else(|| too_late.clone()));
+                planned.and_then(|mut planned| planned.pop().ok_or_else(|| timeout_error.clone()));
             let planned = match planned {
                 Ok(planned) => planned,
                 Err(gone @ RequestError::Invalid(_)) => return Err(gone),
                 // Mutations were already sent, so the error must not claim that nothing was written.
-                Err(_) => return Err(too_late),
+                Err(_) => return Err(timeout_error),
             };
             let written;
             (written, running) = self.write_as_planned(&request, planned).await;
             match written {
                 Ok(receipt) => return Ok(receipt),
-                Err(Unanswered::Failed(error)) => return Err(error),
-                Err(Unanswered::Outdated(next, late)) => (host, too_late) = (next, late),
+                Err(AttemptError::Failed(error)) => return Err(error),
+                Err(AttemptError::StalePlan(next, late)) => (host, timeout_error) = (next, late),
             }
         }
     }
@@ -206,7 +206,7 @@ impl<W: World> Writer<W> {
     pub(crate) async fn replan(&self, request: &mut WriteRequest, host: HostId) -> bool {
         self.metrics().replanned();
         self.metadata_service()
-            .follow_to(host, request.metadata.epoch.next())
+            .catch_up_to(host, request.metadata.epoch.next())
             .await;
         request.metadata = self.current_metadata();
         !request.deadline.has_passed(self.now())
@@ -215,11 +215,11 @@ impl<W: World> Writer<W> {
     pub(crate) async fn write_as_planned(
         &self,
         request: &WriteRequest,
-        planned: Planned,
-    ) -> (Result<Option<Receipt>, Unanswered>, Arc<Running<W>>) {
+        planned: PlannedWrite,
+    ) -> (Result<Option<Receipt>, AttemptError>, Arc<InFlightWrite<W>>) {
         let planned_after = self.since(request);
         let replication_factor = (planned.plan.contacts.len() + planned.plan.down.len()) as u32;
-        let running = Running::begin(self, request, planned);
+        let running = InFlightWrite::begin(self, request, planned);
         let sent_after = self.since(request);
         let outcome = running.answered().await;
         if outcome.is_err() || !request.wants_receipt {
@@ -285,11 +285,11 @@ impl<W: World> Writer<W> {
         let Ok(planned) = planned else {
             return false;
         };
-        let planned = Planned {
+        let planned = PlannedWrite {
             kind: WriteKind::Late,
             ..planned
         };
-        Running::begin(self, request, planned).settled().await
+        InFlightWrite::begin(self, request, planned).settled().await
     }
 
     /// Rejects a mutation that is too large for the commit log. Neither it nor its hints could ever be
@@ -319,7 +319,7 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         mutation: EncodedMutation,
         created_millis: u64,
-    ) -> Result<Planned, RequestError> {
+    ) -> Result<PlannedWrite, RequestError> {
         self.refuse_oversized(request, &mutation)?;
         let metadata = &request.metadata;
         let table = metadata
@@ -337,13 +337,13 @@ impl<W: World> Writer<W> {
             self.liveness_check(),
         )?;
         self.hint_store().refuse_when_hints_overflow(&plan)?;
-        let work = PendingHint {
+        let hint = PendingHint {
             mutation: mutation.bytes().clone(),
             created_millis,
             gc_grace_secs: self.replica().grace_secs(table),
         };
-        Ok(Planned {
-            work,
+        Ok(PlannedWrite {
+            hint,
             mutation,
             plan,
             kind: WriteKind::New,
@@ -377,14 +377,14 @@ impl<W: World> Writer<W> {
         decided: EncodedMutation,
         since_millis: u64,
         datacenter: &Arc<str>,
-        accepting: Accepting,
-    ) -> Result<(Arc<Running<W>>, bool), RequestError> {
+        accepting: PendingVotes,
+    ) -> Result<(Arc<InFlightWrite<W>>, bool), RequestError> {
         let (metadata, key) = (&request.metadata, decided.key.clone());
         let plan_at = |level| self.plan_commit(metadata, table, &key, level, datacenter);
         let plan = plan_at(request.level);
-        let is_level_up = plan.is_ok();
-        let planned = Planned {
-            work: PendingHint {
+        let can_meet_level = plan.is_ok();
+        let planned = PlannedWrite {
+            hint: PendingHint {
                 mutation: decided.bytes().clone(),
                 created_millis: since_millis,
                 gc_grace_secs: self.replica().grace_secs(table),
@@ -393,7 +393,7 @@ impl<W: World> Writer<W> {
             plan: plan.or_else(|_| plan_at(ConsistencyLevel::Any))?,
             kind: WriteKind::Decided(Arc::new(accepting)),
         };
-        Ok((Running::begin(self, request, planned), is_level_up))
+        Ok((InFlightWrite::begin(self, request, planned), can_meet_level))
     }
 
     /// Replicates the result of a counter increment that this node has applied. The write must not be rejected now,
@@ -401,13 +401,13 @@ impl<W: World> Writer<W> {
     pub(crate) async fn write_counted(
         &self,
         request: &WriteRequest,
-        planned: &Planned,
+        planned: &PlannedWrite,
         counted: EncodedMutation,
-    ) -> Result<Option<Receipt>, Unanswered> {
-        let planned = Planned {
-            work: PendingHint {
+    ) -> Result<Option<Receipt>, AttemptError> {
+        let planned = PlannedWrite {
+            hint: PendingHint {
                 mutation: counted.bytes().clone(),
-                ..planned.work
+                ..planned.hint
             },
             mutation: counted,
             plan: planned.plan.clone(),
@@ -427,14 +427,14 @@ impl<W: World> Writer<W> {
 }
 
 /// The replicas that were sent the proposal of a decided LWT, each with a future for its reply.
-pub(crate) type Accepting = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
+pub(crate) type PendingVotes = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
 
 /// The way in which a write reaches its replicas.
 #[derive(Clone)]
 enum WriteKind {
     /// A decided LWT. A replica in the map has applied the change if it replies that it accepted the proposal. The
     /// other replicas are sent the change.
-    Decided(Arc<Accepting>),
+    Decided(Arc<PendingVotes>),
     /// A client's write.
     New,
     /// A write that was created earlier: a hint or a replayed batch. Each replica checks whether it is too old.
@@ -445,9 +445,9 @@ enum WriteKind {
 
 /// A write in progress. The callbacks of its replicas own and advance it. It continues until each replica has
 /// the write or a hint, whether or not a client waits.
-pub(crate) struct Running<W: World> {
+pub(crate) struct InFlightWrite<W: World> {
     writer: Writer<W>,
-    work: PendingHint,
+    hint: PendingHint,
     kind: WriteKind,
     /// The epoch of the plan.
     epoch: Epoch,
@@ -460,21 +460,21 @@ pub(crate) struct Running<W: World> {
 struct Progress {
     machine: Write,
     /// The result, until the caller takes it.
-    answer: Option<Result<(), Unanswered>>,
+    answer: Option<Result<(), AttemptError>>,
     /// The number of acknowledgements and the state of each replica when the result was known, for the
     /// receipt.
     when_answered: (u32, Vec<ReplicaReceipt>),
     /// The waker of the task that waits for the result, or later for completion.
-    waiting: Option<Waker>,
+    waker: Option<Waker>,
 }
 
-impl<W: World> Running<W> {
+impl<W: World> InFlightWrite<W> {
     // W5 Send the same bytes to every live replica.
-    fn begin(writer: &Writer<W>, request: &WriteRequest, planned: Planned) -> Arc<Self> {
+    fn begin(writer: &Writer<W>, request: &WriteRequest, planned: PlannedWrite) -> Arc<Self> {
         let (machine, effects) = Write::new(planned.plan, request.write_type);
         let running = Arc::new(Self {
             writer: writer.clone(),
-            work: planned.work,
+            hint: planned.hint,
             kind: planned.kind,
             epoch: request.metadata.epoch,
             started: request.started,
@@ -484,7 +484,7 @@ impl<W: World> Running<W> {
                 machine,
                 answer: None,
                 when_answered: (0, Vec::new()),
-                waiting: None,
+                waker: None,
             }),
         });
         let noted: Weak<Self> = Arc::downgrade(&running);
@@ -521,8 +521,8 @@ impl<W: World> Running<W> {
                 self.writer.metrics().wrote(machine.coverage());
             }
             progress.answer = Some(match effect {
-                Effect::Answer(outcome) => outcome.map_err(Unanswered::Failed),
-                Effect::PlanAgain(host) => Err(Unanswered::Outdated(host, machine.timeout())),
+                Effect::Answer(outcome) => outcome.map_err(AttemptError::Failed),
+                Effect::PlanAgain(host) => Err(AttemptError::StalePlan(host, machine.timeout())),
                 Effect::Send(_) | Effect::Hint(_) => continue,
             });
             if self.wants_receipt {
@@ -534,16 +534,16 @@ impl<W: World> Running<W> {
         let is_over = machine.is_over();
         if is_over && !machine.is_answered() {
             // The level is `ANY`, and not even a hint was stored.
-            progress.answer = Some(Err(Unanswered::Failed(machine.timeout())));
+            progress.answer = Some(Err(AttemptError::Failed(machine.timeout())));
         }
         // Wake the waiting task whenever its condition may hold. If the condition does not hold, the task waits again.
         let is_news =
             is_over || progress.answer.is_some() || matches!(self.kind, WriteKind::Decided(_));
-        let waiting = is_news.then(|| progress.waiting.take()).flatten();
+        let waker = is_news.then(|| progress.waker.take()).flatten();
         // Unlock first, because a callback may run immediately.
         drop(progress);
-        if let Some(waiting) = waiting {
-            waiting.wake();
+        if let Some(waker) = waker {
+            waker.wake();
         }
         for effect in effects {
             match effect {
@@ -604,12 +604,12 @@ impl<W: World> Running<W> {
 
     /// Sends the mutation as a late write, so that the replica checks its age and any truncation.
     fn send_late(self: &Arc<Self>, host: HostId) {
-        let (running, work) = (Arc::clone(self), &self.work);
-        let mutation = work.mutation.clone();
+        let (running, hint) = (Arc::clone(self), &self.hint);
+        let mutation = hint.mutation.clone();
         let sent = self.writer.send_late(
             host,
             mutation,
-            (work.created_millis, self.epoch),
+            (hint.created_millis, self.epoch),
             self.deadline,
         );
         self.writer.world().spawn(async move {
@@ -628,14 +628,14 @@ impl<W: World> Running<W> {
         let on_reply = move |answered: Result<_, PeerFailure>| {
             running.on_input(input_for(host, answered.map(drop)));
         };
-        let request = PeerRequest::Mutate(self.work.mutation.clone());
+        let request = PeerRequest::Mutate(self.hint.mutation.clone());
         self.writer
             .ask_peer_then(host, request, self.deadline, None, on_reply);
     }
 
     fn write_hint(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
-        let kept = self.writer.hint_store().write_hint(host, self.work.clone());
+        let kept = self.writer.hint_store().write_hint(host, self.hint.clone());
         self.writer
             .world()
             .spawn(async move { running.on_input(kept.await) });
@@ -643,12 +643,12 @@ impl<W: World> Running<W> {
 
     /// Decodes the mutation.
     fn mutation(&self) -> Result<Mutation, RequestError> {
-        Mutation::decode(self.work.mutation.clone())
+        Mutation::decode(self.hint.mutation.clone())
             .map_err(|corruption| RequestError::Server(corruption.to_string()))
     }
 
     /// Waits until the client can be answered.
-    pub(crate) async fn answered(&self) -> Result<(), Unanswered> {
+    pub(crate) async fn answered(&self) -> Result<(), AttemptError> {
         self.until(|progress| progress.answer.take()).await
     }
 
@@ -691,13 +691,13 @@ impl<W: World> Running<W> {
             if let Some(found) = look(&mut progress) {
                 return Poll::Ready(found);
             }
-            progress.waiting = Some(context.waker().clone());
+            progress.waker = Some(context.waker().clone());
             Poll::Pending
         })
     }
 }
 
-impl<W: World> InProgress for Running<W> {
+impl<W: World> InProgress for InFlightWrite<W> {
     fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool {
         let (is_over, is_answered) = {
             let machine = &self.lock().machine;

@@ -181,7 +181,7 @@ mod tests {
                     .movements()
                     .plan_movement(&node.current_metadata(), &leave);
                 let mut metadata = planned.unwrap().next.unwrap();
-                cluster.tell(&metadata);
+                cluster.publish(&metadata);
                 node.departure_tracker().track_departure();
                 cluster.sleep(absence).await;
                 while let Some(movement) = metadata.movement.clone() {
@@ -191,7 +191,7 @@ mod tests {
                         host: *movement.waits_for.first().unwrap(),
                     });
                     metadata = metadata.apply(&report).unwrap().0;
-                    cluster.tell(&metadata);
+                    cluster.publish(&metadata);
                 }
                 node.departure_tracker().note_retired().await;
                 let erases = may_erase_data_directory(|name| node.world().load_blob(name));

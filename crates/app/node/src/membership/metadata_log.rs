@@ -545,11 +545,11 @@ impl<W: World> MetadataService<W> {
 
     /// Waits, for a limited time, until this node has caught up with the `epoch` of the peer `from`. Returns
     /// whether it has.
-    pub(crate) async fn follow_to(&self, from: HostId, epoch: Epoch) -> bool {
+    pub(crate) async fn catch_up_to(&self, from: HostId, epoch: Epoch) -> bool {
         self.follow_within(from, epoch, Duration::ZERO).await
     }
 
-    /// Like [`Self::follow_to`], but waits for `timeout` if that is longer.
+    /// Like [`Self::catch_up_to`], but waits for `timeout` if that is longer.
     async fn follow_within(&self, from: HostId, epoch: Epoch, timeout: Duration) -> bool {
         let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(timeout)));
         loop {

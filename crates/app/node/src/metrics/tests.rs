@@ -8,8 +8,9 @@ fn hundreds_of_tables_make_fewer_than_ten_thousand_series() {
     with_nodes(1, async |cluster| {
         cluster.create_table(1, 0);
         for number in 0..2 * NAMED_MAX {
-            cluster
-                .tell(&cluster.changed(&format!("CREATE TABLE ks.t{number} (k int PRIMARY KEY)")));
+            cluster.publish(
+                &cluster.changed(&format!("CREATE TABLE ks.t{number} (k int PRIMARY KEY)")),
+            );
         }
         let mut samples = Samples::default();
         cluster.node(1).read_metrics(&mut samples);

@@ -129,7 +129,7 @@ impl<W: World> PeerHandler<W> {
         command: Bytes,
         timeout: Duration,
     ) -> Result<(ReadCommand, DataReply), PeerFailure> {
-        let command = ReadCommand::decode(command).map_err(PeerFailure::damaged)?;
+        let command = ReadCommand::decode(command).map_err(PeerFailure::corrupt)?;
         if let Some(table) = quorate_system::table_by_id(command.table) {
             return self.read_local_system_table(table, command);
         }
@@ -147,7 +147,7 @@ impl<W: World> PeerHandler<W> {
             }
             reply
         } else {
-            self.replica().read_here(command.clone()).await?
+            self.replica().read_locally(command.clone()).await?
         };
         Ok((command, reply))
     }
@@ -203,7 +203,7 @@ impl<W: World> PeerHandler<W> {
         command: ReadCommand,
         timeout: Duration,
     ) -> Result<DataReply, PeerFailure> {
-        let read = Box::pin(self.replica().read_here(command));
+        let read = Box::pin(self.replica().read_locally(command));
         match select(read, pin!(self.world().sleep(timeout))).await {
             Either::Left((reply, _)) => reply,
             Either::Right(_) => {
@@ -423,7 +423,7 @@ mod tests {
                 let unknown = node.context().epoch().next();
 
                 let begun = node.now();
-                assert!(!node.metadata_service().follow_to(host(2), unknown).await);
+                assert!(!node.metadata_service().catch_up_to(host(2), unknown).await);
                 assert_eq!(
                     node.now().since(begun),
                     Duration::from_secs(1),

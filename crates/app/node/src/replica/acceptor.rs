@@ -18,7 +18,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
-use crate::replica::admission::Admitted;
+use crate::replica::admission::AdmittedPlan;
 use bytes::Bytes;
 use ceiling::Ceiling;
 pub(crate) use ceiling::CeilingError;
@@ -389,7 +389,7 @@ fn admit<W: World>(
     replica: &LocalReplica<W>,
     instance: &PaxosInstance,
     epoch: Epoch,
-) -> Result<Admitted, Refusal> {
+) -> Result<AdmittedPlan, Refusal> {
     if replica.fence().is_raised() {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
     }

@@ -7,7 +7,7 @@ use quorate_types::{Epoch, TableId, TokenRange};
 
 /// The metadata under which a plan was admitted. It is checked again after the request has been executed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Admitted {
+pub(crate) struct AdmittedPlan {
     table: TableId,
     epoch: Epoch,
     layout: Epoch,
@@ -22,10 +22,10 @@ impl<W: World> LocalReplica<W> {
         access: Access,
         (table, epoch): (TableId, Epoch),
         range: impl FnOnce() -> TokenRange,
-    ) -> Option<Admitted> {
+    ) -> Option<AdmittedPlan> {
         let metadata = self.peek();
         let is_plan_stale = metadata.is_plan_stale(self.me(), access, (table, epoch), range);
-        (!is_plan_stale).then(|| Admitted {
+        (!is_plan_stale).then(|| AdmittedPlan {
             table,
             epoch,
             layout: metadata.layout.changed,
@@ -34,9 +34,9 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Returns whether an admitted request would still be admitted.
-    pub(crate) fn is_still_valid(&self, admitted: Admitted) -> bool {
+    pub(crate) fn is_still_valid(&self, admitted: AdmittedPlan) -> bool {
         let metadata = self.peek();
-        let Admitted {
+        let AdmittedPlan {
             table,
             epoch,
             layout,

@@ -29,10 +29,10 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
-use crate::context::in_progress::Unanswered;
+use crate::context::in_progress::AttemptError;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::{BlobError, random_bytes};
-use crate::coordinator::write_path::{Planned, WriteRequest, Writer, combine_outcomes};
+use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::{CounterListener, LocalReplica};
 use arc_swap::ArcSwap;
@@ -230,12 +230,12 @@ impl Counters {
     pub(crate) fn suspect_missed_deletions<W: World>(&self, context: &NodeContext<W>) {
         self.suspect_before
             .fetch_max(context.next_timestamp().micros(), Ordering::AcqRel);
-        self.known.forget();
+        self.known.invalidate();
     }
 
     /// Invalidates the shard cache after a mutation that may delete counters.
     pub(crate) fn deleted(&self) {
-        self.known.forget();
+        self.known.invalidate();
     }
 
     /// Sends each increment to its leader. With an idempotency key, each is applied at most once.
@@ -284,20 +284,20 @@ impl Counters {
         &self,
         service: &CounterService<W>,
         request: &WriteRequest,
-        mut planned: Planned,
+        mut planned: PlannedWrite,
         operation: Option<Operation>,
     ) -> Result<Option<Receipt>, RequestError> {
         let mut request = request.clone();
         loop {
-            let (increment, made) = (planned.work.mutation.clone(), planned.work.created_millis);
+            let (increment, made) = (planned.hint.mutation.clone(), planned.hint.created_millis);
             let counted = self.increment_as_planned(service, &request, planned, operation);
-            let (host, too_late) = match counted.await {
+            let (host, timeout_error) = match counted.await {
                 Ok(receipt) => return Ok(receipt),
-                Err(Unanswered::Failed(error)) => return Err(error),
-                Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+                Err(AttemptError::Failed(error)) => return Err(error),
+                Err(AttemptError::StalePlan(host, timeout_error)) => (host, timeout_error),
             };
             if !service.writer().replan(&mut request, host).await {
-                return Err(too_late);
+                return Err(timeout_error);
             }
             let increment = EncodedMutation::decode(increment)
                 .map_err(|corruption| RequestError::Server(corruption.to_string()))?;
@@ -310,9 +310,9 @@ impl Counters {
         &self,
         service: &CounterService<W>,
         request: &WriteRequest,
-        planned: Planned,
+        planned: PlannedWrite,
         operation: Option<Operation>,
-    ) -> Result<Option<Receipt>, Unanswered> {
+    ) -> Result<Option<Receipt>, AttemptError> {
         let plan = &planned.plan;
         let (required, total) = (
             plan.block_for.total(),
@@ -337,21 +337,21 @@ impl Counters {
             if leader.host_id == service.me() {
                 if attempt.is_none() {
                     return match lead(service, request, planned, None).await? {
-                        Led::Counted(receipt) => Ok(receipt),
-                        Led::NotHere if service.epoch() > request.metadata.epoch => {
-                            Err(Unanswered::Outdated(service.me(), too_many_wait()))
+                        LeaderOutcome::Counted(receipt) => Ok(receipt),
+                        LeaderOutcome::Declined if service.epoch() > request.metadata.epoch => {
+                            Err(AttemptError::StalePlan(service.me(), too_many_wait()))
                         }
-                        Led::NotHere => Err(too_many_wait().into()),
+                        LeaderOutcome::Declined => Err(too_many_wait().into()),
                     };
                 }
                 let led = lead(service, request, planned.clone(), attempt).await?;
-                if let Led::Counted(receipt) = led {
+                if let LeaderOutcome::Counted(receipt) = led {
                     return Ok(receipt);
                 }
                 continue;
             }
             let message = PeerRequest::Increment {
-                mutation: planned.work.mutation.clone(),
+                mutation: planned.hint.mutation.clone(),
                 level: request.level,
                 attempt,
             };
@@ -369,7 +369,7 @@ impl Counters {
                 Err(failure) if failure.did_nothing => continue,
                 // The increment was not applied.
                 Err(failure) if failure.is_stale => {
-                    return Err(Unanswered::Outdated(leader.host_id, too_many_wait()));
+                    return Err(AttemptError::StalePlan(leader.host_id, too_many_wait()));
                 }
                 Err(failure) => failure,
             };
@@ -383,7 +383,7 @@ impl Counters {
         if is_refused {
             return Err(too_many_wait().into());
         }
-        Err(Unanswered::Failed(RequestError::Unavailable {
+        Err(AttemptError::Failed(RequestError::Unavailable {
             level: request.level,
             required,
             alive: 0,
@@ -397,7 +397,7 @@ impl Counters {
         &self,
         service: &CounterService<W>,
         request: &WriteRequest,
-        planned: &Planned,
+        planned: &PlannedWrite,
         operation: Operation,
     ) -> Result<(Attempt, Option<HostId>), RequestError> {
         let attempt = Attempt {
@@ -405,7 +405,7 @@ impl Counters {
             ballot: Some(service.next_timestamp().micros()),
         };
         let ask = |replica: &Arc<Replica>| {
-            let (host, mutation) = (replica.host_id, planned.work.mutation.clone());
+            let (host, mutation) = (replica.host_id, planned.hint.mutation.clone());
             async move {
                 if host == service.me() {
                     let promised = self
@@ -443,7 +443,7 @@ impl Counters {
         deadline: Deadline,
     ) -> Result<bool, PeerFailure> {
         let increment = Mutation::decode(increment)?;
-        let increments = Increments::of(&increment).map_err(PeerFailure::damaged)?;
+        let increments = Increments::of(&increment).map_err(PeerFailure::corrupt)?;
         let queued = IncrementRequest::Promise(increments, attempt);
         let partition = (increment.table, increment.key);
         let refused = match within(
@@ -500,7 +500,7 @@ impl Counters {
                     .writer()
                     .plan_write(&request, increment, service.write_millis())?;
             let led = lead(service, &request, planned, attempt).await?;
-            Ok(matches!(led, Led::Counted(_)))
+            Ok(matches!(led, LeaderOutcome::Counted(_)))
         };
         lead.await.map_err(|error| {
             let reason = match error {
@@ -517,7 +517,7 @@ impl Counters {
 fn leaders<'p, W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
-    planned: &'p Planned,
+    planned: &'p PlannedWrite,
     applied_on: Option<HostId>,
 ) -> Vec<&'p Arc<Replica>> {
     let here = &service.identity().datacenter;
@@ -555,19 +555,19 @@ async fn within<W: World, T>(
 }
 
 /// The outcome of an increment that this node was asked to lead.
-enum Led {
+enum LeaderOutcome {
     Counted(Option<Receipt>),
     /// The increment was not applied, and this node cannot lead it.
-    NotHere,
+    Declined,
 }
 
 /// Applies a planned increment locally and replicates it. The work continues after the request has timed out.
 async fn lead<W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
-    planned: Planned,
+    planned: PlannedWrite,
     attempt: Option<Attempt>,
-) -> Result<Led, RequestError> {
+) -> Result<LeaderOutcome, RequestError> {
     let required = planned.plan.block_for.total();
     let led = {
         let (service, request) = (service.clone(), request.clone());
@@ -582,16 +582,16 @@ async fn lead<W: World>(
 async fn count_and_write<W: World>(
     service: &CounterService<W>,
     mut request: WriteRequest,
-    mut planned: Planned,
+    mut planned: PlannedWrite,
     attempt: Option<Attempt>,
-) -> Result<Led, RequestError> {
+) -> Result<LeaderOutcome, RequestError> {
     let (table, mut counted) = (planned.mutation.table, None);
     loop {
         let result = match counted.take() {
             Some(result) => result,
             None => match count(service, &request, &planned, attempt).await? {
                 Some(result) => result,
-                None => return Ok(Led::NotHere),
+                None => return Ok(LeaderOutcome::Declined),
             },
         };
         // The increment was applied at this node's epoch at that time, which may differ from the plan's.
@@ -601,24 +601,24 @@ async fn count_and_write<W: World>(
             result.planned_under(request.metadata.epoch)
         };
         let written = service.writer().write_counted(&request, &planned, sent);
-        let (host, too_late) = match written.await {
-            Ok(receipt) => return Ok(Led::Counted(receipt)),
-            Err(Unanswered::Failed(error)) => return Err(error),
-            Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+        let (host, timeout_error) = match written.await {
+            Ok(receipt) => return Ok(LeaderOutcome::Counted(receipt)),
+            Err(AttemptError::Failed(error)) => return Err(error),
+            Err(AttemptError::StalePlan(host, timeout_error)) => (host, timeout_error),
         };
         if !service.writer().replan(&mut request, host).await {
-            return Err(too_late);
+            return Err(timeout_error);
         }
         // A `TRUNCATE` has removed the increment, so it must be applied again.
         if !request.metadata.is_outdated(table, result.epoch) {
             counted = Some(result);
         }
-        let (increment, made) = (planned.mutation, planned.work.created_millis);
+        let (increment, made) = (planned.mutation, planned.hint.created_millis);
         let increment = increment.planned_under(request.metadata.epoch);
         planned = service
             .writer()
             .plan_write(&request, increment, made)
-            .map_err(|_| too_late)?;
+            .map_err(|_| timeout_error)?;
     }
 }
 
@@ -627,7 +627,7 @@ async fn count_and_write<W: World>(
 async fn count<W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
-    planned: &Planned,
+    planned: &PlannedWrite,
     attempt: Option<Attempt>,
 ) -> Result<Option<EncodedMutation>, RequestError> {
     // A retried operation may have been applied here, in which case no other node can lead it.

@@ -42,7 +42,7 @@ impl CachedStatement {
 /// The statements that clients have prepared on this node.
 #[derive(Debug)]
 pub(crate) struct PreparedStatements {
-    kept: HashMap<StatementId, Kept>,
+    kept: HashMap<StatementId, CacheEntry>,
     count_max: usize,
     /// The current size in bytes.
     bytes: AtomicUsize,
@@ -52,7 +52,7 @@ pub(crate) struct PreparedStatements {
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CacheEntry {
     /// Cleared at eviction, because the map frees its entries only later.
     statement: ArcSwapOption<CachedStatement>,
     bytes: usize,
@@ -118,7 +118,7 @@ impl PreparedStatements {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let statement = Arc::new(statement);
         let used = self.generation.fetch_add(1, Ordering::Relaxed) + 1;
-        let kept = Kept {
+        let kept = CacheEntry {
             statement: ArcSwapOption::new(Some(Arc::clone(&statement))),
             bytes,
             used: AtomicU64::new(used),
@@ -132,7 +132,7 @@ impl PreparedStatements {
     /// Evicts the `count` least recently used statements.
     fn evict(&self, count: usize) {
         let pinned = self.kept.pin();
-        let used = |kept: &Kept| kept.used.load(Ordering::Relaxed);
+        let used = |kept: &CacheEntry| kept.used.load(Ordering::Relaxed);
         let mut all: Vec<(u64, StatementId)> =
             pinned.iter().map(|(id, kept)| (used(kept), *id)).collect();
         all.sort_unstable();
@@ -143,7 +143,7 @@ impl PreparedStatements {
         }
     }
 
-    fn forget(&self, gone: &Kept) {
+    fn forget(&self, gone: &CacheEntry) {
         gone.statement.store(None);
         self.bytes.fetch_sub(gone.bytes, Ordering::Relaxed);
     }

@@ -10,10 +10,10 @@ const ENDED_MIN: usize = 64;
 
 /// The registered client connections.
 #[derive(Default)]
-pub(crate) struct Clients(Mutex<Noted>);
+pub(crate) struct Clients(Mutex<ClientRegistry>);
 
 #[derive(Default)]
-struct Noted {
+struct ClientRegistry {
     connections: Vec<Weak<dyn Connected>>,
     /// The number of open connections when the closed ones were last removed.
     open: usize,
@@ -21,29 +21,31 @@ struct Noted {
 
 impl fmt::Debug for Clients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let noted = self.noted().connections.len();
-        f.debug_tuple("Clients").field(&noted).finish()
+        let registry = self.registry().connections.len();
+        f.debug_tuple("Clients").field(&registry).finish()
     }
 }
 
 impl Clients {
     /// Locks the list. Nothing panics while the lock is held.
-    fn noted(&self) -> MutexGuard<'_, Noted> {
+    fn registry(&self) -> MutexGuard<'_, ClientRegistry> {
         lock(&self.0)
     }
 
     pub(crate) fn note(&self, connection: Weak<dyn Connected>) {
-        let mut noted = self.noted();
-        noted.connections.push(connection);
-        if noted.connections.len() > 2 * noted.open + ENDED_MIN {
-            noted.connections.retain(|known| known.strong_count() > 0);
-            noted.open = noted.connections.len();
+        let mut registry = self.registry();
+        registry.connections.push(connection);
+        if registry.connections.len() > 2 * registry.open + ENDED_MIN {
+            registry
+                .connections
+                .retain(|known| known.strong_count() > 0);
+            registry.open = registry.connections.len();
         }
     }
 
     pub(crate) fn views(&self) -> Vec<ClientView> {
         let open: Vec<_> = self
-            .noted()
+            .registry()
             .connections
             .iter()
             .filter_map(Weak::upgrade)
@@ -94,6 +96,6 @@ mod tests {
             .map(|view| view.address.port())
             .collect();
         assert_eq!(ports, [1]);
-        assert!(clients.noted().connections.len() <= 2 + ENDED_MIN);
+        assert!(clients.registry().connections.len() <= 2 + ENDED_MIN);
     }
 }

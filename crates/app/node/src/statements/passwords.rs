@@ -126,8 +126,8 @@ impl Passwords {
                         None
                     }
                     Some(others) => {
-                        let (tell, answer) = oneshot::channel();
-                        others.push(tell);
+                        let (reply_tx, answer) = oneshot::channel();
+                        others.push(reply_tx);
                         Some(answer)
                     }
                 }
@@ -150,7 +150,7 @@ impl Passwords {
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
         // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
-        let _comparing = Comparing(self, digest);
+        let _verification = VerificationGuard(self, digest);
         let (password, own_hash) = (password.to_owned(), hash.cloned());
         let work = move || {
             let compared = own_hash.as_ref().map_or(DUMMY_HASH, SaltedHash::expose);
@@ -203,9 +203,9 @@ impl Passwords {
 }
 
 /// A guard for a verification in progress.
-struct Comparing<'a>(&'a Passwords, Digest);
+struct VerificationGuard<'a>(&'a Passwords, Digest);
 
-impl Drop for Comparing<'_> {
+impl Drop for VerificationGuard<'_> {
     fn drop(&mut self) {
         self.0.known().compared.remove(&self.1);
     }

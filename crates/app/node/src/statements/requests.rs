@@ -36,7 +36,7 @@ use crate::statements::access::{AccessControl, shown_text};
 use crate::statements::functions::Functions;
 use crate::statements::passwords::permits::at_once_max;
 use crate::statements::system_tables::SystemTables;
-use crate::statements::traces::{Traced, Tracer};
+use crate::statements::traces::{TracedRequest, Tracer};
 use crate::{Condition, World};
 use bytes::Bytes;
 use explain::explained;
@@ -203,7 +203,7 @@ impl<W: World> Executor<W> {
         summary: &mut RequestSummary,
     ) -> Result<Response, RequestError> {
         let share = execute.options.share.as_ref();
-        let _counted = self.admit(share)?;
+        let _guard = self.admit(share)?;
         let _planned = hold_plans(share, [&execute.statement])?;
         let mut request = self.begin(&execute.options, summary)?;
         let is_prepared = matches!(execute.statement, Statement::Prepared(_));
@@ -244,7 +244,7 @@ impl<W: World> Executor<W> {
         options: Options,
     ) -> Result<PreparedStatement, RequestError> {
         let share = options.share.as_ref();
-        let _counted = self.admit(share)?;
+        let _guard = self.admit(share)?;
         let _planned = hold_plan(share, &text)?;
         let started = self.now();
         let (keyspace, login) = (options.keyspace, options.login);
@@ -268,7 +268,7 @@ impl<W: World> Executor<W> {
         let prepared = &cached.prepared;
         let tracing_id = options.trace.then(|| {
             let query = shown_text(&prepared.plan, &cached.text).to_owned();
-            let traced = Traced {
+            let traced = TracedRequest {
                 request: "Preparing CQL3 query",
                 parameters: BTreeMap::from([("query".to_owned(), query)]),
                 client: options.client,
@@ -295,7 +295,7 @@ impl<W: World> Executor<W> {
         summary: &mut RequestSummary,
     ) -> Result<Response, RequestError> {
         let share = batch.options.share.as_ref();
-        let _counted = self.admit(share)?;
+        let _guard = self.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let request = self.begin(&batch.options, summary)?;
         let mut prepared = Vec::with_capacity(batch.statements.len());
@@ -415,9 +415,9 @@ impl<W: World> Frontend for Executor<W> {
         let endpoint = gossip.endpoint(host);
         gossip.is_up(host)
             && endpoint.is_some_and(|endpoint| {
-                let says = |state| endpoint.value(state).is_some_and(|value| value == "true");
-                says(ApplicationState::Ready)
-                    && !says(ApplicationState::Draining)
+                let is_set = |state| endpoint.value(state).is_some_and(|value| value == "true");
+                is_set(ApplicationState::Ready)
+                    && !is_set(ApplicationState::Draining)
                     && !Condition::Fenced.is_in(endpoint)
             })
     }
@@ -497,9 +497,9 @@ fn hold_plans<'a>(
 }
 
 /// Counts a request as in progress until it is dropped.
-struct Counted<W: World>(NodeContext<W>);
+struct RequestGuard<W: World>(NodeContext<W>);
 
-impl<W: World> Drop for Counted<W> {
+impl<W: World> Drop for RequestGuard<W> {
     fn drop(&mut self) {
         self.0.in_flight().fetch_sub(1, Ordering::Relaxed);
     }
@@ -537,10 +537,10 @@ impl<W: World> Executor<W> {
 
     /// Admits a request, or rejects it if the node is overloaded, because a growing queue makes every request
     /// late. Clients with little in progress get a higher limit.
-    fn admit(&self, share: Option<&Share>) -> Result<Counted<W>, RequestError> {
+    fn admit(&self, share: Option<&Share>) -> Result<RequestGuard<W>, RequestError> {
         self.check_serving()?;
         let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
-        let counted = Counted(NodeContext::clone(self));
+        let counted = RequestGuard(NodeContext::clone(self));
         let mut in_flight_max = self.config().requests_in_flight_max;
         if share.is_some_and(Share::is_within_free_allowance) {
             in_flight_max *= 2;
@@ -672,7 +672,7 @@ impl<W: World> Executor<W> {
         if let Some(page_size) = options.page_size {
             parameters.insert("page_size".to_owned(), page_size.to_string());
         }
-        let traced = Traced {
+        let traced = TracedRequest {
             request: title,
             parameters,
             client: options.client,

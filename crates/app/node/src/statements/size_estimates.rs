@@ -85,7 +85,8 @@ mod tests {
     /// Creates `ks.wide` with ten rows in each partition, beside the empty table `ks.t`.
     async fn fill(cluster: &TestCluster, replicas: u32, partitions: u32) {
         cluster.create_table(replicas, 86_400);
-        cluster.tell(&cluster.changed("CREATE TABLE ks.wide (k int, c int, PRIMARY KEY (k, c))"));
+        cluster
+            .publish(&cluster.changed("CREATE TABLE ks.wide (k int, c int, PRIMARY KEY (k, c))"));
         for k in 0..partitions {
             let mut batch = "BEGIN UNLOGGED BATCH ".to_owned();
             for c in 0..10 {

@@ -226,11 +226,11 @@ fn gossip_view(state: &EndpointState, native: Option<&Endpoint>) -> Option<Gossi
     let internode = state.internode_address()?;
     let version = |version: u64| i32::try_from(version).unwrap_or(i32::MAX);
     let facts = GOSSIP_FACTS.iter().filter_map(|(fact, name)| {
-        let said = state.states.get(fact)?;
+        let gossiped = state.states.get(fact)?;
         Some(GossipFact {
             name,
-            value: said.value.clone(),
-            version: version(said.version.0),
+            value: gossiped.value.clone(),
+            version: version(gossiped.version.0),
         })
     });
     Some(GossipView {

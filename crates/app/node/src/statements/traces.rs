@@ -55,7 +55,7 @@ impl Traces {
 
 /// The details of a traced request, apart from its receipt.
 #[derive(Debug)]
-pub(crate) struct Traced {
+pub(crate) struct TracedRequest {
     pub(crate) request: &'static str,
     pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) client: Option<IpAddr>,
@@ -97,7 +97,7 @@ impl<W: World> Tracer<W> {
     }
 
     /// Stores a trace and returns its id.
-    pub(crate) fn keep_trace(&self, mut traced: Traced, receipt: Option<&Receipt>) -> Uuid {
+    pub(crate) fn keep_trace(&self, mut traced: TracedRequest, receipt: Option<&Receipt>) -> Uuid {
         for text in traced.parameters.values_mut() {
             if text.len() > TEXT_BYTES_MAX {
                 text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));

@@ -289,7 +289,7 @@ fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> 
     }
 }
 
-fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
+fn of_routine((template, needed): routines::RoutinePlan) -> SchemaPlan {
     SchemaPlan {
         template: Transformation::Schema(template),
         needed,

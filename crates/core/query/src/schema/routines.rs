@@ -10,12 +10,12 @@ use quorate_types::{Permission, RequestError};
 use quorate_value::CqlType;
 
 /// A schema change with the permission that it requires.
-pub(super) type Planned = (SchemaChange, (Permission, Resource));
+pub(super) type RoutinePlan = (SchemaChange, (Permission, Resource));
 
 pub(super) fn create_function(
     create: &ast::CreateFunction,
     names: &Names<'_>,
-) -> Result<Planned, RequestError> {
+) -> Result<RoutinePlan, RequestError> {
     if create.language != Routine::LANGUAGE {
         return Err(invalid(format!(
             "Functions in the language '{}' are not supported: compile the function to WebAssembly, and write LANGUAGE {} with the module in base64",
@@ -43,7 +43,7 @@ pub(super) fn create_function(
 pub(super) fn create_aggregate(
     create: &ast::CreateAggregate,
     names: &Names<'_>,
-) -> Result<Planned, RequestError> {
+) -> Result<RoutinePlan, RequestError> {
     let keyspace = names.keyspace(&create.name)?;
     let state_type = declared("State type", &create.state_type, keyspace, names)?;
     let first = create.initial_condition.as_ref();
@@ -68,7 +68,7 @@ fn created(
     or_replace: bool,
     if_not_exists: bool,
     names: &Names<'_>,
-) -> Result<Planned, RequestError> {
+) -> Result<RoutinePlan, RequestError> {
     if or_replace && if_not_exists {
         return Err(invalid(
             "Cannot use both 'OR REPLACE' and 'IF NOT EXISTS' directives",
@@ -92,7 +92,7 @@ pub(super) fn drop_routine(
     kind: RoutineKind,
     drop: &ast::DropRoutine,
     names: &Names<'_>,
-) -> Result<Planned, RequestError> {
+) -> Result<RoutinePlan, RequestError> {
     let (keyspace, short) = (names.keyspace(&drop.name)?, &drop.name.name);
     let overloads = names.metadata.overloads(keyspace, short);
     let overloads: Vec<_> = overloads.filter(|one| one.kind() == kind).collect();

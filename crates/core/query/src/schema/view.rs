@@ -23,9 +23,9 @@ use quorate_cql::ast::{
 use quorate_types::{RequestError, TableId};
 use uuid::Uuid;
 
-type Planned = Result<(ViewChange, Resource), RequestError>;
+type ViewChangeResult = Result<(ViewChange, Resource), RequestError>;
 
-pub(super) fn create(create: &ast::CreateMaterializedView, names: &Names<'_>) -> Planned {
+pub(super) fn create(create: &ast::CreateMaterializedView, names: &Names<'_>) -> ViewChangeResult {
     let (keyspace, name) = (names.keyspace(&create.name)?, &create.name.name);
     let of_base = create.base.keyspace.as_deref();
     if of_base.is_some_and(|other| other != keyspace) {
@@ -79,7 +79,7 @@ pub(super) fn create(create: &ast::CreateMaterializedView, names: &Names<'_>) ->
     Ok((change, of_table(base)))
 }
 
-pub(super) fn alter(alter: &ast::AlterMaterializedView, names: &Names<'_>) -> Planned {
+pub(super) fn alter(alter: &ast::AlterMaterializedView, names: &Names<'_>) -> ViewChangeResult {
     let (keyspace, name) = (names.keyspace(&alter.name)?, &alter.name.name);
     let change = ViewChange::Alter {
         keyspace: keyspace.to_owned(),
@@ -90,7 +90,7 @@ pub(super) fn alter(alter: &ast::AlterMaterializedView, names: &Names<'_>) -> Pl
     Ok((change, base_of(keyspace, name, names)))
 }
 
-pub(super) fn drop(drop: &ast::DropNamed, names: &Names<'_>) -> Planned {
+pub(super) fn drop(drop: &ast::DropNamed, names: &Names<'_>) -> ViewChangeResult {
     let (keyspace, name) = (names.keyspace(&drop.name)?, &drop.name.name);
     let change = ViewChange::Drop {
         keyspace: keyspace.to_owned(),

@@ -104,8 +104,8 @@ fn assert_rejected(db: &mut TestDb, script: &str) {
             Some(short) => function(short),
             None => statement.to_owned(),
         };
-        let said = db.error(&statement);
-        assert!(said.contains(why), "{statement}: {said}");
+        let error = db.error(&statement);
+        assert!(error.contains(why), "{statement}: {error}");
     }
 }
 
@@ -223,8 +223,8 @@ fn fuel_exhaustion_ends_the_page_or_fails_the_statement() {
     }
     assert_eq!(db.rows("SELECT total(v), count(*) FROM t"), "90 45");
     let many = vec!["plus(1, 1)"; 50].join(", ");
-    let said = db.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
-    assert!(said.contains("its instruction limit"), "UF2");
+    let error = db.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
+    assert!(error.contains("its instruction limit"), "UF2");
     assert!(
         db.error(&format!("SELECT {many} FROM t"))
             .contains("at most 32 times")
@@ -260,8 +260,8 @@ fn invalid_function_output_fails_the_statement() {
     let failed = db.run("SELECT trap(v) FROM t").unwrap_err();
     assert!(matches!(failed, RequestError::FunctionFailure { function, .. } if function == "trap"));
     let many = vec!["blob_as_int(large())"; 17].join(", ");
-    let said = db.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
-    assert!(said.contains("at most 16777216 bytes"), "{said}");
+    let error = db.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
+    assert!(error.contains("at most 16777216 bytes"), "{error}");
 }
 
 #[test]
@@ -312,10 +312,10 @@ fn invalid_function_and_aggregate_statements_are_rejected() {
     assert_rejected(&mut db, "fn plus() int = sum => At most 32");
     let (same, long) = ("same(a text) text = echo", "x".repeat(70_000));
     db.ok(&function(same));
-    let said = db.error(&format!(
+    let error = db.error(&format!(
         "CREATE AGGREGATE a() SFUNC same STYPE text INITCOND '{long}'"
     ));
-    assert!(said.contains("INITCOND may take at most"), "{said}");
+    assert!(error.contains("INITCOND may take at most"), "{error}");
     let kept = db.prepare("SELECT total(v), same(w) FROM t").unwrap();
     assert_eq!(kept.routine_bytes(), "sum".len() + 4 + "echo".len());
     let body = "x".repeat(1_000_000);
@@ -472,10 +472,10 @@ fn function_permissions_are_created_and_dropped_with_the_function() {
         "CREATE ROLE r WITH LOGIN = true \n CREATE ROLE other WITH LOGIN = true",
     );
     authored(&mut db, "r", &function("f() int = sum")).unwrap();
-    let said = authored(&mut db, "other", &function("f() int = echo")).unwrap_err();
+    let error = authored(&mut db, "other", &function("f() int = echo")).unwrap_err();
     assert!(
-        said.contains("no ALTER permission on <function ks.f()>"),
-        "{said}"
+        error.contains("no ALTER permission on <function ks.f()>"),
+        "{error}"
     );
     authored(&mut db, "r", &function("f() int = echo")).unwrap();
     authored(&mut db, "r", KEYSPACE).unwrap();

@@ -131,8 +131,8 @@ fn invalid_view_definitions_are_rejected() {
             "CREATE MATERIALIZED VIEW m AS SELECT {}",
             rest.replace('#', key)
         );
-        let said = db.error(&statement);
-        assert!(said.contains(message), "{statement}: {said}");
+        let error = db.error(&statement);
+        assert!(error.contains(message), "{statement}: {error}");
     }
 }
 
@@ -188,8 +188,8 @@ fn view_rejects_direct_writes_and_incompatible_base_changes() {
         ),
         ("DROP MATERIALIZED VIEW t", "view 'ks.t' doesn't exist"),
     ] {
-        let said = db.error(statement);
-        assert!(said.contains(message), "{statement}: {said}");
+        let error = db.error(statement);
+        assert!(error.contains(message), "{statement}: {error}");
     }
     db.ok(&VIEW.replace("by_v", "IF NOT EXISTS by_v"));
     db.ok("DROP MATERIALIZED VIEW IF EXISTS t");

@@ -8,10 +8,10 @@ use proptest::prelude::*;
 use quorate_random::Random;
 use std::ops::Range;
 
-fn config(segment_bytes: u32, damage_policy: CorruptionPolicy) -> LogConfig {
+fn config(segment_bytes: u32, corruption_policy: CorruptionPolicy) -> LogConfig {
     LogConfig {
         segment_bytes,
-        damage_policy,
+        corruption_policy,
         ..LogConfig::new("/simulated")
     }
 }

@@ -96,7 +96,7 @@ impl<S: Sink> Batches<S> {
     pub(super) fn drain(&mut self, shared: &Shared<S>) {
         loop {
             if std::mem::take(&mut self.sink_has_deferred) {
-                self.sink.go_on(&mut self.log);
+                self.sink.resume_apply(&mut self.log);
                 self.note_poison(shared);
             }
             let mut items = std::mem::take(&mut self.deferred);

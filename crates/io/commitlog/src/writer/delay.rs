@@ -133,7 +133,7 @@ mod tests {
     #[derive(Debug, Default)]
     struct Seen {
         items: usize,
-        turns: usize,
+        batches: usize,
         /// Items that waited for more than a millisecond.
         slow: usize,
     }
@@ -158,7 +158,7 @@ mod tests {
             let wait = delay.note(begun + at, taken.len());
             may_begin = if waits { at + wait } else { at };
             free = at + SYNC;
-            seen.turns += 1;
+            seen.batches += 1;
             for (came, client, _) in taken {
                 seen.items += 1;
                 seen.slow += usize::from(free > came + Duration::from_millis(1));
@@ -174,7 +174,7 @@ mod tests {
     fn open_loop_writes_share_syncs() {
         let steady = (1..).map(|number| Duration::from_micros(667) * number);
         let seen = simulate(steady, 0, true);
-        assert!(seen.items > 5 * seen.turns / 2, "{seen:?}");
+        assert!(seen.items > 5 * seen.batches / 2, "{seen:?}");
         // Poisson arrivals, from a simple linear congruential generator.
         let mut random = 1_u32;
         let unsteady = std::iter::repeat_with(move || {
@@ -187,7 +187,7 @@ mod tests {
             Some(*at)
         });
         let seen = simulate(unsteady, 0, true);
-        assert!(seen.items > 2 * seen.turns, "{seen:?}");
+        assert!(seen.items > 2 * seen.batches, "{seen:?}");
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Sink for Answers {
         matches!(item, Item::Write(payload) if payload == MUST_SYNC)
     }
 
-    fn go_on(&mut self, _: &mut CommitLog) {
+    fn resume_apply(&mut self, _: &mut CommitLog) {
         for (name, position) in self.kept.drain(..) {
             self.sender.send((name, position, Ok(()))).unwrap();
         }

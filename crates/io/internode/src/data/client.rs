@@ -9,7 +9,7 @@ use crate::error::CallError;
 use crate::message::{Answered, Destination, MessageHeader, PeerRequest, RequestOwner};
 use crate::outages::{ConnectError, Outages};
 use bytes::BytesMut;
-use quorate_net::{Connection, Sending, connect, send};
+use quorate_net::{Connection, SendProgress, connect, send};
 use quorate_types::sync::lock;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -345,7 +345,7 @@ async fn exchange(peer: &PeerConnection, connection: Connection) -> io::Result<E
     let mut sent_calls = SentCalls::default();
     let mut expiry_ticks = tokio::time::interval(EXPIRY_INTERVAL);
     expiry_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut sending, mut may_have_more) = (Sending::default(), true);
+    let (mut sending, mut may_have_more) = (SendProgress::default(), true);
     loop {
         let owes = sending.owes(&ready);
         let has_calls = owes || !sent_calls.calls.is_empty();

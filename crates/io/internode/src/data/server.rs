@@ -9,7 +9,7 @@ use crate::shutdown::Shutdown;
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_net::{AcceptedConnection, Sending, send};
+use quorate_net::{AcceptedConnection, SendProgress, send};
 use std::io;
 use std::pin::pin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -67,7 +67,7 @@ async fn serve<H: Handler>(
 ) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(connection);
     let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
-    let mut sending = Sending::default();
+    let mut sending = SendProgress::default();
     let mut shutdown = pin!(shutdown.grace());
     let mut in_flight = FuturesUnordered::new();
     let mut cluster = handler.cluster();

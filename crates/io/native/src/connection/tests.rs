@@ -81,7 +81,7 @@ impl Frontend for FakeNode {
 /// Serves in-memory connections, of which one at a time may be ready.
 struct Server {
     shared: Arc<Shared<FakeNode>>,
-    door: ConnectionLimiter,
+    limiter: ConnectionLimiter,
     /// Dropping this would stop the connections.
     _stop: watch::Sender<bool>,
 }
@@ -100,7 +100,7 @@ impl Server {
                 memory: Memory::new(64 << 20),
                 stops,
             }),
-            door: ConnectionLimiter::new("test", 1, Cores::here()),
+            limiter: ConnectionLimiter::new("test", 1, Cores::here()),
             _stop: stop,
         }
     }
@@ -110,7 +110,7 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let _socket = TcpStream::connect(address).await.unwrap();
-        let (_, peer, permit) = self.door.accept(&listener).await;
+        let (_, peer, permit) = self.limiter.accept(&listener).await;
         let (client, server) = tokio::io::duplex(4_096);
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {

@@ -19,9 +19,9 @@ use std::thread;
 use std::time::Duration;
 
 /// A queued control operation. It is called once, with the writer's context or with the error that prevents it.
-pub(crate) struct Control(Box<Act>);
+pub(crate) struct Control(Box<ControlFn>);
 
-type Act = dyn FnOnce(Result<&mut WriterContext<'_>, EngineError>) + Send;
+type ControlFn = dyn FnOnce(Result<&mut WriterContext<'_>, EngineError>) + Send;
 
 /// The writer thread's state, lent to one control operation.
 pub(crate) struct WriterContext<'a> {

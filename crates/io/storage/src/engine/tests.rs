@@ -461,7 +461,7 @@ fn corruption_inside_the_log_prevents_startup() {
     let error = DiskEngine::open(config(dir.path()), &[schema(1, 0)]).unwrap_err();
     assert!(error.to_string().contains("corrupt at segment"), "{error}");
     let mut skipping = config(dir.path());
-    skipping.log.damage_policy = CorruptionPolicy::Skip;
+    skipping.log.corruption_policy = CorruptionPolicy::Skip;
     let (engine, report) = DiskEngine::open(skipping, &[schema(1, 0)]).unwrap();
     assert_eq!((report.records_replayed, report.damage.len()), (4, 1));
     assert_eq!(value(&engine, 1, b"k", 3).unwrap(), "UNMISTAKABLE");

@@ -140,7 +140,7 @@ fn hints_for_a_dropped_table_are_discarded() {
         cluster.create_table(3, WEEK);
         let holder = cluster.node(1);
         miss(cluster, 1).await;
-        cluster.tell(&cluster.changed("DROP TABLE ks.t"));
+        cluster.publish(&cluster.changed("DROP TABLE ks.t"));
         cluster.set_up(3, true);
         holder
             .world()
@@ -249,7 +249,7 @@ fn hint_is_held_during_a_range_movement_and_then_sent_to_the_new_replicas() {
         cluster.set_up(3, true);
         let alter = "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
         let moving = cluster.changed(alter);
-        cluster.tell(&moving);
+        cluster.publish(&moving);
         holder
             .world()
             .spawn(holder.hint_dispatcher().clone().dispatch_hints());
@@ -257,7 +257,7 @@ fn hint_is_held_during_a_range_movement_and_then_sent_to_the_new_replicas() {
         assert_eq!(holder.engine().hints_for(host(3)), 20, "they wait");
         assert_eq!(cluster.node(3).engine().count(table.id), 0);
         let moved = TestCluster::moved(moving);
-        cluster.tell(&moved);
+        cluster.publish(&moved);
         cluster.sleep(MINUTE).await;
         assert_eq!(holder.engine().hints_for(host(3)), 0);
         let keyspace = moved.keyspace("ks").unwrap();

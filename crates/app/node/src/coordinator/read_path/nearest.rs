@@ -1,7 +1,7 @@
 //! Vector search. `quorate_coordinator::NearestRead` makes the decisions, and this module queries the nodes and reads
 //! the rows.
 
-use super::{NotRead, Outdated, ReadRequest, Reader};
+use super::{ReadAttemptError, ReadRequest, Reader, StaleRead};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{Either, join_all, select};
@@ -41,7 +41,7 @@ impl<W: World> Reader<W> {
         request: &ReadRequest,
         keyspace: &Keyspace,
         command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+    ) -> Result<(DataReply, Option<Receipt>), ReadAttemptError> {
         let tokens = command.target.tokens();
         let pieces = Vec::from(ring_pieces(&request.metadata, keyspace, tokens, None));
         let mut block_for = 0;
@@ -70,9 +70,9 @@ impl<W: World> Reader<W> {
                 let (read, receipt, _) = found.ignore_poison();
                 Ok((read.finish(), receipt))
             }
-            Err(NotRead::Outdated(mut outdated)) => {
+            Err(ReadAttemptError::StalePlan(mut outdated)) => {
                 outdated.command = command.clone();
-                Err(NotRead::Outdated(outdated))
+                Err(ReadAttemptError::StalePlan(outdated))
             }
             Err(failed) => Err(failed),
         }
@@ -84,7 +84,7 @@ impl<W: World> Search<'_, W> {
         lock(&self.found)
     }
 
-    async fn run(&self) -> Result<(), NotRead> {
+    async fn run(&self) -> Result<(), ReadAttemptError> {
         let mut failures = BTreeMap::new();
         loop {
             let step = self.found().0.next_step();
@@ -134,7 +134,7 @@ impl<W: World> Search<'_, W> {
         &self,
         command: &ReadCommand,
         failures: &mut BTreeMap<HostId, FailureReason>,
-    ) -> Result<(), NotRead> {
+    ) -> Result<(), ReadAttemptError> {
         let mut answered = BTreeSet::new();
         loop {
             let mut hosts = BTreeSet::new();
@@ -164,9 +164,9 @@ impl<W: World> Search<'_, W> {
                 match outcome {
                     Ok(()) => drop(answered.insert(host)),
                     Err(failure) if failure.is_stale => {
-                        return Err(NotRead::Outdated(Box::new(Outdated {
+                        return Err(ReadAttemptError::StalePlan(Box::new(StaleRead {
                             host,
-                            too_late: self.timeout(),
+                            timeout_error: self.timeout(),
                             command: command.clone(),
                         })));
                     }
@@ -193,7 +193,10 @@ impl<W: World> Search<'_, W> {
         }
     }
 
-    async fn read_all(&self, reads: Vec<(&ReplicaSet, ReadCommand)>) -> Result<(), NotRead> {
+    async fn read_all(
+        &self,
+        reads: Vec<(&ReplicaSet, ReadCommand)>,
+    ) -> Result<(), ReadAttemptError> {
         let reads = reads.into_iter();
         let reads: Vec<_> = reads.map(|(from, read)| self.read(from, read)).collect();
         let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
@@ -204,7 +207,11 @@ impl<W: World> Search<'_, W> {
     }
 
     /// Reads all pages of a command at the consistency level.
-    async fn read(&self, replicas: &ReplicaSet, mut command: ReadCommand) -> Result<(), NotRead> {
+    async fn read(
+        &self,
+        replicas: &ReplicaSet,
+        mut command: ReadCommand,
+    ) -> Result<(), ReadAttemptError> {
         loop {
             if self.request.deadline.has_passed(self.reader.now()) {
                 return Err(self.timeout().into());

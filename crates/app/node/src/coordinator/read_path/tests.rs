@@ -78,11 +78,11 @@ fn read_planned_before_a_truncation_returns_no_truncated_rows() {
             TestCluster::publish_on(&cluster.node(number), &emptied);
         }
         let read = cluster.execute(1, "SELECT v FROM ks.t WHERE k = 1", all);
-        let told = async {
+        let publish = async {
             cluster.sleep(Duration::from_millis(50)).await;
             TestCluster::publish_on(&cluster.node(1), &emptied);
         };
-        let (read, ()) = futures_util::future::join(read, told).await;
+        let (read, ()) = futures_util::future::join(read, publish).await;
         let Outcome::Rows(rows) = read.unwrap().outcome else {
             panic!("no rows")
         };
@@ -126,7 +126,7 @@ async fn every_page(
 fn aggregate_continues_on_the_next_page_when_its_last_read_runs_out_of_time() {
     with_nodes(2, async |cluster| {
         cluster.create_table(2, DAY);
-        cluster.tell(
+        cluster.publish(
             &cluster.changed("CREATE TABLE ks.big (k int, c int, v text, PRIMARY KEY (k, c))"),
         );
         // Only two of these rows fit into the reply of a replica.
@@ -197,8 +197,8 @@ fn ann_rows_count_towards_client_memory_while_other_replies_are_pending() {
         let table = "CREATE TABLE ks.near (k int PRIMARY KEY, v vector<float, 2>, t text)";
         let mut metadata = cluster.changed(table);
         metadata.level = Level::NEWEST;
-        cluster.tell(&metadata);
-        cluster.tell(&cluster.changed("CREATE INDEX ON ks.near (v) USING 'sai'"));
+        cluster.publish(&metadata);
+        cluster.publish(&cluster.changed("CREATE INDEX ON ks.near (v) USING 'sai'"));
         let long = "x".repeat(10_000);
         for key in 0..30 {
             let text =

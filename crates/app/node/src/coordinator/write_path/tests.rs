@@ -85,8 +85,8 @@ fn receipt_lists_the_replicas_that_had_acknowledged_at_reply_time() {
             .receipt
             .unwrap();
         let replicas = receipt.replicas.iter();
-        let said = replicas.filter(|replica| replica.answer.is_some()).count();
-        assert_eq!((receipt.answered, said), (2, 2));
+        let replied = replicas.filter(|replica| replica.answer.is_some()).count();
+        assert_eq!((receipt.answered, replied), (2, 2));
     });
 }
 
@@ -103,12 +103,12 @@ fn write_with_a_stale_plan_is_replanned() {
         }
         let text = insert(2);
         let written = cluster.execute(1, &text, quorum);
-        let told = async {
+        let publish = async {
             cluster.sleep(Duration::from_millis(50)).await;
             assert_eq!(cluster.node(2).engine().count(table), 0, "refused");
             TestCluster::publish_on(&cluster.node(1), &emptied);
         };
-        let (written, ()) = futures_util::future::join(written, told).await;
+        let (written, ()) = futures_util::future::join(written, publish).await;
         written.unwrap();
         cluster.sleep(Duration::from_millis(50)).await;
         for node in cluster.nodes() {

@@ -210,7 +210,7 @@ async fn run_batch<W: World>(
                 Err(BatchError::Truncated) => {
                     service
                         .metadata_service()
-                        .follow_to(service.me(), epoch.next())
+                        .catch_up_to(service.me(), epoch.next())
                         .await
                 }
             };
@@ -221,7 +221,7 @@ async fn run_batch<W: World>(
     let outcome = counted.await.unwrap_or(Err(IncrementError::Panicked));
     outcome.unwrap_or_else(|why| {
         // The write may or may not have been applied, so the cache is invalid.
-        service.inner().counters.known.forget();
+        service.inner().counters.known.invalidate();
         let failed = requests
             .iter()
             .map(|_| IncrementResult::Failed(why.clone()));

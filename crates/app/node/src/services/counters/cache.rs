@@ -24,12 +24,12 @@ const KEY_BYTES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct ShardCache {
     deletions: AtomicU64,
-    halves: Mutex<Halves>,
+    generations: Mutex<Generations>,
 }
 
 /// Two generations of entries. When the younger one is full, the older one is dropped.
 #[derive(Debug, Default)]
-struct Halves {
+struct Generations {
     younger: HashMap<Box<[u8]>, CachedShard>,
     older: HashMap<Box<[u8]>, CachedShard>,
 }
@@ -67,7 +67,7 @@ impl ShardCache {
     }
 
     /// Invalidates all entries, because counters may have been deleted.
-    pub(super) fn forget(&self) {
+    pub(super) fn invalidate(&self) {
         self.deletions.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -78,11 +78,11 @@ impl ShardCache {
         partition: &PartitionId,
         of: &Increments,
     ) -> Option<Vec<Shard>> {
-        let halves = lock(&self.halves);
+        let generations = lock(&self.generations);
         let known = |(suffix, column, _)| {
             let key = key_of(partition, suffix, column)?;
-            let mut known = halves.younger.get(&key);
-            known = known.or_else(|| halves.older.get(&key));
+            let mut known = generations.younger.get(&key);
+            known = known.or_else(|| generations.older.get(&key));
             known.filter(|known| known.era == era)
         };
         of.iter().map(|one| Some(known(one)?.shard)).collect()
@@ -90,16 +90,16 @@ impl ShardCache {
 
     /// Caches the shards that were written.
     pub(super) fn keep(&self, era: Era, partition: &PartitionId, counted: &Shards) {
-        let mut halves = lock(&self.halves);
+        let mut generations = lock(&self.generations);
         for (suffix, column, shard) in counted.iter() {
             let Some(key) = key_of(partition, suffix, column) else {
                 continue;
             };
-            if halves.younger.len() >= HALF_MAX {
-                halves.older = std::mem::take(&mut halves.younger);
+            if generations.younger.len() >= HALF_MAX {
+                generations.older = std::mem::take(&mut generations.younger);
             }
             let shard = *shard;
-            halves.younger.insert(key, CachedShard { era, shard });
+            generations.younger.insert(key, CachedShard { era, shard });
         }
     }
 }

@@ -48,7 +48,7 @@ pub(super) async fn from_majority<W: World>(
             )
         });
     }
-    let mut replies = vec![service.replica().read_here(command.clone()).await?];
+    let mut replies = vec![service.replica().read_locally(command.clone()).await?];
     while missing > 0 || missing_locally > 0 {
         let too_few = || PeerFailure::new(FailureReason::NodeDown, "too few replicas answered");
         if let (is_local, Ok(reply)) = reads.next().await.ok_or_else(too_few)? {
@@ -58,7 +58,7 @@ pub(super) async fn from_majority<W: World>(
         }
     }
     drop(reads);
-    let merged = merge_replies(&command, &replies).map_err(PeerFailure::damaged)?;
+    let merged = merge_replies(&command, &replies).map_err(PeerFailure::corrupt)?;
     for (key, entries) in merged.repairs.into_iter().next().unwrap_or_default() {
         let lacking = Mutation {
             entries,

@@ -9,7 +9,7 @@ const ADD: &str = "UPDATE ks.n SET c = c + 1 WHERE k = 1";
 
 fn create_counters(cluster: &TestCluster) {
     cluster.create_table(3, 864_000);
-    cluster.tell(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+    cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
 }
 
 /// Returns the counter as read from all replicas, or `None` if there is no row.
@@ -307,7 +307,7 @@ fn leader_that_may_have_lost_an_operation_record_does_not_decide_it() {
 fn rejected_multi_partition_increment_changes_no_partition() {
     with_nodes(3, async |cluster| {
         cluster.create_table(1, 864_000);
-        cluster.tell(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+        cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
         cluster.set_up(3, false);
         let add = "UPDATE ks.n SET c = c + 1 WHERE k IN (1, 2, 3, 4, 5, 6, 7, 8, 9, 10)";
         let one = ConsistencyLevel::One;
@@ -332,7 +332,7 @@ fn truncated_counter_restarts_from_zero() {
             cluster.execute(1, ADD, quorum).await.unwrap();
             cluster.execute(1, ADD, quorum).await.unwrap();
             assert_eq!(value(cluster).await, Some(2));
-            cluster.tell(&cluster.changed("TRUNCATE ks.n"));
+            cluster.publish(&cluster.changed("TRUNCATE ks.n"));
         }
         assert_eq!(value(cluster).await, None);
     });

@@ -17,7 +17,7 @@ impl<W: World> LwtService<W> {
         message: Bytes,
     ) -> Result<Reply, PeerFailure> {
         let acceptor = self.replica().acceptor();
-        let message = Message::decode(&message).map_err(PeerFailure::damaged)?;
+        let message = Message::decode(&message).map_err(PeerFailure::corrupt)?;
         let done = match message {
             Message::Request(request) => {
                 if let Err(behind) = self
@@ -42,7 +42,7 @@ impl<W: World> LwtService<W> {
                     requests: asked.requests,
                     reads: reads
                         .collect::<Result<_, _>>()
-                        .map_err(PeerFailure::damaged)?,
+                        .map_err(PeerFailure::corrupt)?,
                 };
                 let promise = acceptor.prepare(self.replica(), prepare).await;
                 promise.map(|promise| {

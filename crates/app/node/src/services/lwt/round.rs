@@ -102,7 +102,7 @@ impl<W: World> Rounds<W> {
             Reaction::FetchMetadata(host) => {
                 self.lwt
                     .metadata_service()
-                    .follow_to(host, epoch.next())
+                    .catch_up_to(host, epoch.next())
                     .await;
             }
             Reaction::RefuseFirst(answer) => {

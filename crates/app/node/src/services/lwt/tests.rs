@@ -50,7 +50,7 @@ fn shown(response: &Response) -> String {
     rows.iter().map(row).collect::<Vec<_>>().join(" / ")
 }
 
-async fn said(cluster: &TestCluster, node: u32, text: &str) -> String {
+async fn result_of(cluster: &TestCluster, node: u32, text: &str) -> String {
     let response = ask(cluster, node, text, Quorum).await;
     shown(&response.unwrap_or_else(|error| panic!("{text}: {error}")))
 }
@@ -78,15 +78,15 @@ fn exactly_one_of_concurrent_inserts_applies() {
             let asked = (0..30).map(async |number| {
                 let text =
                     format!("INSERT INTO ks.t (k, v) VALUES ({key}, {number}) IF NOT EXISTS");
-                said(cluster, 1 + number % 3, &text).await
+                result_of(cluster, 1 + number % 3, &text).await
             });
-            let said = join_all(asked).await;
-            let winner = said.iter().position(|one| one == "true").unwrap();
+            let returned = join_all(asked).await;
+            let winner = returned.iter().position(|one| one == "true").unwrap();
             let lost = format!("false {key} {winner}");
             assert_eq!(
-                said.iter().filter(|one| **one == lost).count(),
+                returned.iter().filter(|one| **one == lost).count(),
                 29,
-                "{said:?}"
+                "{returned:?}"
             );
         }
     });
@@ -98,13 +98,16 @@ fn lwt_sees_earlier_decisions_through_any_coordinator() {
         with_nodes(nodes, async |cluster| {
             cluster.create_table(replicas, DAY);
             let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
-            assert_eq!(said(cluster, 1, insert).await, "true");
+            assert_eq!(result_of(cluster, 1, insert).await, "true");
             for number in 0..20 {
                 let next = number + 1;
                 let text = format!("UPDATE ks.t SET v = {next} WHERE k = 1 IF v = {number}");
                 let node = number % nodes + 1;
-                assert_eq!(said(cluster, node, &text).await, "true", "{text}");
-                assert_eq!(said(cluster, node, &text).await, format!("false {next}"));
+                assert_eq!(result_of(cluster, node, &text).await, "true", "{text}");
+                assert_eq!(
+                    result_of(cluster, node, &text).await,
+                    format!("false {next}")
+                );
                 for level in [Serial, LocalSerial, Quorum] {
                     let other = (number + 1) % nodes + 1;
                     let read = ask(cluster, other, "SELECT v FROM ks.t WHERE k = 1", level).await;
@@ -158,7 +161,7 @@ fn replicas_other_than_the_leader_write_a_change_once() {
                 0 => format!("{insert} IF NOT EXISTS"),
                 _ => format!("UPDATE ks.t SET v = {number} WHERE k = 1 IF EXISTS"),
             };
-            assert_eq!(said(cluster, replicas[0], &text).await, "true");
+            assert_eq!(result_of(cluster, replicas[0], &text).await, "true");
             cluster.sleep(Duration::from_secs(1)).await;
             let after = applied();
             let wrote = [0, 1, 2].map(|at| after[at] - before[at]);
@@ -172,7 +175,7 @@ fn page_of_a_serial_read_is_a_snapshot() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
-        cluster.tell(&cluster.changed(table));
+        cluster.publish(&cluster.changed(table));
         let replicas = replicas(cluster, 1);
         let (leader, other) = (replicas[0], replicas[1]);
         let long = "a".repeat(600 << 10);
@@ -232,7 +235,7 @@ fn lwt_waits_for_a_truncation_in_progress() {
         };
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
         let (refused, ()) =
-            futures_util::future::join(said(cluster, replicas[0], text), rest).await;
+            futures_util::future::join(result_of(cluster, replicas[0], text), rest).await;
         assert_eq!(refused, "false");
         let read = ask(cluster, 1, "SELECT v FROM ks.t WHERE k = 1", All).await;
         assert_eq!(shown(&read.unwrap()), "");
@@ -276,7 +279,7 @@ fn another_replica_decides_when_the_leader_is_lost() {
         let replicas = replicas(cluster, 1);
         let (leader, other) = (replicas[0], replicas[1]);
         assert_eq!(
-            said(
+            result_of(
                 cluster,
                 leader,
                 "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS"
@@ -287,8 +290,8 @@ fn another_replica_decides_when_the_leader_is_lost() {
         cluster.silence(leader, true);
         cluster.set_up(leader, false);
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
-        assert_eq!(said(cluster, other, text).await, "true");
-        assert_eq!(said(cluster, other, text).await, "false 2");
+        assert_eq!(result_of(cluster, other, text).await, "true");
+        assert_eq!(result_of(cluster, other, text).await, "false 2");
         // The replica gets a hint that includes the Paxos state.
         cluster.silence(leader, false);
         cluster.set_up(leader, true);
@@ -307,7 +310,7 @@ fn unresponsive_replica_does_not_time_out_queued_rounds() {
         };
         with_config(3, 0, &config, async |cluster| {
             cluster.create_table(3, DAY);
-            cluster.tell(&cluster.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
+            cluster.publish(&cluster.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
             let replicas = replicas(cluster, 1);
             let leader = cluster.node(replicas[0]);
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
@@ -316,7 +319,7 @@ fn unresponsive_replica_does_not_time_out_queued_rounds() {
             for silent in &replicas[1..] {
                 cluster.silence(*silent, true);
                 let begun = leader.now();
-                assert_eq!(said(cluster, replicas[0], text).await, "false");
+                assert_eq!(result_of(cluster, replicas[0], text).await, "false");
                 longest = longest.max(leader.now().since(begun));
                 let hurried = Execute {
                     statement: quorate_request::Statement::Text(text.to_owned()),
@@ -425,16 +428,20 @@ fn an_unknown_outcome_is_settled() {
         cluster.silence(leader, true);
         cluster.set_up(leader, false);
         let settle = format!("SETTLE {ticket}");
-        assert_eq!(said(cluster, others[0], &settle).await, "false");
+        assert_eq!(result_of(cluster, others[0], &settle).await, "false");
         cluster.silence(leader, false);
         cluster.set_up(leader, true);
         cluster.sleep(Duration::from_secs(30)).await;
         for node in &replicas {
-            assert_eq!(said(cluster, *node, &settle).await, "false", "for ever");
+            assert_eq!(
+                result_of(cluster, *node, &settle).await,
+                "false",
+                "for ever"
+            );
             let read = ask(cluster, *node, "SELECT v FROM ks.t WHERE k = 1", All).await;
             assert_eq!(shown(&read.unwrap()), "", "nothing comes back");
         }
-        assert_eq!(said(cluster, leader, text).await, "true");
+        assert_eq!(result_of(cluster, leader, text).await, "true");
     });
 }
 
@@ -447,9 +454,13 @@ fn proposal_accepted_by_one_replica_is_carried() {
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
         let ticket = accepted_by_one(cluster, text, leader, others).await;
         let settle = format!("SETTLE {ticket}");
-        assert_eq!(said(cluster, leader, &settle).await, "true");
-        assert_eq!(said(cluster, others[0], text).await, "false 1 1");
-        assert_eq!(said(cluster, others[1], &settle).await, "true", "for ever");
+        assert_eq!(result_of(cluster, leader, &settle).await, "true");
+        assert_eq!(result_of(cluster, others[0], text).await, "false 1 1");
+        assert_eq!(
+            result_of(cluster, others[1], &settle).await,
+            "true",
+            "for ever"
+        );
     });
 }
 
@@ -476,7 +487,7 @@ fn lwt_retried_with_same_operation_id_applies_once() {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
         assert_eq!(
-            said(
+            result_of(
                 cluster,
                 1,
                 "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS"
@@ -491,7 +502,7 @@ fn lwt_retried_with_same_operation_id_applies_once() {
             "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1",
             "UPDATE ks.t SET v = 0 WHERE k = 1 IF v = 2",
         ] {
-            assert_eq!(said(cluster, 2, text).await, "true");
+            assert_eq!(result_of(cluster, 2, text).await, "true");
         }
         // Its conditions hold again. Another leader is asked too.
         assert_eq!(named(cluster, 1, text, id, true).await, "true");
@@ -554,7 +565,7 @@ fn failed_condition_of_a_retried_lwt_is_recorded() {
             let refused = cluster.execute_named(replicas[0], text, Quorum, operation);
             assert_eq!(shown(&refused.await.unwrap()), "false");
             let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
-            assert_eq!(said(cluster, 1, insert).await, "true");
+            assert_eq!(result_of(cluster, 1, insert).await, "true");
             cluster.silence(replicas[0], true);
             cluster.set_up(replicas[0], false);
             let late = cluster.execute_named(replicas[1], text, Quorum, operation);
@@ -599,26 +610,26 @@ fn undecided_condition_failure_is_not_reported_as_final() {
                 .execute_named(replicas[0], text, Quorum, Some(operation))
                 .await
         };
-        let is_unknown = |said: &Result<Response, RequestError>| {
-            matches!(said, Err(RequestError::ConditionalUnknown { .. }))
+        let is_unknown = |returned: &Result<Response, RequestError>| {
+            matches!(returned, Err(RequestError::ConditionalUnknown { .. }))
         };
         set(true);
-        let said = repeated().await;
-        assert!(is_unknown(&said), "{said:?}");
+        let returned = repeated().await;
+        assert!(is_unknown(&returned), "{returned:?}");
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0)";
         ask(cluster, replicas[0], insert, Quorum).await.unwrap();
-        let said = repeated().await;
-        assert!(is_unknown(&said), "{said:?}");
+        let returned = repeated().await;
+        assert!(is_unknown(&returned), "{returned:?}");
         set(false);
-        let said = repeated().await;
+        let returned = repeated().await;
         let has_not_happened = matches!(
-            said,
+            returned,
             Err(RequestError::ConditionalTimeout {
                 is_applied: false,
                 ..
             })
         );
-        assert!(has_not_happened, "{said:?}");
+        assert!(has_not_happened, "{returned:?}");
     });
 }
 
@@ -632,7 +643,7 @@ fn deletion_shadows_a_carried_proposal() {
         accepted_by_one(cluster, text, replicas[0], &replicas[1..]).await;
         let delete = "DELETE FROM ks.t WHERE k = 1";
         ask(cluster, replicas[1], delete, Quorum).await.unwrap();
-        assert_eq!(said(cluster, replicas[0], text).await, "true");
+        assert_eq!(result_of(cluster, replicas[0], text).await, "true");
     });
 }
 
@@ -642,16 +653,16 @@ fn carried_proposal_may_need_its_own_round() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
-        cluster.tell(&cluster.changed(table));
+        cluster.publish(&cluster.changed(table));
         let replicas = replicas(cluster, 1);
         let long = "a".repeat(9 << 20);
         let insert =
             |c| format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}') IF NOT EXISTS");
         accepted_by_one(cluster, &insert(1), replicas[0], &replicas[1..]).await;
-        assert_eq!(said(cluster, replicas[0], &insert(2)).await, "true");
+        assert_eq!(result_of(cluster, replicas[0], &insert(2)).await, "true");
         // The leader's Paxos state names only the third change, so it must remember that it has the second too.
         accepted_by_one(cluster, &insert(3), replicas[0], &replicas[1..]).await;
-        assert_eq!(said(cluster, replicas[0], &insert(4)).await, "true");
+        assert_eq!(result_of(cluster, replicas[0], &insert(4)).await, "true");
         let read = ask(cluster, 1, "SELECT c FROM ks.u WHERE k = 1", Serial).await;
         assert_eq!(shown(&read.unwrap()), "1 / 2 / 3 / 4");
     });
@@ -725,7 +736,7 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
         ] {
             let mut metadata = cluster.changed(text);
             metadata.level = Level::NEWEST;
-            cluster.tell(&metadata);
+            cluster.publish(&metadata);
         }
         // In dc2, two replicas of the row and one of its view entry will reply.
         let of_row = replicas(cluster, 1);
@@ -733,8 +744,8 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
         let value = (2..100)
             .find(|v| replicas(cluster, *v).contains(&other))
             .unwrap();
-        let mut of_pointer = replicas(cluster, value).into_iter();
-        let both = of_pointer.find(|number| *number > 3 && *number != other);
+        let mut entry_replicas = replicas(cluster, value).into_iter();
+        let both = entry_replicas.find(|number| *number > 3 && *number != other);
         cluster.silence(other, true);
         cluster.silence(both.unwrap(), true);
         let leader = cluster.node(1);
@@ -795,7 +806,7 @@ fn lwt_waiting_for_all_replicas_does_not_block_other_lwts() {
             cluster.sleep(Duration::from_millis(1)).await;
             let begun = cluster.node(1).now();
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
-            assert_eq!(said(cluster, replicas[0], text).await, "true");
+            assert_eq!(result_of(cluster, replicas[0], text).await, "true");
             cluster.node(1).now().since(begun)
         };
         let (patient, took) = futures_util::future::join(patient, others).await;
@@ -817,10 +828,10 @@ fn lwt_waiting_for_all_replicas_does_not_block_other_lwts() {
 fn lwt_accepts_generated_keys() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
-        cluster.tell(&cluster.changed("CREATE TABLE ks.u (k uuid PRIMARY KEY, v int)"));
+        cluster.publish(&cluster.changed("CREATE TABLE ks.u (k uuid PRIMARY KEY, v int)"));
         for number in 1..=3 {
             let text = "INSERT INTO ks.u (k, v) VALUES (uuid(), 1) IF NOT EXISTS";
-            assert_eq!(said(cluster, number, text).await, "true");
+            assert_eq!(result_of(cluster, number, text).await, "true");
         }
         let read = ask(cluster, 1, "SELECT count(v) FROM ks.u", All)
             .await

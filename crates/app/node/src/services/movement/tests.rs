@@ -28,7 +28,7 @@ fn gained_ranges_are_cleared_before_streaming_and_lost_ranges_afterwards() {
         let node = cluster.node(1);
         let count = || node.engine().count(table);
         let lost = TestCluster::moved(with_replicas(cluster, 1));
-        cluster.tell(&lost);
+        cluster.publish(&lost);
         assert_eq!(count(), 20, "for the space only");
         let keyspace = lost.keyspace("ks").unwrap();
         let ranges = lost.replica_ranges(keyspace).into_iter();
@@ -40,11 +40,11 @@ fn gained_ranges_are_cleared_before_streaming_and_lost_ranges_afterwards() {
         let own = keys.filter(|token| own.iter().any(|range| range.contains(*token)));
         let own = own.count();
         assert!((1..20).contains(&own), "{own}: the rows tell nothing");
-        cluster.tell(&with_replicas(cluster, 3));
+        cluster.publish(&with_replicas(cluster, 3));
         assert_eq!(count(), own, "MO1");
         let back = TestCluster::moved(node.current_metadata().as_ref().clone());
-        cluster.tell(&back);
-        cluster.tell(&TestCluster::moved(with_replicas(cluster, 1)));
+        cluster.publish(&back);
+        cluster.publish(&TestCluster::moved(with_replicas(cluster, 1)));
         node.movements().clean_up_lost_ranges().await.unwrap();
         assert_eq!(count(), own);
     });
@@ -58,7 +58,7 @@ fn a_write_does_not_count_when_a_movement_begins_while_it_is_made_durable() {
         let mutation = Mutation::new(table, node.context().epoch(), Bytes::from_static(&[0; 4]));
         let mut applied = pin!(node.replica().apply_planned(Access::Write, mutation.into()));
         assert!(applied.as_mut().now_or_never().is_none());
-        cluster.tell(&with_replicas(cluster, 3));
+        cluster.publish(&with_replicas(cluster, 3));
         assert!(applied.await.unwrap_err().is_stale, "MV2");
     });
 }
@@ -139,7 +139,7 @@ fn no_node_takes_over_for_a_node_that_is_up_again() {
             });
             metadata = metadata.apply(&report).unwrap().0;
         }
-        cluster.tell(&metadata);
+        cluster.publish(&metadata);
         let (node, settling) = (cluster.node(1), metadata.movement.clone().unwrap());
         assert!(settling.waits_for.contains(&host(2)));
         cluster.set_up(2, false);
@@ -170,7 +170,7 @@ fn with_factors(cluster: &TestCluster, factors: &str) -> Metadata {
 fn abandoning_a_datacenter_does_not_count_as_harm() {
     with_datacenters(3, 1, async |cluster| {
         cluster.create_table(3, DAY);
-        cluster.tell(&TestCluster::moved(with_factors(
+        cluster.publish(&TestCluster::moved(with_factors(
             cluster,
             "'dc1': 3, 'dc2': 1",
         )));
@@ -188,7 +188,7 @@ fn abandoning_a_datacenter_does_not_count_as_harm() {
 fn truncate_does_not_bypass_a_datacenter() {
     with_datacenters(3, 1, async |cluster| {
         cluster.create_table(3, DAY);
-        cluster.tell(&TestCluster::moved(with_factors(
+        cluster.publish(&TestCluster::moved(with_factors(
             cluster,
             "'dc1': 3, 'dc2': 1",
         )));

@@ -61,7 +61,7 @@ fn salvage_sends_rows_only_to_their_replicas_when_ranges_move_meanwhile() {
             let all = ConsistencyLevel::All;
             cluster.execute(1, &insert, all).await.unwrap();
         }
-        cluster.tell(&TestCluster::moved(cluster.changed(
+        cluster.publish(&TestCluster::moved(cluster.changed(
             "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}",
         )));
         exchange_gossip(cluster, [2, 1]);
@@ -80,7 +80,7 @@ fn salvage_sends_rows_only_to_their_replicas_when_ranges_move_meanwhile() {
         let mut salvage = pin!(recovery.salvage(table));
         assert!(salvage.as_mut().now_or_never().is_none());
         let moved = with_more_tokens(&node.current_metadata(), host(3));
-        cluster.tell(&moved);
+        cluster.publish(&moved);
         salvage.await;
 
         for number in [2, 3] {

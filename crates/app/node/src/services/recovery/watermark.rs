@@ -67,7 +67,7 @@ async fn send_recent_writes<W: World>(
     let mut command = session.command(ReadTarget::Copy(range));
     loop {
         let read_at = comparer.expiry_time();
-        let page = comparer.replica().read_here(command.clone()).await?;
+        let page = comparer.replica().read_locally(command.clone()).await?;
         let mut mutations = Vec::new();
         for mut partition in page.partitions {
             let recent = partition
@@ -75,7 +75,7 @@ async fn send_recent_writes<W: World>(
                 .into_iter()
                 .map(|entry| written_since(entry, purge_before_secs));
             let recent: Result<Vec<Entry>, _> = recent.filter_map(Result::transpose).collect();
-            partition.entries = recent.map_err(PeerFailure::damaged)?;
+            partition.entries = recent.map_err(PeerFailure::corrupt)?;
             if !partition.entries.is_empty() {
                 mutations.push(Mutation::of_copy(command.table, command.epoch, partition));
             }

@@ -235,9 +235,9 @@ impl<W: World> RepairSession<'_, W> {
             {
                 PeerReply::Compared(digest, stopped_at) => {
                     let stopped_at = stopped_at.map(Position::decode).transpose();
-                    Ok((None, (digest, stopped_at.map_err(PeerFailure::damaged)?)))
+                    Ok((None, (digest, stopped_at.map_err(PeerFailure::corrupt)?)))
                 }
-                _ => Err(PeerFailure::damaged("the replica did not return a digest")),
+                _ => Err(PeerFailure::corrupt("the replica did not return a digest")),
             }
         });
         let (own, digests): (Vec<_>, _) = try_join_all(asked).await?.into_iter().unzip();
@@ -294,7 +294,7 @@ impl<W: World> RepairSession<'_, W> {
         digests: &[PageDigest],
     ) -> Result<(u64, Option<Position>), PeerFailure> {
         let replies = self.read_unknown(command, digests).await?;
-        let merged = merge_replies(command, &replies).map_err(PeerFailure::damaged)?;
+        let merged = merge_replies(command, &replies).map_err(PeerFailure::corrupt)?;
         let repairs = self.hosts.iter().zip(merged.repairs);
         let repairs = repairs.flat_map(|(host, lacking)| {
             lacking

@@ -233,7 +233,7 @@ fn gained_range_has_no_watermark() {
                 "ALTER KEYSPACE ks WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
             ))
         };
-        cluster.tell(&TestCluster::moved(replicate(2)));
+        cluster.publish(&TestCluster::moved(replicate(2)));
         let keyspace_ranges = |node: &Node<TestWorld>| {
             let metadata = node.current_metadata();
             metadata.replica_ranges(metadata.keyspace("ks").unwrap())
@@ -247,7 +247,7 @@ fn gained_range_has_no_watermark() {
             node.replica().newest_watermark(table.id, *range) != RepairWatermark::default()
         };
         assert!(lost.iter().all(has_watermark));
-        cluster.tell(&replicate(3));
+        cluster.publish(&replicate(3));
         assert!(!lost.iter().any(has_watermark), "PF2");
     });
 }
@@ -256,7 +256,7 @@ fn gained_range_has_no_watermark() {
 fn moving_range_gets_no_watermark() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(2, GRACE_SECS);
-        cluster.tell(&cluster.changed(
+        cluster.publish(&cluster.changed(
             "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         ));
         assert_eq!(repair(cluster, 1, &table).await.failed, 0);

@@ -29,7 +29,7 @@ fn with_base<T>(test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
         let table = "CREATE TABLE ks.r (k int, c int, v int, w int, PRIMARY KEY (k, c))";
         let mut metadata = cluster.changed(table);
         metadata.level = Level::NEWEST;
-        cluster.tell(&metadata);
+        cluster.publish(&metadata);
         test(cluster).await
     })
 }
@@ -164,8 +164,8 @@ fn some_write(below: &mut impl FnMut(u64) -> u64, now_micros: i64) -> String {
 #[test]
 fn view_matches_a_scan_of_its_base_after_any_writes_and_cleaning() {
     with_base(async |cluster| {
-        cluster.tell(&with_view(cluster, BY_V));
-        cluster.tell(&with_view(cluster, BY_C));
+        cluster.publish(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_C));
         let mut state = 1_u64;
         let mut below = |bound: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005) + 1;
@@ -223,7 +223,7 @@ fn view_matches_a_scan_of_its_base_after_any_writes_and_cleaning() {
 #[test]
 fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
     with_base(async |cluster| {
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         run(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
         cluster.sleep(SECOND).await;
         run(cluster, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0").await;
@@ -251,7 +251,7 @@ fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
 #[test]
 fn view_entry_without_a_row_is_kept_while_the_row_can_still_arrive() {
     with_base(async |cluster| {
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         let (node, metadata) = (cluster.node(1), cluster.node(1).current_metadata());
         let write = |k| format!("UPDATE ks.r SET v = 1 WHERE k = {k} AND c = 0");
         let rows = [7, 8].map(|k| mutation_of(cluster, &write(k)));
@@ -291,7 +291,7 @@ fn a_write_of_a_node_that_has_not_heard_of_the_view_is_planned_again() {
         let old = cluster.node(1).current_metadata();
         let rows = [7, 8].map(|k| format!("UPDATE ks.r SET v = 1 WHERE k = {k} AND c = 0"));
         let [plain, logged] = rows.map(|text| vec![mutation_of(cluster, &text)]);
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         let (node, request) = (
             cluster.node(1),
             cluster
@@ -309,7 +309,7 @@ fn a_write_of_a_node_that_has_not_heard_of_the_view_is_planned_again() {
 fn a_hint_from_before_the_view_gets_its_entry_from_its_replica() {
     with_base(async |cluster| {
         let hint = mutation_of(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0");
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         let node = cluster.node(2);
         let late = node.writer().apply_late(
             host(1),
@@ -325,7 +325,7 @@ fn a_hint_from_before_the_view_gets_its_entry_from_its_replica() {
 #[test]
 fn lwts_write_view_entries_and_serial_reads_resolve_them() {
     with_base(async |cluster| {
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         let insert = "INSERT INTO ks.r (k, c, v) VALUES (7, 0, 1) IF NOT EXISTS";
         run(cluster, insert).await;
         assert_eq!(under(cluster, 1).await, [7]);
@@ -348,7 +348,7 @@ fn lwts_write_view_entries_and_serial_reads_resolve_them() {
 #[test]
 fn unbuilt_view_returns_no_rows() {
     with_base(async |cluster| {
-        cluster.tell(&cluster.changed(BY_V));
+        cluster.publish(&cluster.changed(BY_V));
         let refused = cluster.execute(1, "SELECT * FROM ks.by_v", Quorum).await;
         let message = refused.unwrap_err().to_string();
         assert!(
@@ -363,8 +363,8 @@ fn build_of_a_dropped_view_does_not_complete_a_new_view_with_the_same_id() {
     with_base(async |cluster| {
         let first = cluster.changed(BY_V);
         let id = first.table("ks", "by_v").unwrap().id;
-        cluster.tell(&first);
-        cluster.tell(&cluster.changed("DROP MATERIALIZED VIEW ks.by_v"));
+        cluster.publish(&first);
+        cluster.publish(&cluster.changed("DROP MATERIALIZED VIEW ks.by_v"));
         let second = cluster.changed(&format!("{BY_V} WITH ID = {}", id.0));
         let late = second.apply(&built(&first)).unwrap().0;
         assert!(late.views().all(|(_, of)| of.unbuilt().is_some()));
@@ -374,7 +374,7 @@ fn build_of_a_dropped_view_does_not_complete_a_new_view_with_the_same_id() {
 #[test]
 fn view_entry_is_never_deleted_with_a_future_timestamp() {
     with_base(async |cluster| {
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         let ahead = cluster.node(1).world().unix_micros() + 3_600_000_000;
         let row = "WHERE k = 7 AND c = 0";
         run(
@@ -402,12 +402,12 @@ fn view_entry_is_never_deleted_with_a_future_timestamp() {
 #[test]
 fn a_clustering_column_is_found_in_a_partition_key_however_it_is_spelled() {
     with_base(async |cluster| {
-        cluster.tell(
+        cluster.publish(
             &cluster.changed("CREATE TABLE ks.p (k int, price decimal, PRIMARY KEY (k, price))"),
         );
         let view = "CREATE MATERIALIZED VIEW ks.by_price AS SELECT * FROM ks.p \
             WHERE k IS NOT NULL AND price IS NOT NULL PRIMARY KEY (price, k)";
-        cluster.tell(&with_view(cluster, view));
+        cluster.publish(&with_view(cluster, view));
         run(cluster, "INSERT INTO ks.p (k, price) VALUES (7, 1.50)").await;
         for prices in ["1.5", "1.50", "1.5, 1.500"] {
             let select = format!("SELECT k FROM ks.by_price WHERE price IN ({prices})");
@@ -422,7 +422,7 @@ const SET_V: &str = "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0";
 fn a_view_entry_is_delivered_after_the_views_gc_grace() {
     with_base(async |cluster| {
         let view = format!("{BY_V} WITH gc_grace_seconds = 10");
-        cluster.tell(&with_view(cluster, &view));
+        cluster.publish(&with_view(cluster, &view));
         let (node, metadata) = (cluster.node(1), cluster.node(1).current_metadata());
         let mut mutations = vec![mutation_of(cluster, SET_V)];
         node.writer()
@@ -445,8 +445,8 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
                 "ALTER KEYSPACE ks WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
             ))
         };
-        cluster.tell(&TestCluster::moved(alter(2)));
-        cluster.tell(&alter(3));
+        cluster.publish(&TestCluster::moved(alter(2)));
+        cluster.publish(&alter(3));
         let (node, row) = (cluster.node(1), mutation_of(cluster, SET_V));
         let set = node
             .context()
@@ -457,7 +457,7 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
         let pending = nodes.find(|node| !set.is_natural(node.me())).unwrap();
         pending.replica().apply_here(row.into()).await.unwrap();
 
-        cluster.tell(&with_view(cluster, BY_V));
+        cluster.publish(&with_view(cluster, BY_V));
         let metadata = node.current_metadata();
         let view = metadata.table("ks", "by_v").unwrap().id;
         let pointing = ViewMapping::of(&metadata, view).unwrap();
@@ -465,7 +465,7 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
             .views()
             .build_from_pending_replicas(&metadata, pointing, TokenRange::FULL);
         built.await.unwrap();
-        cluster.tell(&TestCluster::moved(metadata.as_ref().clone()));
+        cluster.publish(&TestCluster::moved(metadata.as_ref().clone()));
         let select = "SELECT k FROM ks.by_v WHERE v = 1";
         let rows = pages(cluster, select, ConsistencyLevel::All, 9).await;
         assert_eq!(rows, [[Some(7)]], "VN1");
@@ -475,7 +475,7 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
 /// A base row whose entry is on no replica of the view.
 async fn lose_entry(cluster: &TestCluster) {
     run(cluster, SET_V).await;
-    cluster.tell(&with_view(cluster, BY_V));
+    cluster.publish(&with_view(cluster, BY_V));
     assert!(under(cluster, 1).await.is_empty());
 }
 

@@ -241,11 +241,11 @@ mod tests {
     #[test]
     fn truncate_has_no_effect_if_a_datacenter_is_unreachable_but_not_yet_marked_down() {
         with_datacenters(3, 1, async |cluster| {
-            cluster.tell(&cluster.changed(
+            cluster.publish(&cluster.changed(
                 "CREATE KEYSPACE ks WITH replication = \
                  {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 1}",
             ));
-            cluster.tell(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
+            cluster.publish(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
             let epoch = cluster.node(1).context().epoch();
             cluster.silence(4, true);
             let truncated = cluster.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
@@ -262,8 +262,8 @@ mod tests {
             "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 1}",
         );
         metadata.level = Level::NEWEST;
-        cluster.tell(&metadata);
-        cluster.tell(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
+        cluster.publish(&metadata);
+        cluster.publish(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
     }
 
     #[test]
@@ -276,7 +276,7 @@ mod tests {
                     .node(1)
                     .current_metadata()
                     .apply(&Transformation::Schema(change));
-                cluster.tell(&next.unwrap().0);
+                cluster.publish(&next.unwrap().0);
             };
             apply(SchemaChange::PrepareTruncate { table });
             let prepared = cluster.node(1).context().epoch();

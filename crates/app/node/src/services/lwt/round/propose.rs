@@ -2,7 +2,7 @@
 
 use super::{Item, RoundContext, Rounds, update_all};
 use crate::World;
-use crate::coordinator::write_path::{Accepting, Running, WriteRequest};
+use crate::coordinator::write_path::{InFlightWrite, PendingVotes, WriteRequest};
 use crate::services::lwt::LwtService;
 use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, select};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// The delivery of a chosen proposal to all replicas.
 pub(super) struct Commit<W: World> {
-    running: Arc<Running<W>>,
+    running: Arc<InFlightWrite<W>>,
     /// Whether enough replicas are up for the commit's consistency level, and the proposal's view entries were written
     /// at their consistency level.
     can_meet_level: bool,
@@ -135,14 +135,14 @@ impl<W: World> Rounds<W> {
         ballot: Ballot,
         change: &EncodedMutation,
         until: Deadline,
-    ) -> Accepting {
+    ) -> PendingVotes {
         let message = Message::Propose(Propose {
             instance: self.instance.clone(),
             ballot,
             mutation: change.bytes().clone(),
         });
         let message = message.encode();
-        let mut accepting = Accepting::new();
+        let mut accepting = PendingVotes::new();
         for host in &round_context.others {
             let asked = self
                 .lwt
@@ -163,7 +163,7 @@ impl<W: World> Rounds<W> {
         &self,
         round_context: &RoundContext,
         ballot: Ballot,
-        accepting: &Accepting,
+        accepting: &PendingVotes,
         items: &[Item<'_>],
     ) -> Result<(), RoundError> {
         let mut phase = AcceptPhase::new(&round_context.voters.electorate, ballot);
@@ -192,7 +192,7 @@ impl<W: World> Rounds<W> {
         ballot: Ballot,
         decided: EncodedMutation,
         write: Option<&LeaderRequest>,
-        accepting: Accepting,
+        accepting: PendingVotes,
         deadline: Deadline,
     ) -> Result<Commit<W>, RoundError> {
         let lwt = &self.lwt;

@@ -38,7 +38,7 @@ impl<W: World> RepairSession<'_, W> {
             };
             match self.ask(*host, request).await? {
                 PeerReply::Range(state) => Ok(state),
-                _ => Err(PeerFailure::damaged(
+                _ => Err(PeerFailure::corrupt(
                     "the replica did not return its repair state",
                 )),
             }

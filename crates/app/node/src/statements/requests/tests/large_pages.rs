@@ -10,7 +10,7 @@ const MIB: usize = 1 << 20;
 /// Writes 100 rows of 60 kB.
 async fn fill(cluster: &TestCluster) {
     cluster.create_table(1, 86_400);
-    cluster.tell(
+    cluster.publish(
         &cluster.changed("CREATE TABLE ks.posts (k int, c int, body text, PRIMARY KEY (k, c))"),
     );
     let body = "x".repeat(60_000);

@@ -71,7 +71,7 @@ fn alter_table_makes_the_client_prepare_again_and_gives_a_new_metadata_id() {
         cluster.create_table(1, DAY);
         let before = prepare(cluster, SELECT).await;
         let unaffected = prepare(cluster, "SELECT v FROM ks.t WHERE k = 0").await;
-        cluster.tell(&cluster.changed("ALTER TABLE ks.t ADD w int"));
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD w int"));
         assert!(is_unprepared(&execute(cluster, &before, &[], None).await));
         let after = prepare(cluster, SELECT).await;
         assert_eq!((after.id, after.result_columns.len()), (before.id, 3));
@@ -87,7 +87,7 @@ fn changed_columns_are_reported_when_another_client_prepares_first() {
     with_nodes(1, async |cluster| {
         cluster.create_table(1, DAY);
         let before = prepare(cluster, SELECT).await;
-        cluster.tell(&cluster.changed("ALTER TABLE ks.t ADD w int"));
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD w int"));
         prepare(cluster, SELECT).await;
         let response = execute(cluster, &before, &[], None).await.unwrap();
         assert!(response.columns.unwrap().have_changed);
@@ -99,8 +99,8 @@ fn changed_marker_type_makes_the_client_prepare_again() {
     with_nodes(1, async |cluster| {
         cluster.create_table(1, DAY);
         let insert = prepare(cluster, "INSERT INTO ks.t (k, v) VALUES (?, ?)").await;
-        cluster.tell(&cluster.changed("DROP TABLE ks.t"));
-        cluster.tell(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY, v float)"));
+        cluster.publish(&cluster.changed("DROP TABLE ks.t"));
+        cluster.publish(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY, v float)"));
         assert!(is_unprepared(
             &execute(cluster, &insert, &[1, 1], None).await
         ));
