@@ -82,8 +82,8 @@ pub struct Accepted {
     pub is_decided: bool,
     /// The requests that were evaluated under this ballot.
     pub evaluated: LwtOutcomes,
-    /// The requests that were carried over from earlier ballots.
-    pub carried: LwtOutcomes,
+    /// The requests that were re-proposed from earlier ballots.
+    pub reproposed: LwtOutcomes,
     /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
     pub entries: Vec<Entry>,
 }
@@ -91,7 +91,7 @@ pub struct Accepted {
 impl Accepted {
     /// Returns the outcome that the proposal records for a request.
     pub fn outcome_of(&self, request: RequestId) -> Option<LwtOutcome> {
-        let mut outcomes = self.evaluated.iter().chain(&self.carried);
+        let mut outcomes = self.evaluated.iter().chain(&self.reproposed);
         outcomes
             .find(|(id, _)| *id == request)
             .map(|(_, outcome)| *outcome)
@@ -104,7 +104,7 @@ impl Accepted {
         // The greater value wins a merge, so for equal ballots the decided version is kept.
         self.is_decided.put(&mut out);
         self.evaluated.put(&mut out);
-        self.carried.put(&mut out);
+        self.reproposed.put(&mut out);
         self.entries.put(&mut out);
         out.into()
     }
@@ -119,7 +119,7 @@ impl Accepted {
             },
             is_decided: Field::take(input, value)?,
             evaluated: Field::take(input, value)?,
-            carried: Field::take(input, value)?,
+            reproposed: Field::take(input, value)?,
             entries: Field::take(input, value)?,
         };
         input.end()?;
@@ -205,8 +205,8 @@ pub struct Proposal {
     pub datacenter: Option<Bytes>,
     /// The requests that were evaluated under this ballot.
     pub evaluated: LwtOutcomes,
-    /// The requests that were carried over from earlier ballots.
-    pub carried: LwtOutcomes,
+    /// The requests that were re-proposed from earlier ballots.
+    pub reproposed: LwtOutcomes,
     /// The rows to write, without the Paxos state.
     pub rows: Mutation,
 }
@@ -237,7 +237,7 @@ impl Proposal {
             ballot: self.ballot,
             is_decided,
             evaluated: self.evaluated.clone(),
-            carried: self.carried.clone(),
+            reproposed: self.reproposed.clone(),
             entries,
         };
         let row = row(
@@ -274,7 +274,7 @@ pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
         accepted.is_decided.then_some(accepted)
     });
     let outcomes =
-        decided.flat_map(|accepted| accepted.evaluated.into_iter().chain(accepted.carried));
+        decided.flat_map(|accepted| accepted.evaluated.into_iter().chain(accepted.reproposed));
     outcomes.collect()
 }
 
@@ -318,7 +318,7 @@ mod tests {
             ballot: ballot(micros),
             datacenter: datacenter.map(|name| Bytes::from_static(name.as_bytes())),
             evaluated: vec![(id, LwtOutcome::Applied)],
-            carried: Vec::new(),
+            reproposed: Vec::new(),
             rows,
         }
     }

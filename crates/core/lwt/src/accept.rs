@@ -38,7 +38,7 @@ impl AcceptPlan {
 /// Returns the requests whose outcomes a proposal fixes. They must be marked as proposed before it is accepted
 /// (**CD2**).
 pub fn proposed_requests(proposal: &Proposal) -> BTreeSet<RequestId> {
-    let outcomes = proposal.evaluated.iter().chain(&proposal.carried);
+    let outcomes = proposal.evaluated.iter().chain(&proposal.reproposed);
     outcomes.map(|(id, _)| *id).collect()
 }
 

@@ -37,11 +37,11 @@ pub enum RoundReply {
     /// The write is applied.
     Applied,
     /// Nothing is written. Holds the encoded rows that were read.
-    Shown(Bytes),
+    Rows(Bytes),
     /// The request is invalid for the current rows.
     Invalid(String),
     /// No reply yet: the request is retried in the next round.
-    Nothing,
+    Deferred,
 }
 
 /// The result of evaluating one request.
@@ -174,7 +174,7 @@ impl<'r> Evaluation<'r> {
         let evaluated = match (status, &request.kind, candidate.rejection) {
             (
                 RequestStatus::Final(LwtOutcome::Applied)
-                | RequestStatus::Carried(LwtOutcome::Applied),
+                | RequestStatus::Reproposed(LwtOutcome::Applied),
                 ..,
             ) => Evaluated::Reply(RoundReply::Applied),
             (RequestStatus::Forgotten, ..) if request.was_sent || candidate.was_proposed => {
@@ -184,7 +184,7 @@ impl<'r> Evaluation<'r> {
             // `SETTLE` records the rejection, so that delayed copies of the request find it.
             (_, RequestKind::Settle, _) => {
                 self.record_refusal(request.id, status);
-                Evaluated::Reply(RoundReply::Shown(DataReply::default().encode()))
+                Evaluated::Reply(RoundReply::Rows(DataReply::default().encode()))
             }
             (.., Some(reason)) => {
                 self.record_refusal(request.id, status);
@@ -204,12 +204,12 @@ impl<'r> Evaluation<'r> {
         let command = read.and_then(|read| self.snapshot.commands.get(*read));
         // Do not return rows to which an undecided proposal may still be applied.
         let Some(merged) = merged.filter(|_| !self.has_undecided) else {
-            return Evaluated::Reply(RoundReply::Nothing);
+            return Evaluated::Reply(RoundReply::Deferred);
         };
         if candidate.may_restart && command.is_some_and(|command| is_cut_short(command, merged)) {
             return Evaluated::Restart;
         }
-        Evaluated::Reply(RoundReply::Shown(merged.reply.encode()))
+        Evaluated::Reply(RoundReply::Rows(merged.reply.encode()))
     }
 
     fn condition_check(
@@ -245,7 +245,7 @@ impl<'r> Evaluation<'r> {
     ) -> Evaluated {
         let reply = match written {
             Ok(Some(mutation)) => return self.on_conditions_hold(check, mutation),
-            Ok(None) => RoundReply::Shown(check.tested.encode()),
+            Ok(None) => RoundReply::Rows(check.tested.encode()),
             Err(error) => RoundReply::Invalid(error.to_string()),
         };
         if check.was_sent {
@@ -266,9 +266,9 @@ impl<'r> Evaluation<'r> {
             }
             // The request was rejected earlier, but its conditions hold now.
             RequestStatus::Final(_) => Evaluated::Answer(Answer::RetryWithNewId),
-            // While that rejection is only carried, another proposal may still be chosen.
-            RequestStatus::Carried(_) | RequestStatus::Forgotten => {
-                Evaluated::Reply(RoundReply::Nothing)
+            // While that rejection is only re-proposed, another proposal may still be chosen.
+            RequestStatus::Reproposed(_) | RequestStatus::Forgotten => {
+                Evaluated::Reply(RoundReply::Deferred)
             }
         }
     }
@@ -286,9 +286,9 @@ impl<'r> Evaluation<'r> {
         let (_, lacking) = self.snapshot.promises.open_changes();
         // A change that is reported as applied must be on a majority. Other requests have read, and so repaired,
         // the rows that they need.
-        let carries_decided = replies.contains(&RoundReply::Applied) || replies.is_empty();
-        let must_carry = self.has_undecided || lacking.is_some() && carries_decided;
-        (must_carry || !self.evaluated.is_empty()).then_some((self.evaluated, self.rows))
+        let reproposes_decided = replies.contains(&RoundReply::Applied) || replies.is_empty();
+        let must_repropose = self.has_undecided || lacking.is_some() && reproposes_decided;
+        (must_repropose || !self.evaluated.is_empty()).then_some((self.evaluated, self.rows))
     }
 }
 

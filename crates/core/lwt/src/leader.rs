@@ -30,7 +30,7 @@ pub struct LeaderState {
     /// For each replica that this leader has caught up, the ballot of the decided change that it was sent.
     caught_up: BTreeMap<HostId, Ballot>,
     /// The maximum number of requests in a round. It is lowered if they read or write too much together, and
-    /// is zero if even one does not fit beside a carried proposal.
+    /// is zero if even one does not fit beside a re-proposed change.
     batch_max: usize,
 }
 
@@ -107,7 +107,7 @@ impl LeaderState {
     }
 
     /// Returns whether a round with this many requests has work. A round without requests runs only to decide a
-    /// carried proposal beside which no request fits.
+    /// re-proposed change beside which no request fits.
     pub const fn needs_round(&self, requests: usize) -> bool {
         requests > 0 || self.batch_max == 0
     }
@@ -178,25 +178,25 @@ impl LeaderState {
     }
 
     /// Checks the size of a proposal for `requests` requests. An oversized one is retried first with fewer requests
-    /// and then with none beside the carried proposal. Finally, a single request is rejected.
+    /// and then with none beside the re-proposed change. Finally, a single request is rejected.
     pub fn check_size(
         &mut self,
         bytes: usize,
         bytes_max: usize,
         requests: usize,
-        carries: bool,
+        reproposes: bool,
     ) -> Result<(), Oversized> {
-        // A proposal that is only carried was accepted before, so its size is not checked.
+        // A proposal that is only re-proposed was accepted before, so its size is not checked.
         if bytes <= bytes_max || requests == 0 {
             return Ok(());
         }
         let is_single = requests == 1;
-        self.batch_max = if is_single && carries {
+        self.batch_max = if is_single && reproposes {
             0
         } else {
             requests.div_ceil(2)
         };
-        let rejection = (is_single && !carries).then(|| {
+        let rejection = (is_single && !reproposes).then(|| {
             format!("Rejected an oversized mutation ({bytes}/{bytes_max}) of an LWT; the sizes are in bytes")
         });
         Err(Oversized { rejection })

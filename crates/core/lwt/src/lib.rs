@@ -11,19 +11,19 @@
 //! | | The ballot, the order of the replicas, and the reaction to a failed round | [`leader`] |
 //! | C4 | Which replicas to ask for a promise, and when to ask more | [`prepare`] |
 //! | C5 | The outcome of each request | [`evaluate`] |
-//! | C5 | Which earlier changes the proposal carries | [`carry`] |
+//! | C5 | Which earlier changes the round re-proposes | [`reproposal`] |
 //! | C6, C7 | Which replicas apply the proposal at once, and when it is chosen | [`accept`] |
 //! | C8 | The answer to a request, however its rounds end | [`RequestState`] |
 
 pub mod accept;
 pub mod batch;
-pub mod carry;
 mod error;
 pub mod evaluate;
 pub mod leader;
 mod outcomes;
 pub mod prepare;
 mod promises;
+pub mod reproposal;
 mod request;
 #[cfg(test)]
 mod test_support;

@@ -9,7 +9,7 @@ use quorate_data::paxos_state::{
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{CorruptFragment, DataReply, Entry};
 use quorate_paxos::electorate::Electorate;
-use quorate_paxos::partition::{CarriedChanges, Entry as PaxosEntry};
+use quorate_paxos::partition::{Entry as PaxosEntry, UnfinishedChanges};
 use quorate_types::{Ballot, HostId};
 
 /// A replica's reply to a successful prepare.
@@ -81,9 +81,9 @@ impl ReplicaPromise {
 pub enum RequestStatus {
     /// The request has this final outcome.
     Final(LwtOutcome),
-    /// The request is part of the undecided change that must be carried forward; deciding that change fixes the
+    /// The request is part of the undecided change that must be re-proposed; deciding that change fixes the
     /// outcome.
-    Carried(LwtOutcome),
+    Reproposed(LwtOutcome),
     /// The request has not been chosen, and cannot be under a lower ballot.
     New,
     /// Too few replicas retain outcomes as old as this request.
@@ -102,7 +102,7 @@ impl<'p> Promises<'p> {
     }
 
     /// Returns the change that may have been chosen, and the last decided change if some replicas lack it. Both
-    /// must be carried forward.
+    /// must be re-proposed.
     pub fn open_changes(self) -> (Option<&'p Accepted>, Option<&'p Accepted>) {
         let entry = |accepted: Option<&'p Accepted>| {
             accepted.map(|accepted| PaxosEntry {
@@ -113,7 +113,7 @@ impl<'p> Promises<'p> {
         };
         let entries: Vec<_> = self.accepted().map(entry).collect();
         let entries: Vec<_> = entries.iter().map(Option::as_ref).collect();
-        let CarriedChanges { undecided, lacking } = CarriedChanges::of(&entries);
+        let UnfinishedChanges { undecided, lacking } = UnfinishedChanges::of(&entries);
         (undecided.copied(), lacking.copied())
     }
 
@@ -141,7 +141,7 @@ impl<'p> Promises<'p> {
         }
         let (undecided, _) = self.open_changes();
         if let Some(outcome) = undecided.and_then(|accepted| accepted.outcome_of(request)) {
-            return RequestStatus::Carried(outcome);
+            return RequestStatus::Reproposed(outcome);
         }
         let remembers = |host| {
             let mut promises = self.0.iter();
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(status(&both, 20), RequestStatus::Final(LwtOutcome::Applied));
         assert_eq!(
             status(&both, 40),
-            RequestStatus::Carried(LwtOutcome::Applied)
+            RequestStatus::Reproposed(LwtOutcome::Applied)
         );
         assert_eq!(status(&both, 45), RequestStatus::New);
         one.remembers_since = 45;

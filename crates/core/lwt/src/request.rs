@@ -164,9 +164,9 @@ impl RequestState {
     pub fn on_round_done(&mut self, reply: RoundReply) -> Option<Answer> {
         match reply {
             RoundReply::Applied => Some(self.finish(Answer::Applied)),
-            RoundReply::Shown(rows) => Some(self.finish(|report| Answer::Shown(rows, report))),
+            RoundReply::Rows(rows) => Some(self.finish(|report| Answer::Rows(rows, report))),
             RoundReply::Invalid(message) => Some(self.finish(|_| Answer::Invalid(message))),
-            RoundReply::Nothing => None,
+            RoundReply::Deferred => None,
         }
     }
 
@@ -241,7 +241,7 @@ impl RequestState {
         match self.stage {
             Stage::Queued => {
                 self.stage = Stage::Over; // CD2
-                Some(Answer::Nothing(report))
+                Some(Answer::NotApplied(report))
             }
             Stage::Proposed => Some(Answer::Unknown(report)),
             Stage::Decided => Some(Answer::AppliedLate(report)),
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn request_that_timed_out_in_the_queue_is_never_proposed() {
         let mut state = queued();
-        assert!(matches!(state.on_timeout(), Some(Answer::Nothing(_))));
+        assert!(matches!(state.on_timeout(), Some(Answer::NotApplied(_))));
         assert!(!state.propose(), "CD2");
         assert_eq!(state.on_timeout(), None);
     }

@@ -66,7 +66,7 @@ pub(crate) fn accepted(micros: u64, is_decided: bool, request: u64) -> Accepted 
         ballot: ballot(micros, 1),
         is_decided,
         evaluated: vec![(id(request), LwtOutcome::Applied)],
-        carried: Vec::new(),
+        reproposed: Vec::new(),
         entries: Vec::new(),
     }
 }

@@ -2,7 +2,7 @@
 //! its own ballot.
 //!
 //! Acceptors accept changes to rows, not whole values. Every chosen change must therefore stay visible: either as
-//! rows, or inside an accepted change that the next proposer carries forward ([`CarriedChanges`]). The acceptor in this
+//! rows, or inside an accepted change that the next proposer re-proposes ([`UnfinishedChanges`]). The acceptor in this
 //! module only compares ballots; the replica's store holds the rows and the [`Entry`].
 //!
 //! ```text
@@ -27,7 +27,7 @@ pub struct Entry<C> {
     pub ballot: Ballot,
     /// Whether a majority has accepted it, so that its rows are applied.
     pub is_decided: bool,
-    /// The change, including earlier changes that it carries forward.
+    /// The change, including earlier changes that it re-proposes.
     pub change: C,
 }
 
@@ -75,17 +75,17 @@ impl Promised {
     }
 }
 
-/// The earlier changes that a proposer must carry forward, derived from a majority of promises.
+/// The earlier changes that a proposer must re-propose, derived from a majority of promises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CarriedChanges<'e, C> {
-    /// A change that may have been chosen. It counts as applied and must be carried forward. No result based on the
+pub struct UnfinishedChanges<'e, C> {
+    /// A change that may have been chosen. It counts as applied and must be re-proposed. No result based on the
     /// rows may be returned until it is decided.
     pub undecided: Option<&'e C>,
-    /// The last decided change, if some of the replicas lack it. It must be carried forward too.
+    /// The last decided change, if some of the replicas lack it. It must be re-proposed too.
     pub lacking: Option<&'e C>,
 }
 
-impl<'e, C> CarriedChanges<'e, C> {
+impl<'e, C> UnfinishedChanges<'e, C> {
     /// Examines the entries returned with the promises; `None` stands for a replica without an entry.
     pub fn of(entries: &[Option<&'e Entry<C>>]) -> Self {
         let known = || entries.iter().copied().flatten();
@@ -157,9 +157,9 @@ mod tests {
     }
 
     #[test]
-    fn undecided_and_missing_changes_are_carried_forward() {
+    fn undecided_and_missing_changes_are_reproposed() {
         let outlook = |entries: &[Option<&Entry<char>>]| {
-            let CarriedChanges { undecided, lacking } = CarriedChanges::of(entries);
+            let UnfinishedChanges { undecided, lacking } = UnfinishedChanges::of(entries);
             (undecided.copied(), lacking.copied())
         };
         let (old, new) = (entry(1, true, 'a'), entry(2, true, 'b'));

@@ -1,17 +1,17 @@
 //! The Paxos acceptor for LWTs. It handles one message at a time for each partition.
 //!
 //! Promises are kept in memory, so that a failed condition or a serial read writes nothing to disk. A blob stores an
-//! upper bound on them (the *ceiling*), and a restarted node treats every ballot up to it as promised. Accepted
+//! upper bound on them (the *promise bound*), and a restarted node treats every ballot up to it as promised. Accepted
 //! proposals are stored in the Paxos state of the partition ([`quorate_data::paxos_state`]).
 //!
 //! # Invariants
 //!
-//! * **RA1** A promise is sent only if its ballot is below the durable ceiling or is stored in the Paxos state.
+//! * **RA1** A promise is sent only if its ballot is below the durable promise bound or is stored in the Paxos state.
 //! * **RA2** The Paxos state is read before the rows, so the rows are never older than it.
 //! * **RA3** An accepted proposal is durable before it is acknowledged, and the write completes even if the caller is
 //!   dropped.
 
-mod ceiling;
+mod promise_bound;
 
 use super::LocalReplica;
 use crate::World;
@@ -20,8 +20,8 @@ use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::replica::admission::AdmittedPlan;
 use bytes::Bytes;
-use ceiling::Ceiling;
-pub(crate) use ceiling::CeilingError;
+use promise_bound::PromiseBound;
+pub(crate) use promise_bound::PromiseBoundError;
 use quorate_cluster::Access;
 use quorate_data::key::paxos_state_suffix;
 use quorate_data::paxos_state::{
@@ -50,24 +50,25 @@ const PROMISES_MAX: usize = 1 << 16;
 /// How far, in microseconds, the time in a request id may be ahead of this node's clock. Clients may generate
 /// ids with their own clocks.
 pub(crate) const ID_AHEAD_MAX_MICROS: u64 = 11_000_000;
-/// The longest time for which a restarted node delays prepares whose ballots are below its ceiling.
+/// The longest time for which a restarted node delays prepares whose ballots are below its promise bound.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The promises of this node, and the outcomes of recent LWTs.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
-    open: Mutex<Open>,
-    ceiling: Ceiling,
+    promise_table: Mutex<PromiseTable>,
+    promise_bound: PromiseBound,
     outcomes: Mutex<OutcomeCache>,
     /// The time of the last range movement in microseconds. This node may not know outcomes from before it.
     moved: AtomicU64,
     begun: Monotonic,
-    /// Until this time, prepares below the ceiling of the previous run are delayed instead of rejected.
-    silent_until: Monotonic,
+    /// Until this time, prepares below the promise bound of the previous run are delayed instead of rejected.
+    delay_until: Monotonic,
 }
 
+/// The promises that are kept in memory.
 #[derive(Debug)]
-struct Open {
+struct PromiseTable {
     /// The promise for each partition, behind the lock that serializes its messages.
     promises: HashMap<PaxosInstance, Arc<tokio::sync::Mutex<Promised>>>,
     /// No ballot at or before this time, in microseconds, can be promised.
@@ -123,41 +124,41 @@ impl From<Preempted> for Refusal {
 
 impl Acceptor {
     /// Opens the acceptor, treating every ballot that an earlier run may have promised as promised.
-    pub(crate) fn open<W: World>(world: &W) -> Result<Self, CeilingError> {
-        let ceiling = Ceiling::open(world)?;
-        let floor = ceiling.known();
+    pub(crate) fn open<W: World>(world: &W) -> Result<Self, PromiseBoundError> {
+        let promise_bound = PromiseBound::open(world)?;
+        let floor = promise_bound.durable();
         let now_micros = u64::try_from(world.unix_micros()).unwrap_or(0);
         let early = Duration::from_micros(floor.saturating_sub(now_micros));
-        let open = Open {
+        let promise_table = PromiseTable {
             promises: HashMap::new(),
             floor,
             full_at: PROMISES_MIN,
         };
         Ok(Self {
-            open: Mutex::new(open),
+            promise_table: Mutex::new(promise_table),
             outcomes: Mutex::default(),
             moved: AtomicU64::new(0),
             begun: world.monotonic(),
-            silent_until: world.monotonic().after(early.min(SILENCE_MAX)),
-            ceiling,
+            delay_until: world.monotonic().after(early.min(SILENCE_MAX)),
+            promise_bound,
         })
     }
 
     /// Locks the promises. Poisoning is ignored, because a panic leaves no inconsistency that is worse than
     /// stopping.
-    fn lock(&self) -> MutexGuard<'_, Open> {
-        lock(&self.open)
+    fn lock(&self) -> MutexGuard<'_, PromiseTable> {
+        lock(&self.promise_table)
     }
 
     fn of(&self, instance: &PaxosInstance, now_micros: u64) -> Arc<tokio::sync::Mutex<Promised>> {
-        let mut open = self.lock();
-        if open.promises.len() >= open.full_at {
-            open.forget(now_micros, self.ceiling.known());
+        let mut promise_table = self.lock();
+        if promise_table.promises.len() >= promise_table.full_at {
+            promise_table.evict(now_micros, self.promise_bound.durable());
         }
-        if let Some(promise) = open.promises.get(instance) {
+        if let Some(promise) = promise_table.promises.get(instance) {
             return Arc::clone(promise);
         }
-        let floor = last_of(open.floor);
+        let floor = last_of(promise_table.floor);
         let new = Arc::new(tokio::sync::Mutex::new(Promised(floor)));
         // Copy the key, so that the possibly large message buffer is not retained.
         let instance = PaxosInstance {
@@ -165,7 +166,7 @@ impl Acceptor {
             key: Bytes::copy_from_slice(&instance.key),
             datacenter: instance.datacenter.as_deref().map(Bytes::copy_from_slice),
         };
-        open.promises.insert(instance, Arc::clone(&new));
+        promise_table.promises.insert(instance, Arc::clone(&new));
         new
     }
 
@@ -177,12 +178,12 @@ impl Acceptor {
         known: &OutcomeCache,
         last: Ballot,
     ) -> u64 {
-        // Cap the ceiling of the previous run. If the clock once ran ahead, ids from that time would no longer be
+        // Cap the promise bound of the previous run. If the clock once ran ahead, ids from that time would no longer be
         // accepted anyway. The start time is computed from the current clock, because a clock that was behind at
         // startup may have been corrected since.
         let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
         let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
-        let before = self.ceiling.at_start().min(last_id);
+        let before = self.promise_bound.at_start().min(last_id);
         let moved = self.moved.load(Ordering::Acquire).min(last.micros);
         before.max(known.remembers_since()).max(moved)
     }
@@ -197,22 +198,22 @@ impl Acceptor {
     pub(crate) async fn ranges_have_moved<W: World>(
         &self,
         replica: &LocalReplica<W>,
-    ) -> Result<(), CeilingError> {
+    ) -> Result<(), PromiseBoundError> {
         let now = unix_micros(replica);
         self.moved
             .store(now.saturating_add(ID_AHEAD_MAX_MICROS), Ordering::Release);
         // Make this survive a restart.
-        self.ceiling.cover(replica, now).await
+        self.promise_bound.cover(replica, now).await
     }
 
     /// Treats every ballot up to now as promised, and every outcome as possibly forgotten, after a loss of data.
     pub(crate) async fn assume_lost_promises<W: World>(
         &self,
         replica: &LocalReplica<W>,
-    ) -> Result<(), CeilingError> {
+    ) -> Result<(), PromiseBoundError> {
         {
-            let mut open = self.lock();
-            open.floor = open.floor.max(unix_micros(replica));
+            let mut promise_table = self.lock();
+            promise_table.floor = promise_table.floor.max(unix_micros(replica));
         }
         self.ranges_have_moved(replica).await
     }
@@ -231,10 +232,10 @@ impl Acceptor {
             requests,
             reads,
         } = prepare;
-        if ballot.micros <= self.ceiling.at_start() {
+        if ballot.micros <= self.promise_bound.at_start() {
             // The round can proceed without this node. An immediate rejection would force the proposer to use
             // a ballot in the future.
-            let silence = self.silent_until.since(replica.now());
+            let silence = self.delay_until.since(replica.now());
             replica.world().sleep(silence).await;
         }
         let promise_lock = self.of(&instance, unix_micros(replica));
@@ -287,16 +288,16 @@ impl Acceptor {
         ballot: Ballot,
         newest_id: u64,
     ) -> Result<(), Refusal> {
-        if self.ceiling.can_cover(replica, ballot.micros) {
-            let covered = self.ceiling.cover(replica, ballot.micros).await;
+        if self.promise_bound.can_cover(replica, ballot.micros) {
+            let covered = self.promise_bound.cover(replica, ballot.micros).await;
             return covered.map_err(failed);
         }
         // The ballot is far in the future, so store the promise in the partition's Paxos state, where it affects no
-        // other partition. The request ids are not far in the future, and the ceiling must cover them so that a
+        // other partition. The request ids are not far in the future, and the promise bound must cover them so that a
         // restarted node knows that it may have forgotten their outcomes.
         let now = unix_micros(replica);
         let newest_id = newest_id.clamp(now, now.saturating_add(ID_AHEAD_MAX_MICROS));
-        let covered = self.ceiling.cover(replica, newest_id).await;
+        let covered = self.promise_bound.cover(replica, newest_id).await;
         covered.map_err(failed)?;
         let mut mutation = Mutation::new(instance.table, epoch, instance.key.clone());
         write_promise(&mut mutation, instance.datacenter.as_ref(), ballot);
@@ -345,20 +346,20 @@ impl Acceptor {
     }
 }
 
-impl Open {
+impl PromiseTable {
     /// Evicts old promises, and those that are stored in their Paxos state. If too many remain, evicts younger
     /// ones too.
-    fn forget(&mut self, now_micros: u64, covered: u64) {
+    fn evict(&mut self, now_micros: u64, covered: u64) {
         let mut kept = u64::try_from(PROMISE_KEPT.as_micros()).unwrap_or(u64::MAX);
-        self.forget_before(now_micros.saturating_sub(kept), covered);
+        self.evict_before(now_micros.saturating_sub(kept), covered);
         while self.promises.len() > PROMISES_MAX && kept > 1 {
             kept /= 2;
-            self.forget_before(now_micros.saturating_sub(kept), covered);
+            self.evict_before(now_micros.saturating_sub(kept), covered);
         }
         self.full_at = PROMISES_MIN.max(2 * self.promises.len());
     }
 
-    fn forget_before(&mut self, oldest: u64, covered: u64) {
+    fn evict_before(&mut self, oldest: u64, covered: u64) {
         let mut floor = self.floor;
         self.promises.retain(|_, promise| {
             // The map is locked, so no new reference can appear.

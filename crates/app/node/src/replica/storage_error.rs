@@ -1,6 +1,6 @@
 //! The error of the operations that maintain a replica's watermarks and delete its ranges.
 
-use super::acceptor::CeilingError;
+use super::acceptor::PromiseBoundError;
 use crate::context::fence::FenceError;
 use crate::context::world::BlobError;
 use quorate_engine::EngineError;
@@ -16,7 +16,7 @@ pub(crate) enum StorageError {
     Fence(#[from] FenceError),
     /// The upper bound on promised ballots could not be raised.
     #[error(transparent)]
-    Ceiling(#[from] CeilingError),
+    PromiseBound(#[from] PromiseBoundError),
     /// The storage engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),

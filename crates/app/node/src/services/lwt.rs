@@ -83,7 +83,7 @@ pub(crate) enum Outcome {
     /// is later.
     Applied(u64),
     /// The rows on which the conditions were evaluated, or the result of a read.
-    Shown(DataReply),
+    Rows(DataReply),
 }
 
 impl<W: World> SerialReader for LwtService<W> {
@@ -175,7 +175,7 @@ impl<W: World> LwtService<W> {
             .decide_serially(&serial, None, RequestKind::Read(command.encode()), &[])
             .await?;
         match outcome {
-            Outcome::Shown(rows) => Ok((rows, receipt)),
+            Outcome::Rows(rows) => Ok((rows, receipt)),
             Outcome::Applied(_) => Err(RequestError::Server(
                 "internal error: a serial read returned the result of a write".to_owned(),
             )),

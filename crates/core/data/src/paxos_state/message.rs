@@ -194,9 +194,9 @@ pub enum Answer {
     AppliedLate(RoundReport),
     /// Nothing was written. Holds an encoded data reply: the rows of a read, or those on which the conditions were
     /// evaluated.
-    Shown(Bytes, RoundReport),
+    Rows(Bytes, RoundReport),
     /// No majority was reached in time. The write was not applied and never will be.
-    Nothing(RoundReport),
+    NotApplied(RoundReport),
     /// The outcome is unknown: the write may have been applied, or may be applied later.
     Unknown(RoundReport),
     /// The outcome can no longer be determined.
@@ -460,8 +460,8 @@ variants! {
     Answer "Answer" {
         1 Applied(report),
         2 AppliedLate(report),
-        3 Shown(rows, report),
-        4 Nothing(report),
+        3 Rows(rows, report),
+        4 NotApplied(report),
         5 Unknown(report),
         6 Forgotten,
         7 RetryWithNewId,
@@ -644,7 +644,7 @@ mod tests {
             remembers_since: 8,
         };
         for reply in [
-            Reply::Answer(Answer::Shown(Bytes::from_static(b"rows"), report.clone())),
+            Reply::Answer(Answer::Rows(Bytes::from_static(b"rows"), report.clone())),
             Reply::Answer(Answer::Unavailable {
                 level: ConsistencyLevel::Serial,
                 required: 2,

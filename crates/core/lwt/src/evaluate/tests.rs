@@ -44,7 +44,7 @@ fn round(promises: &[ReplicaPromise], requests: &[LeaderRequest]) -> RoundResult
         };
         replies.push(match &result {
             Evaluated::Reply(reply) => reply.clone(),
-            Evaluated::Answer(_) | Evaluated::Restart => RoundReply::Nothing,
+            Evaluated::Answer(_) | Evaluated::Restart => RoundReply::Deferred,
         });
         results.push(result);
     }
@@ -74,8 +74,8 @@ fn write_sees_earlier_writes_and_only_a_resent_refusal_is_recorded() {
         results[..],
         [
             APPLIED,
-            Evaluated::Reply(RoundReply::Shown(_)),
-            Evaluated::Reply(RoundReply::Shown(_))
+            Evaluated::Reply(RoundReply::Rows(_)),
+            Evaluated::Reply(RoundReply::Rows(_))
         ]
     ));
     assert_eq!(
@@ -112,8 +112,8 @@ fn undecided_proposal_delays_reads_and_is_visible_to_conditions() {
     assert!(matches!(
         results[..],
         [
-            Evaluated::Reply(RoundReply::Nothing),
-            Evaluated::Reply(RoundReply::Shown(_))
+            Evaluated::Reply(RoundReply::Deferred),
+            Evaluated::Reply(RoundReply::Rows(_))
         ]
     ));
     assert_eq!(proposed, Some(Vec::new()));
@@ -140,7 +140,7 @@ fn settled_request_is_never_applied() {
     assert_eq!(
         round(&refused(false), &[write(40)]),
         (
-            vec![Evaluated::Reply(RoundReply::Nothing)],
+            vec![Evaluated::Reply(RoundReply::Deferred)],
             Some(Vec::new())
         )
     );

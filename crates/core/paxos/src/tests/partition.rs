@@ -5,7 +5,7 @@
 //! proposer must see exactly the changes chosen before, and no chosen change may be lost. The check must also
 //! detect each injected bug.
 
-use crate::partition::{CarriedChanges, Entry, Promised};
+use crate::partition::{Entry, Promised, UnfinishedChanges};
 use crate::tests::ballot;
 use quorate_types::Ballot;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ type Numbers = u8;
 /// An injected bug: a protocol rule that is left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InjectedBug {
-    /// An acceptor forgets its promise, as after a restart without a ceiling.
+    /// An acceptor forgets its promise, as after a restart without a promise bound.
     ForgetsPromise,
     /// A repeated accept is taken although a larger ballot is promised.
     AcceptsAgain,
@@ -27,9 +27,9 @@ enum InjectedBug {
     ProposesEarly,
     /// An undecided change is passed over.
     IgnoresUndecided,
-    /// The last decided change is not carried forward.
+    /// The last decided change is not re-proposed.
     LeavesGap,
-    /// The last decided change is sent to the replicas that lack it, but not carried forward. A proposer that
+    /// The last decided change is sent to the replicas that lack it, but not re-proposed. A proposer that
     /// queried one of them earlier may then find only the next change at the third replica.
     OnlyBringsIt,
     /// Rows that are newer than the ballot are used.
@@ -320,7 +320,7 @@ impl World {
                 return Some("rows are shown that were not chosen");
             }
             let entries = [one.entry.as_ref(), other.entry.as_ref()];
-            let undecided = CarriedChanges::of(&entries).undecided.copied();
+            let undecided = UnfinishedChanges::of(&entries).undecided.copied();
             if all & !(rows | undecided.unwrap_or(0)) != 0 {
                 return Some("a majority does not show what was chosen");
             }
@@ -342,7 +342,7 @@ fn decide(
         return None;
     }
     let entries: Vec<_> = replies.iter().map(|(entry, _)| entry.as_ref()).collect();
-    let CarriedChanges { undecided, lacking } = CarriedChanges::of(&entries);
+    let UnfinishedChanges { undecided, lacking } = UnfinishedChanges::of(&entries);
     let undecided = undecided.filter(|_| !has_bug(InjectedBug::IgnoresUndecided));
     let leaves_gap = has_bug(InjectedBug::LeavesGap) || has_bug(InjectedBug::OnlyBringsIt);
     let lacking = lacking.filter(|_| !leaves_gap);

@@ -103,7 +103,7 @@ fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
         },
         datacenter: None,
         evaluated: Vec::new(),
-        carried: Vec::new(),
+        reproposed: Vec::new(),
         rows,
     };
     if is_decided {

@@ -66,7 +66,7 @@ fn ballot_is_not_promised_twice() {
 }
 
 #[test]
-fn restart_treats_all_ballots_up_to_the_ceiling_as_promised() {
+fn restart_treats_all_ballots_up_to_the_bound_as_promised() {
     with_nodes(1, async |cluster| {
         let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
@@ -151,7 +151,7 @@ fn number_of_promises_in_memory_is_bounded() {
         let table = cluster.create_table(1, DAY).id;
         let node = cluster.node(1);
         let now = unix_micros(node.context());
-        let mut open = Open {
+        let mut promise_table = PromiseTable {
             promises: HashMap::new(),
             floor: 0,
             full_at: PROMISES_MIN,
@@ -165,16 +165,16 @@ fn number_of_promises_in_memory_is_bounded() {
             // All within the last second.
             let promised = Promised(last_of(now - number));
             let promised = Arc::new(tokio::sync::Mutex::new(promised));
-            open.promises.insert(instance, promised);
+            promise_table.promises.insert(instance, promised);
         }
-        open.forget(now, now);
-        assert!(open.promises.len() <= PROMISES_MAX);
+        promise_table.evict(now, now);
+        assert!(promise_table.promises.len() <= PROMISES_MAX);
         let oldest =
             |promise: &Arc<tokio::sync::Mutex<Promised>>| promise.try_lock().unwrap().0.micros;
-        let oldest = open.promises.values().map(oldest).min();
+        let oldest = promise_table.promises.values().map(oldest).min();
         assert_eq!(
             oldest,
-            Some(open.floor + 1),
+            Some(promise_table.floor + 1),
             "what is forgotten lies under the floor"
         );
     });

@@ -76,10 +76,10 @@ impl<W: World> LwtCall<'_, W> {
     ) -> Result<(Answer, Duration), RequestError> {
         let (lwt, request) = (self.lwt, self.request);
         let is_read = self.is_read;
-        let (mut wanted, mut failed) = (None, None);
-        for moves in 0..REDIRECTS_MAX {
+        let (mut redirect, mut failed) = (None, None);
+        for redirects in 0..REDIRECTS_MAX {
             let sent_after = lwt.now().since(request.started);
-            let leader = match wanted.take() {
+            let leader = match redirect.take() {
                 Some(leader) => Some(leader),
                 None => self.next_leader()?,
             };
@@ -92,7 +92,7 @@ impl<W: World> LwtCall<'_, W> {
                 instance: request.instance.clone(),
                 id: self.id,
                 was_sent: self.was_sent && !is_read,
-                may_redirect: moves < 2,
+                may_redirect: redirects < 2,
                 epoch: request.metadata.epoch,
                 level: request.level,
                 datacenter: datacenter_bytes(&lwt.identity().datacenter),
@@ -110,9 +110,9 @@ impl<W: World> LwtCall<'_, W> {
                 }
             };
             match answer {
-                Answer::NotLeader(other) => wanted = Some(other),
+                Answer::NotLeader(other) => redirect = Some(other),
                 Answer::RetryWithNewId if self.has_client_id => {
-                    return Ok((Answer::Nothing(RoundReport::default()), sent_after));
+                    return Ok((Answer::NotApplied(RoundReport::default()), sent_after));
                 }
                 Answer::RetryWithNewId => {
                     self.id = lwt.new_request_id();
@@ -123,7 +123,7 @@ impl<W: World> LwtCall<'_, W> {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
                 // CD2: this leader has done nothing, but another may have.
-                Answer::Nothing(report) if self.was_sent && !is_read => {
+                Answer::NotApplied(report) if self.was_sent && !is_read => {
                     return Ok((Answer::Unknown(report), sent_after));
                 }
                 Answer::Unavailable { .. } | Answer::Overloaded if self.was_sent && !is_read => {
@@ -141,7 +141,7 @@ impl<W: World> LwtCall<'_, W> {
         let answer = match failed {
             _ if self.was_sent && !is_read => Answer::Unknown(report),
             Some(message) => Answer::Failed(message),
-            None => Answer::Nothing(report),
+            None => Answer::NotApplied(report),
         };
         Ok((answer, lwt.now().since(request.started)))
     }
@@ -221,11 +221,11 @@ impl<W: World> LwtCall<'_, W> {
                 let written_at = report.ballot.map_or(0, |ballot| ballot.micros);
                 Ok((Outcome::Applied(written_at), receipt(&report)))
             }
-            Answer::Shown(rows, report) => {
+            Answer::Rows(rows, report) => {
                 let rows = DataReply::decode(rows).map_err(|corruption| {
                     RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {corruption}"))
                 })?;
-                Ok((Outcome::Shown(rows), receipt(&report)))
+                Ok((Outcome::Rows(rows), receipt(&report)))
             }
             Answer::AppliedLate(report) => Err(RequestError::ConditionalTimeout {
                 level: self.request.level,
@@ -234,7 +234,7 @@ impl<W: World> LwtCall<'_, W> {
                 contentions: report.contentions,
                 is_applied: true,
             }),
-            Answer::Nothing(report) | Answer::Unknown(report) if self.is_read => {
+            Answer::NotApplied(report) | Answer::Unknown(report) if self.is_read => {
                 Err(RequestError::ReadTimeout {
                     level: serial_level,
                     received: report.received,
@@ -242,7 +242,7 @@ impl<W: World> LwtCall<'_, W> {
                     data_present: false,
                 })
             }
-            Answer::Nothing(report) => Err(RequestError::ConditionalTimeout {
+            Answer::NotApplied(report) => Err(RequestError::ConditionalTimeout {
                 level: serial_level,
                 received: report.received,
                 block_for: needed(&report),

@@ -1,7 +1,7 @@
 //! Runs the Paxos rounds of a partition's leader (steps C4 to C8). Each round uses one ballot for a batch of requests.
 //!
 //! The decisions are made by the state machines of [`quorate_lwt`]. This module and its children send the messages,
-//! wait, and carry the decisions out: `bind` binds the statements, `prepare` is step C4, `evaluate` is C5, and
+//! wait, and execute the decisions: `bind` binds the statements, `prepare` is step C4, `evaluate` is C5, and
 //! `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
 //! the same ids.
 
@@ -94,7 +94,7 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// Carries out the reaction to a failed round that began at `epoch`.
+    /// Executes the reaction to a failed round that began at `epoch`.
     async fn react(&self, reaction: Reaction, requests: &[Arc<QueuedRequest>], epoch: Epoch) {
         match reaction {
             Reaction::Retry | Reaction::BackOff(None) => {}
@@ -248,8 +248,10 @@ impl<W: World> Rounds<W> {
             return Ok(());
         };
         let (undecided, lacking) = Promises(&promises).open_changes();
-        let carried = self.carried(epoch, undecided, lacking, &promises).await?;
-        let proposal = carried.into_proposal(ballot, evaluated, rows);
+        let reproposal = self
+            .reproposal(epoch, undecided, lacking, &promises)
+            .await?;
+        let proposal = reproposal.into_proposal(ballot, evaluated, rows);
 
         let commit = self
             .decide(&round_context, proposal, &items, &replies)

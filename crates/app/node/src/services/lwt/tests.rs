@@ -446,7 +446,7 @@ fn an_unknown_outcome_is_settled() {
 }
 
 #[test]
-fn proposal_accepted_by_one_replica_is_carried() {
+fn proposal_accepted_by_one_replica_is_reproposed() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
@@ -584,7 +584,7 @@ fn failed_condition_of_a_retried_lwt_is_recorded() {
     }
 }
 
-/// While a rejection is only carried, a proposal in which the request was applied may still be chosen.
+/// While a rejection is only re-proposed, a proposal in which the request was applied may still be chosen.
 #[test]
 fn undecided_condition_failure_is_not_reported_as_final() {
     with_nodes(3, async |cluster| {
@@ -635,7 +635,7 @@ fn undecided_condition_failure_is_not_reported_as_final() {
 
 /// Conditions see a row as deleted even if the insert before the deletion was still undecided.
 #[test]
-fn deletion_shadows_a_carried_proposal() {
+fn deletion_shadows_a_reproposed_change() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let replicas = replicas(cluster, 1);
@@ -649,7 +649,7 @@ fn deletion_shadows_a_carried_proposal() {
 
 /// The two changes do not fit into one mutation.
 #[test]
-fn carried_proposal_may_need_its_own_round() {
+fn reproposed_change_may_need_its_own_round() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
         let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
@@ -782,7 +782,7 @@ fn expiry_is_evaluated_by_the_clock_of_the_clients_node() {
             .lwt()
             .serve_as_leader(asked(cluster, text, now + 20, false))
             .await;
-        assert!(matches!(late, Answer::Shown(..)), "{late:?}");
+        assert!(matches!(late, Answer::Rows(..)), "{late:?}");
         let early = leader
             .lwt()
             .serve_as_leader(asked(cluster, text, now, false))

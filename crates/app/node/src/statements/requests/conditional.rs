@@ -82,7 +82,7 @@ impl<W: World> Executor<W> {
                 }
                 None
             }
-            Decided::Shown(rows) => Some(rows),
+            Decided::Rows(rows) => Some(rows),
         };
         let rows = self.with_context(request, &[], None, |context| {
             conditional.result(refused_by, &request.metadata, context)

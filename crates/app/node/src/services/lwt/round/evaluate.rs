@@ -48,11 +48,11 @@ impl<W: World> Rounds<W> {
                 Evaluated::Reply(reply) => reply,
                 Evaluated::Answer(answer) => {
                     queued.answer(|state| state.finish(|_| answer));
-                    RoundReply::Nothing
+                    RoundReply::Deferred
                 }
                 Evaluated::Restart => {
                     queued.with_state(RequestState::on_restart);
-                    RoundReply::Nothing
+                    RoundReply::Deferred
                 }
             });
         }

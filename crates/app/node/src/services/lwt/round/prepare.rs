@@ -12,9 +12,9 @@ use futures_util::{FutureExt, StreamExt};
 use quorate_data::paxos_state::{Accepted, Message, Reply, RequestId};
 use quorate_data::{Mutation, ReadCommand};
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_lwt::carry::{Carried, CatchUp};
 use quorate_lwt::leader::RoundBallot;
 use quorate_lwt::prepare::{PrepareEvent, PreparePhase, RECALL_TIMEOUT, speculation_delay};
+use quorate_lwt::reproposal::{CatchUp, Reproposal};
 use quorate_lwt::{Promises, ReplicaPromise, RoundError};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};
 use std::collections::BTreeMap;
@@ -153,22 +153,22 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// Returns the changes that the proposal must carry. If they are too large, the replicas are sent the decided
+    /// Returns the changes that the round must re-propose. If they are too large, the replicas are sent the decided
     /// change first and the round is retried.
-    pub(super) async fn carried(
+    pub(super) async fn reproposal(
         &mut self,
         epoch: Epoch,
         undecided: Option<&Accepted>,
         lacking: Option<&Accepted>,
         promises: &[ReplicaPromise],
-    ) -> Result<Carried<'_>, RoundError> {
-        let carried = Carried::new(&self.instance, epoch, undecided);
+    ) -> Result<Reproposal<'_>, RoundError> {
+        let reproposal = Reproposal::new(&self.instance, epoch, undecided);
         let Some(last) = lacking else {
-            return Ok(carried);
+            return Ok(reproposal);
         };
         let laggards = self.state.laggards(promises, last);
         if laggards.is_empty() {
-            return Ok(carried);
+            return Ok(reproposal);
         }
         let stored = if let Some(received) = Promises(promises).entries_of(last, self.lwt.me()) {
             received.to_vec()
@@ -176,11 +176,11 @@ impl<W: World> Rounds<W> {
             let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
             entries(self.lwt.replica(), &self.instance, suffixes.collect()).await?
         };
-        let decided = match carried.with_decided(last, stored, self.lwt.config().mutation_bytes_max)
-        {
-            Ok(carried) => return Ok(carried),
-            Err(CatchUp(decided)) => decided,
-        };
+        let decided =
+            match reproposal.with_decided(last, stored, self.lwt.config().mutation_bytes_max) {
+                Ok(reproposal) => return Ok(reproposal),
+                Err(CatchUp(decided)) => decided,
+            };
         let lacking = laggards.iter().map(|host| (*host, decided.clone()));
         self.repair(lacking.collect()).await?;
         self.state.on_caught_up(&laggards, last.ballot);

@@ -43,7 +43,7 @@ impl<W: World> Rounds<W> {
         let undecided = EncodedMutation::from(proposal.undecided());
         let decided = EncodedMutation::from(proposal.decided());
         let bytes = undecided.bytes().len().max(decided.bytes().len());
-        self.check_size(items, bytes, !proposal.carried.is_empty())?;
+        self.check_size(items, bytes, !proposal.reproposed.is_empty())?;
         let write = items.iter().find(|item| item.conditional.is_some());
         let write = write.map(|item| &item.queued.request);
         let are_views_written = self
@@ -91,12 +91,12 @@ impl<W: World> Rounds<W> {
         &mut self,
         items: &[Item<'_>],
         bytes: usize,
-        carries: bool,
+        reproposes: bool,
     ) -> Result<(), RoundError> {
         let bytes_max = self.lwt.config().mutation_bytes_max;
         let Err(oversized) = self
             .state
-            .check_size(bytes, bytes_max, items.len(), carries)
+            .check_size(bytes, bytes_max, items.len(), reproposes)
         else {
             return Ok(());
         };

@@ -30,7 +30,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
             },
             is_decided: true,
             evaluated: (0..5_000).map(outcome).collect(),
-            carried: Vec::new(),
+            reproposed: Vec::new(),
             entries: Vec::new(),
         };
         let promised = |number, accepted| ReplicaPromise {
@@ -56,31 +56,34 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
                 });
             };
             set_full(true);
-            let carried = rounds
-                .carried(
+            let reproposed = rounds
+                .reproposal(
                     cluster.node(1).context().epoch(),
                     None,
                     Some(&last),
                     &promises,
                 )
                 .await;
-            let Err(RoundError::Behind(hosts)) = carried else {
-                panic!("its disk is full: {carried:?}")
+            let Err(RoundError::Behind(hosts)) = reproposed else {
+                panic!("its disk is full: {reproposed:?}")
             };
             assert_eq!(hosts, [host(laggard)]);
             rounds.state.on_error(RoundError::Behind(hosts), 1);
             let asked = rounds.round_context().unwrap().others;
             assert_eq!(asked.last(), Some(&host(laggard)));
             set_full(false);
-            let carried = rounds
-                .carried(
+            let reproposed = rounds
+                .reproposal(
                     cluster.node(1).context().epoch(),
                     None,
                     Some(&last),
                     &promises,
                 )
                 .await;
-            assert!(matches!(carried, Err(RoundError::Changed)), "{carried:?}");
+            assert!(
+                matches!(reproposed, Err(RoundError::Changed)),
+                "{reproposed:?}"
+            );
             assert_eq!(engine.count(table), 1, "the Paxos state");
         }
     });

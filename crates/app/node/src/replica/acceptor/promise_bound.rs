@@ -16,7 +16,7 @@ const LEFT_MICROS_MIN: u64 = 1_000_000;
 
 /// A failure to read or write the upper bound on promised ballots.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CeilingError {
+pub(crate) enum PromiseBoundError {
     /// The file cannot be read or written.
     #[error(transparent)]
     Blob(#[from] BlobError),
@@ -27,35 +27,35 @@ pub(crate) enum CeilingError {
 
 /// The durable upper bound on promised ballots.
 #[derive(Debug)]
-pub(super) struct Ceiling {
+pub(super) struct PromiseBound {
     /// The durable bound in microseconds since 1970.
-    known: AtomicU64,
+    durable: AtomicU64,
     at_start: u64,
     /// Held while the blob is written.
     write_lock: tokio::sync::Mutex<()>,
 }
 
-impl Ceiling {
+impl PromiseBound {
     /// Ballots that are further ahead of the clock than this are stored in their partition instead.
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
-    pub(super) fn open<W: World>(world: &W) -> Result<Self, CeilingError> {
-        let known = match world.load_blob(BLOB)? {
+    pub(super) fn open<W: World>(world: &W) -> Result<Self, PromiseBoundError> {
+        let durable = match world.load_blob(BLOB)? {
             None => 0,
             Some(bytes) => {
                 let micros = <[u8; 8]>::try_from(&bytes[..]);
-                u64::from_be_bytes(micros.map_err(|_| CeilingError::Corrupt)?)
+                u64::from_be_bytes(micros.map_err(|_| PromiseBoundError::Corrupt)?)
             }
         };
         Ok(Self {
-            known: AtomicU64::new(known),
-            at_start: known,
+            durable: AtomicU64::new(durable),
+            at_start: durable,
             write_lock: tokio::sync::Mutex::new(()),
         })
     }
 
-    pub(super) fn known(&self) -> u64 {
-        self.known.load(Ordering::Acquire)
+    pub(super) fn durable(&self) -> u64 {
+        self.durable.load(Ordering::Acquire)
     }
 
     /// Returns the bound on the promises of earlier runs.
@@ -64,7 +64,7 @@ impl Ceiling {
     }
 
     pub(super) fn can_cover<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> bool {
-        micros <= self.known()
+        micros <= self.durable()
             || micros <= unix_micros(replica).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
@@ -73,18 +73,18 @@ impl Ceiling {
         &self,
         replica: &LocalReplica<W>,
         micros: u64,
-    ) -> Result<(), CeilingError> {
-        if micros.saturating_add(LEFT_MICROS_MIN) <= self.known() {
+    ) -> Result<(), PromiseBoundError> {
+        if micros.saturating_add(LEFT_MICROS_MIN) <= self.durable() {
             return Ok(());
         }
-        if micros > self.known() {
+        if micros > self.durable() {
             return self.raise(replica, micros).await;
         }
         if self.write_lock.try_lock().is_ok() {
             let replica = replica.clone();
             replica.world().clone().spawn(async move {
-                let ceiling = &replica.inner().acceptor.ceiling;
-                if let Err(error) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
+                let promise_bound = &replica.inner().acceptor.promise_bound;
+                if let Err(error) = promise_bound.raise(&replica, micros + LEFT_MICROS_MIN).await {
                     let why = error.to_string();
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
                 }
@@ -97,9 +97,9 @@ impl Ceiling {
         &self,
         replica: &LocalReplica<W>,
         micros: u64,
-    ) -> Result<(), CeilingError> {
+    ) -> Result<(), PromiseBoundError> {
         let _guard = self.write_lock.lock().await;
-        if micros <= self.known() {
+        if micros <= self.durable() {
             return Ok(());
         }
         let next = micros
@@ -107,7 +107,7 @@ impl Ceiling {
             .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
         replica.world().persist_blob(BLOB, bytes).await?;
-        self.known.store(next, Ordering::Release);
+        self.durable.store(next, Ordering::Release);
         Ok(())
     }
 }

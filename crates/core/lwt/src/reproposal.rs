@@ -1,4 +1,4 @@
-//! Collects the earlier changes that a proposal must carry: an undecided one that may have been chosen, and the last
+//! Collects the earlier changes that a round must re-propose: an undecided one that may have been chosen, and the last
 //! decided one if a replica lacks it.
 
 use quorate_data::paxos_state::{
@@ -8,23 +8,23 @@ use quorate_data::{Entry, Mutation};
 use quorate_types::{Ballot, Epoch};
 use std::collections::BTreeMap;
 
-/// The maximum number of earlier outcomes that a proposal carries.
+/// The maximum number of earlier outcomes that a round re-proposes.
 const OUTCOMES_MAX: usize = 4_096;
 
-/// The rows and outcomes of the earlier changes that a proposal carries.
+/// The rows and outcomes of the earlier changes that a round re-proposes.
 #[derive(Debug)]
-pub struct Carried<'r> {
+pub struct Reproposal<'r> {
     instance: &'r PaxosInstance,
     rows: Mutation,
     outcomes: BTreeMap<RequestId, LwtOutcome>,
 }
 
-/// A decided change that is too large to carry. It must be sent to the replicas that lack it, and then the round is
-/// retried.
+/// A decided change that is too large to re-propose. It must be sent to the replicas that lack it, and then the round
+/// is retried.
 #[derive(Debug)]
 pub struct CatchUp(pub Mutation);
 
-impl<'r> Carried<'r> {
+impl<'r> Reproposal<'r> {
     /// Starts with the undecided change, if there is one.
     pub fn new(instance: &'r PaxosInstance, epoch: Epoch, undecided: Option<&Accepted>) -> Self {
         let mut rows = Mutation::new(instance.table, epoch, instance.key.clone());
@@ -35,7 +35,7 @@ impl<'r> Carried<'r> {
                 undecided
                     .evaluated
                     .iter()
-                    .chain(&undecided.carried)
+                    .chain(&undecided.reproposed)
                     .copied(),
             );
         }
@@ -49,7 +49,7 @@ impl<'r> Carried<'r> {
     /// Adds the last decided change. `entries` are its rows as they are stored now.
     ///
     /// # Errors
-    /// Fails if the carried rows would exceed half the maximum size of a mutation, or there are too many outcomes.
+    /// Fails if the re-proposed rows would exceed half the maximum size of a mutation, or there are too many outcomes.
     pub fn with_decided(
         mut self,
         last: &Accepted,
@@ -61,7 +61,7 @@ impl<'r> Carried<'r> {
             .map(|entry| entry.suffix.len() + entry.fragment.len())
             .sum();
         self.outcomes
-            .extend(last.evaluated.iter().chain(&last.carried).copied());
+            .extend(last.evaluated.iter().chain(&last.reproposed).copied());
         let rows = Mutation {
             entries,
             key: self.rows.key.clone(),
@@ -72,7 +72,7 @@ impl<'r> Carried<'r> {
                 ballot: last.ballot,
                 datacenter: self.instance.datacenter.clone(),
                 evaluated: last.evaluated.clone(),
-                carried: last.carried.clone(),
+                reproposed: last.reproposed.clone(),
                 rows,
             };
             return Err(CatchUp(proposal.decided()));
@@ -81,13 +81,13 @@ impl<'r> Carried<'r> {
         Ok(self)
     }
 
-    /// Returns the proposal of a round, from its own outcomes and rows and the carried ones.
+    /// Returns the proposal of a round, from its own outcomes and rows and the re-proposed ones.
     pub fn into_proposal(self, ballot: Ballot, evaluated: LwtOutcomes, rows: Mutation) -> Proposal {
         Proposal {
             ballot,
             datacenter: self.instance.datacenter.clone(),
             evaluated,
-            carried: self.outcomes.into_iter().collect(),
+            reproposed: self.outcomes.into_iter().collect(),
             rows: rows.merge(self.rows),
         }
     }
@@ -100,19 +100,19 @@ mod tests {
     use quorate_data::paxos_state::outcomes_in;
 
     #[test]
-    fn proposal_carries_the_undecided_and_the_missing_change() {
+    fn proposal_includes_the_undecided_and_the_missing_change() {
         let instance = instance();
         let undecided = Accepted {
             entries: row(2, 60).entries,
             ..accepted(60, false, 55)
         };
-        let carried = Carried::new(&instance, Epoch::NONE, Some(&undecided));
-        let carried = carried
+        let reproposed = Reproposal::new(&instance, Epoch::NONE, Some(&undecided));
+        let reproposed = reproposed
             .with_decided(&accepted(50, true, 40), row(1, 50).entries, 1 << 20)
             .unwrap();
-        let proposal = carried.into_proposal(ballot(70, 1), Vec::new(), row(3, 70));
+        let proposal = reproposed.into_proposal(ballot(70, 1), Vec::new(), row(3, 70));
         assert_eq!(
-            proposal.carried,
+            proposal.reproposed,
             [40, 55].map(|micros| (id(micros), LwtOutcome::Applied))
         );
         assert_eq!(
@@ -125,8 +125,8 @@ mod tests {
     fn change_with_too_many_bytes_or_outcomes_is_sent_separately() {
         let instance = instance();
         let catch_up = |last: &Accepted, bytes_max| {
-            let carried = Carried::new(&instance, Epoch::NONE, None);
-            let CatchUp(mutation) = carried
+            let reproposed = Reproposal::new(&instance, Epoch::NONE, None);
+            let CatchUp(mutation) = reproposed
                 .with_decided(last, row(1, 50).entries, bytes_max)
                 .unwrap_err();
             assert_eq!(outcomes_in(&mutation), last.evaluated);
