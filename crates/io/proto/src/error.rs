@@ -133,7 +133,20 @@ fn with_replica_details(base: v1::Error, error: &RequestError) -> v1::Error {
             failures: failures.iter().map(failure_to_proto).collect(),
             ..with_counts(base, *level, *block_for, *received)
         },
-        _ => base,
+        // Listed by name, so that a new variant cannot lose its fields here.
+        RequestError::Server(_)
+        | RequestError::Protocol(_)
+        | RequestError::Authentication(_)
+        | RequestError::Overloaded(_)
+        | RequestError::Bootstrapping(_)
+        | RequestError::Syntax(_)
+        | RequestError::Unauthorized(_)
+        | RequestError::Invalid(_)
+        | RequestError::Config(_)
+        | RequestError::Truncate(_)
+        | RequestError::Unprepared(_)
+        | RequestError::FunctionFailure { .. }
+        | RequestError::AlreadyExists { .. } => base,
     }
 }
 
