@@ -72,16 +72,19 @@ fn every_guarantee_holds_under_further_seeds() {
     check_guarantees(SEEDS..RELEASE_SEEDS);
 }
 
+fn assert_seeds_pass(seeds: Range<u64>, injected: Option<InjectedBug>) {
+    let failures = run_seeds(seeds, injected, false);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
 fn check_guarantees(offsets: Range<u64>) {
     let seeds = first_seed() + offsets.start..first_seed() + offsets.end;
-    let failures = run_seeds(seeds, InjectedBug::of_features(), false);
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_seeds_pass(seeds, InjectedBug::of_features());
 }
 
 fn check_seeds(seeds: &[u64]) {
     for &seed in seeds {
-        let failures = run_seeds(seed..seed + 1, None, false);
-        assert!(failures.is_empty(), "{}", failures.join("\n"));
+        assert_seeds_pass(seed..seed + 1, None);
     }
 }
 
