@@ -5,7 +5,7 @@ use crate::report::{
     Table,
 };
 use crate::units::{Age, Percent, Size};
-use quorate_table::{Alignment, plain};
+use quorate_table::{Alignment, display_width, plain};
 use std::fmt::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -245,7 +245,7 @@ fn up_or_down(up: bool) -> String {
 fn datacenter_head(out: &mut String, name: &str) {
     let title = format!("Datacenter: {name}");
     // Writing to a string cannot fail.
-    let _ = writeln!(out, "{title}\n{}", "=".repeat(title.chars().count()));
+    let _ = writeln!(out, "{title}\n{}", "=".repeat(display_width(&title)));
 }
 
 fn status(nodes: &[Node], is_effective: bool) -> String {

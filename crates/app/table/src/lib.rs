@@ -4,6 +4,8 @@
 //! colours its cells, so it uses the parts directly: [`widen`] computes the column widths, and a [`Border`]
 //! formats one line of [`Cell`]s at a time.
 
+use unicode_width::UnicodeWidthChar;
+
 /// The minimum width of a Markdown column, which leaves room for the rule `---:`.
 const MARKDOWN_WIDTH_MIN: usize = 4;
 
@@ -28,11 +30,11 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Creates a cell in which every character has width 1.
+    /// Creates a cell from text without escape sequences.
     fn new(text: &str, alignment: Alignment) -> Self {
         Self {
             text: text.to_owned(),
-            width: text.chars().count(),
+            width: display_width(text),
             alignment,
         }
     }
@@ -85,6 +87,14 @@ impl Border {
     }
 }
 
+/// Returns the number of terminal columns that text occupies. Combining marks have width 0, East Asian wide
+/// characters and emoji have width 2, and a control character counts as 1.
+pub fn display_width(text: &str) -> usize {
+    text.chars()
+        .map(|character| character.width().unwrap_or(1))
+        .sum()
+}
+
 /// Widens the columns so that a row with these cell widths fits. Cells beyond the last column are ignored.
 pub fn widen(widths: &mut [usize], row: impl IntoIterator<Item = usize>) {
     for (width, cell) in widths.iter_mut().zip(row) {
@@ -102,7 +112,7 @@ pub fn plain<const N: usize>(
     lines.extend(rows);
     let mut widths = [0; N];
     for line in &lines {
-        widen(&mut widths, line.iter().map(|text| text.chars().count()));
+        widen(&mut widths, line.iter().map(|text| display_width(text)));
     }
     let lines = lines.iter().map(|line| {
         let cells = line.iter().zip(header);
@@ -154,6 +164,16 @@ name            n  last
 a               7  x
 longer name  1000
 "
+        );
+    }
+
+    #[test]
+    fn wide_characters_and_combining_marks_are_aligned() {
+        let header = [("dc", Alignment::Left), ("n", Alignment::Right)];
+        let rows = [["東京", "1"], ["e\u{301}", "2"]];
+        assert_eq!(
+            plain(header, rows.map(|row| row.map(str::to_owned))),
+            "dc    n\n東京  1\ne\u{301}     2\n"
         );
     }
 
