@@ -10,8 +10,8 @@ use quorate_cluster::TableSchema;
 use quorate_node::World;
 use quorate_proto::v1 as proto;
 use quorate_types::Token;
-use quorate_value::partition_key;
 use quorate_value::text::parse_text;
+use quorate_value::{CqlType, partition_key};
 use std::sync::Arc;
 
 impl<W: World> AdminApi<W> {
@@ -23,7 +23,9 @@ impl<W: World> AdminApi<W> {
         let metadata = self.node.current_metadata();
         let keyspace = metadata.keyspace(&request.keyspace)?;
         let table = metadata.table(&request.keyspace, &request.table)?;
-        let key = key_of_text(table, &request.key)?;
+        let columns = table.partition_key().iter();
+        let types: Vec<_> = columns.map(|column| &column.cql_type).collect();
+        let key = key_of_text(&types, &request.key)?;
         let token = Token::of_key(&key);
         let replicas = metadata.replicas(keyspace, token);
         Ok(proto::GetEndpointsResponse {
@@ -170,24 +172,55 @@ impl<W: World> AdminApi<W> {
 }
 
 /// Encodes a partition key that is given as text, with components separated by `:`.
-fn key_of_text(table: &TableSchema, text: &str) -> Result<Bytes, AdminError> {
-    let columns = table.partition_key();
-    let parts: Vec<&str> = if columns.len() == 1 {
+fn key_of_text(types: &[&CqlType], text: &str) -> Result<Bytes, AdminError> {
+    let parts: Vec<&str> = if types.len() == 1 {
         vec![text]
     } else {
         text.split(':').collect()
     };
-    if parts.len() != columns.len() {
+    if parts.len() != types.len() {
         return Err(AdminError::KeyComponents {
-            expected: columns.len(),
+            expected: types.len(),
             found: parts.len(),
         });
     }
-    let values: Vec<Bytes> = columns
+    let values: Vec<Bytes> = types
         .iter()
         .zip(parts)
-        .map(|(column, part)| parse_text(&column.cql_type, part))
+        .map(|(cql_type, part)| parse_text(cql_type, part))
         .collect::<Result<_, _>>()?;
     let components: Vec<&[u8]> = values.iter().map(AsRef::as_ref).collect();
     Ok(partition_key(&components)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_value::Scalar;
+
+    const INT: &CqlType = &CqlType::Scalar(Scalar::Int);
+    const TEXT: &CqlType = &CqlType::Scalar(Scalar::Text);
+
+    #[test]
+    fn only_a_composite_key_is_split_at_colons() {
+        assert_eq!(key_of_text(&[TEXT], "a:b").unwrap(), "a:b");
+        let composite = partition_key(&[b"a".as_slice(), b"b"]).unwrap();
+        assert_eq!(key_of_text(&[TEXT, TEXT], "a:b").unwrap(), composite);
+    }
+
+    #[test]
+    fn wrong_number_of_key_components_is_rejected() {
+        for (text, count) in [("1", 1), ("1:2:3", 3)] {
+            assert!(matches!(
+                key_of_text(&[INT, INT], text),
+                Err(AdminError::KeyComponents { expected: 2, found }) if found == count
+            ));
+        }
+    }
+
+    #[test]
+    fn key_component_of_the_wrong_type_is_rejected() {
+        let key = key_of_text(&[TEXT, INT], "a:b");
+        assert!(matches!(key, Err(AdminError::InvalidKey(_))), "{key:?}");
+    }
 }
