@@ -1,7 +1,7 @@
 //! The result set of EXPLAIN CONSISTENCY: one name and value per row.
 
 use crate::ResultSet;
-use crate::names::ColumnSpec;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use quorate_value::Scalar;
 use std::sync::Arc;

@@ -53,6 +53,7 @@ mod read;
 mod restrict;
 mod result;
 mod schema;
+mod spec;
 mod steps;
 mod term;
 mod typing;
@@ -62,12 +63,12 @@ mod write;
 pub use error::refused;
 pub use explanation::explanation;
 pub use function::{Instance, Sandbox};
-pub use names::ColumnSpec;
 pub use plan::{Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_statement};
 pub use quorate_cql::ast::BatchKind;
 pub use read::{Filters, MessageLimit, SelectExecution, SelectPlan};
 pub use result::ResultSet;
 pub use schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
+pub use spec::ColumnSpec;
 pub use term::{BoundValue, Context, TimestampLimits};
 pub use write::{
     BatchPlan, Conditional, Found, ModifyPlan, StatementWithValues, Writes, batch, batch_reads,

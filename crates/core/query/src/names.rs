@@ -1,12 +1,7 @@
-//! Resolves the keyspace, table and type names of a statement, and describes result columns and bind markers.
+//! Resolves the keyspace, table and type names of a statement.
 //!
 //! A statement with unqualified names depends on the session's keyspace. The resolver records this, because
 //! the same text then has a different plan and id in each keyspace.
-
-mod spec;
-
-pub use spec::ColumnSpec;
-pub(crate) use spec::Markers;
 
 use crate::calls::Calls;
 use crate::digest::murmur3;

@@ -4,9 +4,10 @@
 use crate::calls::Calls;
 use crate::digest::murmur3;
 use crate::error::invalid;
-use crate::names::{ColumnSpec, Markers, Names};
+use crate::names::Names;
 use crate::read::SelectPlan;
 use crate::schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
+use crate::spec::{ColumnSpec, Markers};
 use crate::write::{BatchPlan, ModifyPlan, applied};
 use crate::{explanation, schema, write};
 use quorate_cluster::{Metadata, TableSchema};

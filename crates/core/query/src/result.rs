@@ -1,6 +1,6 @@
 //! The result set of a statement.
 
-use crate::names::ColumnSpec;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use std::sync::Arc;
 

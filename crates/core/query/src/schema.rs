@@ -19,7 +19,8 @@ pub use roles::RolePlan;
 pub(crate) use roles::compile as change_roles;
 
 use crate::ResultSet;
-use crate::names::{ColumnSpec, Names};
+use crate::names::Names;
+use crate::spec::ColumnSpec;
 use quorate_cluster::Metadata;
 use quorate_cql::ast::MetadataQuery;
 use quorate_types::RequestError;

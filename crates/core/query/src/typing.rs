@@ -15,7 +15,8 @@ pub(crate) use inference::InferredExpr;
 
 use crate::error::{invalid, unsupported};
 use crate::expr::{AggregateSpec, Expr, Slots, TimeKind, TimePart, TimesOf, Typed, operator_name};
-use crate::names::{Markers, Names, native_type};
+use crate::names::{Names, native_type};
+use crate::spec::Markers;
 use crate::steps;
 use crate::term::literal;
 use inference::{

@@ -27,8 +27,8 @@ pub(crate) use update::update;
 
 use crate::error::invalid;
 use crate::expr::{Expr, Scope};
-use crate::names::ColumnSpec;
 use crate::restrict::{StatementKind, Where};
+use crate::spec::ColumnSpec;
 use crate::term::{Bound, Context, TimestampLimits, bind_markers};
 use change::{Change, ListOrder};
 use condition::If;

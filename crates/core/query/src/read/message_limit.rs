@@ -4,7 +4,7 @@
 //! ends it before the row that would exceed it. The first row is always kept, so that paging makes
 //! progress.
 
-use crate::names::ColumnSpec;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 
 /// The size limit of the message that carries a page.

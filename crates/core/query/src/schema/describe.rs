@@ -2,7 +2,8 @@
 
 use crate::ResultSet;
 use crate::error::invalid;
-use crate::names::{ColumnSpec, Names};
+use crate::names::Names;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use quorate_cluster::{
     IndexSchema, Keyspace, Metadata, Routine, RoutineKind, TableSchema, create_index_cql,

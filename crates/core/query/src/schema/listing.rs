@@ -3,7 +3,8 @@
 use super::roles::{columns as columns_of, resource};
 use crate::ResultSet;
 use crate::error::invalid;
-use crate::names::{ColumnSpec, Names};
+use crate::names::Names;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Resource, Role};
 use quorate_cql::ast;

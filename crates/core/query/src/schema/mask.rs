@@ -4,7 +4,8 @@
 use crate::error::{invalid, refused};
 use crate::expr::{Expr, Scope};
 use crate::function::{AggregateKind, Generic, is_native};
-use crate::names::{Markers, Names};
+use crate::names::Names;
+use crate::spec::Markers;
 use crate::term::{Bound, IdSource};
 use crate::typing::{Compiler, Receiver};
 use bytes::Bytes;

@@ -7,7 +7,8 @@
 use super::routines::full_name;
 use crate::ResultSet;
 use crate::error::{invalid, unsupported};
-use crate::names::{ColumnSpec, Names};
+use crate::names::Names;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Resource, RoleChange, SaltedHash, Transformation};
 use quorate_cql::ast;

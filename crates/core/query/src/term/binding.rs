@@ -5,7 +5,7 @@
 
 use super::literal;
 use crate::error::{invalid, of_value};
-use crate::names::ColumnSpec;
+use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use quorate_cql::ast::LiteralKind;
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};

@@ -7,10 +7,11 @@ use super::json::{JsonSource, JsonText};
 use super::{Assigned, ModifyPlan, PartialPlan};
 use crate::error::invalid;
 use crate::expr::Expr;
-use crate::names::{Markers, Names};
+use crate::names::Names;
 use crate::restrict::{
     ClusteringRestriction, Partitions, Restriction, StatementKind, Where, names as listed,
 };
+use crate::spec::Markers;
 use crate::typing::{Compiler, Receiver};
 use quorate_cluster::{Column, ColumnKind, TableSchema};
 use quorate_cql::ast;

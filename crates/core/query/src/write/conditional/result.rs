@@ -2,7 +2,7 @@
 
 use super::{Conditional, applied, encode_applied, verdict};
 use crate::ResultSet;
-use crate::names::ColumnSpec;
+use crate::spec::ColumnSpec;
 use crate::term::Context;
 use crate::write::condition::Predicate;
 use quorate_cluster::{Column, Metadata};
