@@ -1,6 +1,8 @@
 //! Prepares statements: parses the text, builds the `Plan` for the kind of statement, and derives the metadata
 //! that drivers receive (`Prepared`).
 
+mod permissions;
+
 use crate::calls::Calls;
 use crate::digest::murmur3;
 use crate::error::invalid;
