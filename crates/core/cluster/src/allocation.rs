@@ -6,6 +6,9 @@
 //! search then moves its tokens to reduce the imbalance. The result is the same on every node: the search is
 //! bounded by a step count rather than a clock, seeds its generator from the cluster and datacenter names, and uses
 //! integer arithmetic.
+//!
+//! The metadata log stores a join without its tokens, and each node allocates them again when it replays the entry.
+//! The result of [`allocate_tokens`] is therefore part of the data format, and must never change.
 
 use crate::{Metadata, Node, NodePosition, NodeState};
 use quorate_types::{HostId, Token, murmur3_h1};
@@ -147,8 +150,7 @@ fn try_move(balance: &mut Balance, moved: usize, position: u64, cost: &mut i128)
     let Some(moved) = balance.move_entry(moved, position) else {
         return;
     };
-    let new_cost = balance.cost();
-    if new_cost <= *cost {
+    if let Some(new_cost) = balance.cost_within(*cost) {
         *cost = new_cost;
     } else {
         balance

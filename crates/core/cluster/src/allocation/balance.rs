@@ -26,6 +26,7 @@ pub(super) struct Balance {
 /// A node; the last one is the joining one.
 struct Member {
     rack: usize,
+    tokens: i64,
     /// The node's target ownership of primary ranges; `replicated_target` includes replicas.
     primary_target: i64,
     replicated_target: i64,
@@ -67,6 +68,7 @@ impl Balance {
                 };
                 Member {
                     rack: *rack,
+                    tokens: *weight,
                     primary_target: WHOLE * weight / total,
                     replicated_target: replicated,
                 }
@@ -130,15 +132,17 @@ impl Balance {
     /// The index of one of the joining node's entries, chosen by `random`.
     pub(super) fn random_of_joining(&self, random: u64) -> usize {
         let joining = self.joining();
-        let own: Vec<usize> = (0..self.entries.len())
-            .filter(|index| {
-                self.entries
-                    .get(*index)
-                    .is_some_and(|(_, member)| *member == joining)
-            })
-            .collect();
-        let chosen = usize::try_from(random % u64::try_from(own.len().max(1)).unwrap_or(1));
-        own.get(chosen.unwrap_or(0)).copied().unwrap_or(0)
+        let count = self.members.last().map_or(1, |member| member.tokens);
+        let mut skipped = random % count.max(1).unsigned_abs();
+        for (index, (_, owner)) in self.entries.iter().enumerate() {
+            if *owner == joining {
+                if skipped == 0 {
+                    return index;
+                }
+                skipped -= 1;
+            }
+        }
+        0
     }
 
     pub(super) fn position(&self, index: usize) -> u64 {
@@ -164,8 +168,7 @@ impl Balance {
     /// The width of the range that ends at this entry. A ring of one entry is all its own.
     fn width(&self, index: usize) -> u64 {
         let before = index.checked_sub(1).unwrap_or(self.entries.len() - 1);
-        let width = self.position(index).wrapping_sub(self.position(before));
-        if width == 0 { u64::MAX } else { width }
+        width_between(self.position(before), self.position(index))
     }
 
     /// Adds the joining node's tokens. Each takes an equal part of the node's share from the widest range of the
@@ -200,15 +203,11 @@ impl Balance {
     }
 
     fn widest_of_richest(&self) -> usize {
-        let mut owned = vec![0; self.members.len()];
-        for (index, (_, member)) in self.entries.iter().enumerate() {
-            add(&mut owned, *member, self.units(index));
-        }
         let richest = self
             .members
             .iter()
-            .zip(&owned)
-            .map(|(member, owned)| deviation(*owned - member.primary_target, member.primary_target))
+            .zip(self.primary_excess())
+            .map(|(member, excess)| deviation(excess, member.primary_target))
             .take(self.joining())
             .enumerate()
             .max_by_key(|(member, deviation)| (*deviation, usize::MAX - member))
@@ -224,37 +223,27 @@ impl Balance {
     }
 
     fn units(&self, index: usize) -> i64 {
-        i64::try_from(self.width(index) >> 32).unwrap_or(WHOLE)
+        units_of(self.width(index))
     }
 
     /// Repeatedly shifts each token in favour of the neighbour that owns less, counting both primary and replicated
     /// ranges. Takes time proportional to the size of the ring.
     pub(super) fn spread(&mut self) {
         let count = self.entries.len();
-        let mut tokens = vec![0_i64; self.members.len()];
-        for (_, owner) in &self.entries {
-            add(&mut tokens, *owner, 1);
-        }
+        let tokens: Vec<i64> = self.members.iter().map(|member| member.tokens).collect();
         let of = |list: &[i64], member: usize| list.get(member).copied().unwrap_or(0);
         for _ in 0..SPREAD_ENTRIES_MAX
             .div_euclid(count.max(1))
             .min(SPREAD_ROUNDS)
         {
-            let (mut primary, mut replicated) = self.excess();
+            let (mut primary, mut replicated) = (self.primary_excess(), self.replicated_excess());
             for index in 0..count {
                 let next = (index + 1) % count;
                 let owner = |index: usize| self.entries.get(index).map_or(0, |entry| entry.1);
                 let (one, other) = (owner(index), owner(next));
                 // Moving a token transfers the adjacent range from one replica to another.
                 let (here, there) = (self.replicas(index), self.replicas(next));
-                let losing = here
-                    .into_iter()
-                    .flatten()
-                    .find(|one| !there.contains(&Some(*one)));
-                let gaining = there
-                    .into_iter()
-                    .flatten()
-                    .find(|one| !here.contains(&Some(*one)));
+                let (losing, gaining) = (here.first_not_in(&there), there.first_not_in(&here));
                 let per_token =
                     |excess: &[i64], member| of(excess, member) / of(&tokens, member).max(1);
                 let mut units = (per_token(&primary, one) - per_token(&primary, other)) / 4;
@@ -285,87 +274,178 @@ impl Balance {
         }
     }
 
-    /// Returns each member's ownership above its target: for primary ranges, and including replicas.
-    fn excess(&self) -> (Vec<i64>, Vec<i64>) {
+    /// Returns each member's ownership of primary ranges above its target.
+    fn primary_excess(&self) -> Vec<i64> {
+        let mut excess: Vec<i64> = self.members.iter().map(|one| -one.primary_target).collect();
+        let mut start = self.entries.last().map_or(0, |entry| entry.0);
+        for &(end, owner) in &self.entries {
+            add(&mut excess, owner, units_of(width_between(start, end)));
+            start = end;
+        }
+        excess
+    }
+
+    /// Returns each member's ownership above its target, including replicas.
+    fn replicated_excess(&self) -> Vec<i64> {
         let members = self.members.iter();
-        let mut primary: Vec<i64> = members.clone().map(|one| -one.primary_target).collect();
-        let mut replicated: Vec<i64> = members.map(|one| -one.replicated_target).collect();
-        for (index, (_, owner)) in self.entries.iter().enumerate() {
+        let mut excess: Vec<i64> = members.map(|one| -one.replicated_target).collect();
+        if self.members.len() <= REFERENCE_FACTOR {
+            // Every member replicates every range.
+            let total: i64 = (0..self.entries.len()).map(|index| self.units(index)).sum();
+            for one in &mut excess {
+                *one += total;
+            }
+            return excess;
+        }
+        // The replicas of a range are among its owner and the replicas of the next range, so one backward pass
+        // finds them all.
+        let mut replicas = self.replicas(0);
+        for (index, (_, owner)) in self.entries.iter().enumerate().rev() {
+            let next = std::mem::replace(&mut replicas, Replicas::new(self.rack_count));
+            replicas.offer(*owner, self.rack(*owner));
+            for &(member, rack) in next.chosen() {
+                replicas.offer(member, rack);
+            }
             let units = self.units(index);
-            add(&mut primary, *owner, units);
-            for member in self.replicas(index).into_iter().flatten() {
-                add(&mut replicated, member, units);
+            for &(member, _) in replicas.chosen() {
+                add(&mut excess, member, units);
             }
         }
-        (primary, replicated)
+        excess
     }
 
     /// Returns whether every member's ownership is close to its target.
     pub(super) fn is_even(&self) -> bool {
-        let mut deviations = self.deviations();
-        deviations.all(|deviation| deviation.abs() <= BALANCED_DEVIATION_MAX)
+        let largest = self.with_replicas(self.primary_deviations()).largest;
+        largest <= i128::from(BALANCED_DEVIATION_MAX).pow(2)
     }
 
     /// Grows with the squares of the members' relative deviations, and most with the largest.
     pub(super) fn cost(&self) -> i128 {
-        let mut sum = 0;
-        let mut largest = 0;
-        for deviation in self.deviations() {
-            let square = i128::from(deviation) * i128::from(deviation);
-            sum += square;
-            largest = largest.max(square);
+        self.cost_of(self.with_replicas(self.primary_deviations()))
+    }
+
+    /// Returns the cost, unless it exceeds `limit`. The primary ranges alone rule out most moves of a search.
+    pub(super) fn cost_within(&self, limit: i128) -> Option<i128> {
+        let primary = self.primary_deviations();
+        if self.cost_of(primary) > limit {
+            return None;
         }
-        sum + largest * i128::try_from(self.members.len()).unwrap_or(1)
+        Some(self.cost_of(self.with_replicas(primary))).filter(|cost| *cost <= limit)
     }
 
-    /// Returns two deviations per member: for primary ranges, and including replicas.
-    fn deviations(&self) -> impl Iterator<Item = i64> {
-        let (primary, replicated) = self.excess();
-        let owned = self.members.iter().zip(primary).zip(replicated);
-        owned.flat_map(|((member, primary), replicated)| {
-            [
-                deviation(primary, member.primary_target),
-                deviation(replicated, member.replicated_target),
-            ]
-        })
+    fn cost_of(&self, squares: Squares) -> i128 {
+        squares.sum + squares.largest * i128::try_from(self.members.len()).unwrap_or(1)
     }
 
-    /// The walk of `placement`, for three replicas in one datacenter, without allocating.
-    fn replicas(&self, index: usize) -> [Option<usize>; REFERENCE_FACTOR] {
-        let mut chosen = [None; REFERENCE_FACTOR];
+    fn primary_deviations(&self) -> Squares {
+        let mut squares = Squares::default();
+        for (member, excess) in self.members.iter().zip(self.primary_excess()) {
+            squares.add(deviation(excess, member.primary_target));
+        }
+        squares
+    }
+
+    /// Adds the deviations of the ownership that includes replicas.
+    fn with_replicas(&self, mut squares: Squares) -> Squares {
+        for (member, excess) in self.members.iter().zip(self.replicated_excess()) {
+            squares.add(deviation(excess, member.replicated_target));
+        }
+        squares
+    }
+
+    /// Returns the replicas of the range that ends at this entry.
+    fn replicas(&self, index: usize) -> Replicas {
         let wanted = REFERENCE_FACTOR.min(self.members.len());
-        let mut repeats = REFERENCE_FACTOR.saturating_sub(self.rack_count);
-        let mut count = 0;
+        let mut replicas = Replicas::new(self.rack_count);
         let (before, after) = self.entries.split_at(index);
         for (_, member) in after.iter().chain(before) {
-            if count == wanted {
+            replicas.offer(*member, self.rack(*member));
+            if replicas.count == wanted {
                 break;
             }
-            if chosen.contains(&Some(*member)) {
-                continue;
-            }
-            let rack = self.rack(*member);
-            if chosen
-                .iter()
-                .flatten()
-                .any(|other| self.rack(*other) == rack)
-            {
-                if repeats == 0 {
-                    continue;
-                }
-                repeats -= 1;
-            }
-            if let Some(slot) = chosen.get_mut(count) {
-                *slot = Some(*member);
-            }
-            count += 1;
         }
-        chosen
+        replicas
     }
 
     fn rack(&self, member: usize) -> usize {
         self.members.get(member).map_or(0, |member| member.rack)
     }
+}
+
+/// The sum and the largest of the squares of some deviations.
+#[derive(Clone, Copy, Default)]
+struct Squares {
+    sum: i128,
+    largest: i128,
+}
+
+impl Squares {
+    fn add(&mut self, deviation: i64) {
+        let square = i128::from(deviation) * i128::from(deviation);
+        self.sum += square;
+        self.largest = self.largest.max(square);
+    }
+}
+
+/// Chooses the replicas of one range at the reference factor, as `NetworkTopologyStrategy` does.
+struct Replicas {
+    /// The first `count` slots hold the chosen members and their racks.
+    slots: [(usize, usize); REFERENCE_FACTOR],
+    count: usize,
+    /// How many more replicas may be in a rack that already has one.
+    repeats: usize,
+}
+
+impl Replicas {
+    const fn new(rack_count: usize) -> Self {
+        Self {
+            slots: [(0, 0); REFERENCE_FACTOR],
+            count: 0,
+            repeats: REFERENCE_FACTOR.saturating_sub(rack_count),
+        }
+    }
+
+    fn chosen(&self) -> &[(usize, usize)] {
+        self.slots.get(..self.count).unwrap_or_default()
+    }
+
+    /// Chooses the next member in ring order, if it is eligible.
+    fn offer(&mut self, member: usize, rack: usize) {
+        let mut is_repeat = false;
+        for &(other, other_rack) in self.chosen() {
+            if other == member {
+                return;
+            }
+            is_repeat |= other_rack == rack;
+        }
+        if let Some(repeats) = self.repeats.checked_sub(usize::from(is_repeat))
+            && let Some(slot) = self.slots.get_mut(self.count)
+        {
+            *slot = (member, rack);
+            self.count += 1;
+            self.repeats = repeats;
+        }
+    }
+
+    fn first_not_in(&self, other: &Self) -> Option<usize> {
+        let mut chosen = self.chosen().iter();
+        let found = chosen.find(|one| !other.chosen().contains(one));
+        found.map(|(member, _)| *member)
+    }
+}
+
+/// Returns the width of the range between two positions, which is the whole ring if they are equal.
+const fn width_between(start: u64, end: u64) -> u64 {
+    match end.wrapping_sub(start) {
+        0 => u64::MAX,
+        width => width,
+    }
+}
+
+/// Converts a width to the units of [`WHOLE`].
+const fn units_of(width: u64) -> i64 {
+    (width >> 32).cast_signed()
 }
 
 fn add(owned: &mut [i64], member: usize, units: i64) {
@@ -376,6 +456,6 @@ fn add(owned: &mut [i64], member: usize, units: i64) {
 
 /// By how many millionths of its target a member owns more (or less).
 fn deviation(excess: i64, target: i64) -> i64 {
-    let target = target.max(1);
-    i64::try_from(i128::from(excess) * i128::from(MILLION) / i128::from(target)).unwrap_or(i64::MAX)
+    // An excess is at most `WHOLE`, so the product cannot overflow.
+    excess * MILLION / target.max(1)
 }

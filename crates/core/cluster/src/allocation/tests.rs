@@ -215,3 +215,19 @@ fn initial_splits_keep_primary_ownership_within_a_tenth() {
         assert!(primary < 0.1, "{number} nodes: {primary}");
     }
 }
+
+/// Nodes allocate tokens again when they replay the metadata log, so another result would misplace stored rows.
+#[test]
+fn allocated_tokens_never_change() {
+    let mut bytes = Vec::new();
+    for racks in ["aaaaaa", "abaaba", "abcabca", "abcdaab"] {
+        let places: Vec<_> = (0..racks.len())
+            .map(|at| ("dc1", &racks[at..=at]))
+            .collect();
+        let metadata = testing::cluster(racks, &places);
+        let tokens = metadata.nodes.values().flat_map(|node| &node.tokens);
+        bytes.extend(tokens.flat_map(|token| token.to_sorted_bytes()));
+    }
+    // The hash of the tokens that release 0.3.0 allocates.
+    assert_eq!(murmur3_h1(&bytes), 2_981_261_296_246_069_707);
+}
