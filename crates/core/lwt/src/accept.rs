@@ -144,7 +144,7 @@ mod tests {
             [1, 3, 5].map(|count| plan(&voters(count))),
             [(true, true), (false, true), (false, false)]
         );
-        let electorate = voters(3).electorate.and([1, 3, 4].map(host).into());
+        let electorate = voters(3).electorate.and([1, 3, 4].map(host));
         assert_eq!(
             plan(&Voters {
                 electorate,

@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn more_replicas_are_asked_until_pending_replicas_have_a_quorum() {
-        let electorate = voters(3).electorate.and([1, 3, 4].map(host).into());
+        let electorate = voters(3).electorate.and([1, 3, 4].map(host));
         with_phase(&electorate, |mut phase, first| {
             assert_eq!(first, [host(2)]);
             phase.on_event(promise(2, 0)).unwrap();

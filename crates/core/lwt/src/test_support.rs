@@ -56,7 +56,7 @@ pub(crate) fn voters(count: u128) -> Voters {
     };
     Voters {
         replicas: (1..=count).map(replica).collect(),
-        electorate: Electorate::new((1..=count).map(host).collect()),
+        electorate: Electorate::new((1..=count).map(host)),
     }
 }
 

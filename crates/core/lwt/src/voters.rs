@@ -5,7 +5,6 @@ use quorate_cluster::{Metadata, Replica};
 use quorate_data::paxos_state::{Answer, PaxosInstance};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The replicas that vote on a partition.
@@ -31,7 +30,7 @@ impl Voters {
             let own = instance.datacenter.as_deref();
             own.is_none_or(|own| own == replica.datacenter.as_bytes())
         };
-        let side = |replicas: &[Arc<Replica>]| -> BTreeSet<HostId> {
+        let side = |replicas: &[Arc<Replica>]| -> Vec<HostId> {
             let side = replicas.iter().filter(|one| votes(one));
             side.map(|one| one.host_id).collect()
         };

@@ -12,29 +12,37 @@ use std::collections::BTreeSet;
 /// and a majority of the pending replicas must agree.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Electorate {
-    side: BTreeSet<HostId>,
-    other_side: Option<BTreeSet<HostId>>,
+    /// Both sides are sorted and have no duplicates. Each LWT builds an electorate, and a tree would cost more.
+    side: Vec<HostId>,
+    other_side: Option<Vec<HostId>>,
+}
+
+fn sorted(acceptors: impl IntoIterator<Item = HostId>) -> Vec<HostId> {
+    let mut side = Vec::from_iter(acceptors);
+    side.sort_unstable();
+    side.dedup();
+    side
 }
 
 impl Electorate {
     /// Creates an electorate that requires a majority of `acceptors`.
-    pub const fn new(acceptors: BTreeSet<HostId>) -> Self {
+    pub fn new(acceptors: impl IntoIterator<Item = HostId>) -> Self {
         Self {
-            side: acceptors,
+            side: sorted(acceptors),
             other_side: None,
         }
     }
 
     /// Additionally requires a majority of a second set of acceptors.
     #[must_use]
-    pub fn and(self, acceptors: BTreeSet<HostId>) -> Self {
+    pub fn and(self, acceptors: impl IntoIterator<Item = HostId>) -> Self {
         Self {
-            other_side: Some(acceptors),
+            other_side: Some(sorted(acceptors)),
             ..self
         }
     }
 
-    fn sides(&self) -> impl Iterator<Item = &BTreeSet<HostId>> {
+    fn sides(&self) -> impl Iterator<Item = &Vec<HostId>> {
         std::iter::once(&self.side).chain(&self.other_side)
     }
 
@@ -45,10 +53,10 @@ impl Electorate {
 
     /// Returns the size of the smallest quorum.
     pub fn needed(&self) -> usize {
-        let majority = |side: &BTreeSet<HostId>| side.len() / 2 + 1;
+        let majority = |side: &[HostId]| side.len() / 2 + 1;
         let own = majority(&self.side);
         self.other_side.as_ref().map_or(own, |other| {
-            let in_both = self.side.intersection(other).count();
+            let in_both = self.side.iter().filter(|host| other.contains(host)).count();
             let others = majority(other);
             own + others - in_both.min(own).min(others)
         })

@@ -107,11 +107,11 @@ fn execute(
     command: &ReadCommand,
     tier: Tier,
 ) -> Result<DataReply, ReadStop> {
-    let read = |is_one_row: bool| {
+    let read = |is_one_lookup: bool| {
         let family = table
             .handle(&state.db)
             .ok_or(ReadStop::Failed(EngineError::UnknownTable(table.id)))?;
-        let snapshot = (!is_one_row).then(|| state.db.snapshot());
+        let snapshot = (!is_one_lookup).then(|| state.db.snapshot());
         let pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot);
         let mut tombstones = 0;
         let reply = partition::read_counting(&pairs, command, &mut tombstones);
@@ -133,7 +133,7 @@ fn execute(
     {
         return reply;
     }
-    read(false)
+    read(matches!(&command.target, ReadTarget::Entries(_, suffixes) if suffixes.len() == 1))
 }
 
 fn wants_indexes(command: &ReadCommand) -> bool {
