@@ -265,10 +265,21 @@ fn lacks_nodes(metadata: &Metadata) -> bool {
     factor as usize > metadata.present_nodes().count()
 }
 
-/// Like [`check_converged`], but also checks that no hint is pending for a member.
+/// Like [`check_converged`], but also checks that the metadata has each member's address, and that no hint is
+/// pending for a member.
 fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
     check_converged(cluster)?;
     let members = cluster.members();
+    for node in members.iter().filter_map(|index| cluster.node(*index)) {
+        let (metadata, me) = (node.current_metadata(), node.identity());
+        let registered = metadata.nodes.get(&me.host_id).map(|node| &node.internode);
+        if registered != Some(&me.internode) {
+            return Err(format!(
+                "the node at {} is registered at {registered:?}",
+                me.internode
+            ));
+        }
+    }
     let hosts: Vec<HostId> = members.iter().map(|index| cluster.host(*index)).collect();
     for index in cluster.indices() {
         let node = cluster.node(index);

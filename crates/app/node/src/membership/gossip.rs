@@ -53,6 +53,8 @@ struct GossiperInner<W: World> {
     listener: Box<dyn GossipListener<W>>,
     /// Whether a member of the cluster has contacted this process.
     was_called: AtomicBool,
+    /// Whether the metadata had this process's addresses when that was last checked.
+    was_registered: AtomicBool,
     /// Orders concurrent publications of this node's conditions.
     publishing: Mutex<()>,
 }
@@ -80,6 +82,7 @@ impl<W: World> Gossiper<W> {
             peer_progress,
             listener,
             was_called: AtomicBool::new(false),
+            was_registered: AtomicBool::new(false),
             publishing: Mutex::new(()),
         }))
     }
@@ -155,6 +158,7 @@ impl<W: World> Gossiper<W> {
         self.engine()
             .limit_expiry(self.purge_time().unwrap_or_default());
         self.departure_tracker().track_departure();
+        self.restore_addresses();
         let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
         let seeds = self.gossip_seeds();
         let effects = {
@@ -392,6 +396,28 @@ impl<W: World> Gossiper<W> {
         }
     }
 
+    /// Registers this node's addresses again if a clone has replaced them with its own. A fenced process waits, so
+    /// that two processes do not keep overwriting each other.
+    fn restore_addresses(&self) {
+        if self.fence().is_raised() || self.has_left(self.me()) {
+            return;
+        }
+        let (metadata, me) = (self.current_metadata(), self.identity());
+        let is_registered = metadata.nodes.get(&me.host_id).is_some_and(|node| {
+            (&node.internode, &node.client, &node.native) == (&me.internode, &me.client, &me.native)
+        });
+        let was_registered = self
+            .inner()
+            .was_registered
+            .swap(is_registered, Ordering::Relaxed);
+        if was_registered && !is_registered {
+            tracing::warn!(
+                "another process has registered its addresses under this node's host id; registering this node's addresses again"
+            );
+            self.world().spawn(self.clone().announce_addresses());
+        }
+    }
+
     /// Registers this node's addresses and build in the metadata, retrying until that is committed.
     pub(crate) async fn announce_addresses(self) {
         loop {
@@ -410,7 +436,10 @@ impl<W: World> Gossiper<W> {
                 build: identity.build.clone(),
             });
             match self.metadata_service().commit(update).await {
-                Ok(_) => return,
+                Ok(_) => {
+                    self.inner().was_registered.store(true, Ordering::Relaxed);
+                    return;
+                }
                 Err(error @ CommitError::Refused(_)) if is_same(&self.current_metadata()) => {
                     tracing::error!(%error, "failed to register this node's addresses in the cluster metadata; peers and clients may use the old ones");
                     return;
