@@ -2,9 +2,11 @@
 
 mod batches;
 mod clean_stop;
+mod clock;
 mod corruption;
 mod failing_log;
 mod fencing;
 mod kill;
+mod preload;
 mod stalled_disk;
 mod truncate;

@@ -1,73 +1,46 @@
 //! Requests avoid a replica whose fsync does not return, and the metadata log tolerates a slow one.
 
+use crate::preload::preloading_program;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::{Setup, binary, copy_directory, until, with_cluster};
+use quorate_tests::{Setup, copy_directory, until, with_cluster};
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_mins(1);
 
-/// A preloaded library that blocks fdatasync while the file `STALL` exists.
+/// A preloaded library that blocks fdatasync while the file `TRIGGER` exists.
 const STALLING_SYNC: &str = r"
 #include <sys/syscall.h>
 #include <unistd.h>
 int fdatasync(int fd) {
-    while (access(STALL, F_OK) == 0) usleep(20000);
+    while (access(TRIGGER, F_OK) == 0) usleep(20000);
     return syscall(SYS_fdatasync, fd);
 }
 ";
 
-/// A preloaded library that delays each sync by 300 ms while the file `STALL` exists.
+/// A preloaded library that delays each sync by 300 ms while the file `TRIGGER` exists.
 const SLOW_SYNC: &str = r"
 #include <sys/syscall.h>
 #include <unistd.h>
 static int slowly(long call, int fd) {
-    if (access(STALL, F_OK) == 0) usleep(300000);
+    if (access(TRIGGER, F_OK) == 0) usleep(300000);
     return syscall(call, fd);
 }
 int fsync(int fd) { return slowly(SYS_fsync, fd); }
 int fdatasync(int fd) { return slowly(SYS_fdatasync, fd); }
 ";
 
-/// Returns a program that runs a node with the preloaded library `code`.
-fn stalling_program(directory: &Path, stall: &Path, code: &str) -> anyhow::Result<PathBuf> {
-    let [source, library, program] =
-        ["stall.c", "stall.so", "quorate"].map(|name| directory.join(name));
-    fs::write(&source, code)?;
-    let compiled = Command::new("cc")
-        .args([
-            "-shared",
-            "-fPIC",
-            &format!("-DSTALL=\"{}\"", stall.display()),
-            "-o",
-        ])
-        .args([&library, &source])
-        .status()?;
-    ensure!(compiled.success());
-    let script = format!(
-        "#!/bin/sh\nLD_PRELOAD='{}' exec '{}' \"$@\"\n",
-        library.display(),
-        binary()?.display()
-    );
-    fs::write(&program, script)?;
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o700))?;
-    Ok(program)
-}
-
 #[test]
 fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let stall = directory.path().join("stall");
-    let program = stalling_program(directory.path(), &stall, STALLING_SYNC)?;
+    let program = preloading_program(directory.path(), &stall, STALLING_SYNC)?;
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         for statement in [
             "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-            "CREATE TABLE shop.t (k int PRIMARY KEY, v int)",
+            "CREATE TABLE shop.t (k int PRIMARY KEY, v int) WITH speculative_retry = 'ALWAYS'",
             "CREATE TABLE shop.n (k int PRIMARY KEY, c counter)",
         ] {
             client.execute(statement, ()).await?;
@@ -109,6 +82,16 @@ fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result
                     .await?;
             }
         }
+        // Each read also asks the stalled replica, which lacks the row. Read repair must not wait for it.
+        for key in (1..=20).cycle().take(200) {
+            let select = format!("SELECT v FROM shop.t WHERE k = {key}");
+            assert_eq!(
+                node.read_all_pages(&select, Consistency::Quorum, 10)
+                    .await?
+                    .len(),
+                1
+            );
+        }
         let (status, reason) = cluster.page(3, "/ready").await?;
         ensure!(status == 503, "{reason}");
 
@@ -127,7 +110,7 @@ fn a_fenced_node_recovers_although_a_promise_takes_over_a_second() -> anyhow::Re
     let directory = tempfile::tempdir()?;
     let stall = directory.path().join("stall");
     let code = SLOW_SYNC.replace("300000", "600000");
-    let program = stalling_program(directory.path(), &stall, &code)?;
+    let program = preloading_program(directory.path(), &stall, &code)?;
     with_cluster(Setup::nodes(3).set("num_tokens=1"), async |cluster| {
         let data = cluster.data_directory(3)?;
         let copy = data.with_extension("copy");
@@ -164,7 +147,7 @@ mod real_time {
     fn a_schema_change_succeeds_although_a_paxos_round_takes_over_a_second() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let stall = directory.path().join("stall");
-        let program = stalling_program(directory.path(), &stall, SLOW_SYNC)?;
+        let program = preloading_program(directory.path(), &stall, SLOW_SYNC)?;
         with_cluster(
             Setup::nodes(1).set("metadata_timeout_ms=20000"),
             async |cluster| {

@@ -55,7 +55,7 @@ impl Condition {
 pub(crate) struct Conditions {
     /// The commit batch count while writes were waiting, and when it was first seen.
     waiting_since: Mutex<Option<(u64, Monotonic)>>,
-    /// The nodes whose disk is stalled, and the peers whose disk is full.
+    /// The nodes whose disk is stalled or whose clock is ahead, and the peers whose disk is full.
     impaired: ArcSwap<Vec<HostId>>,
 }
 
@@ -86,8 +86,8 @@ impl<W: World> NodeContext<W> {
         self.has_condition(host, Condition::Fenced)
     }
 
-    /// Returns whether a node's disk is full or stalled. Such a node is the last choice for reads, for leading
-    /// LWTs and increments, and is no choice for the batch log.
+    /// Returns whether a node's disk is full or stalled, or its clock is ahead. Such a node is the last choice for
+    /// reads and for leading LWTs and increments, and is no choice for the batch log.
     pub(crate) fn is_impaired(&self, host: HostId) -> bool {
         host == self.me() && self.engine().disk_admission() < DiskAdmission::Everything
             || self.inner().conditions.impaired.load().contains(&host)
@@ -110,13 +110,13 @@ impl<W: World> NodeContext<W> {
     pub(crate) fn refresh_impaired(&self) {
         let metadata = self.current_metadata();
         let gossip = self.gossip();
-        let stalled = metadata.nodes.keys().copied().filter(|host| {
-            gossip
-                .endpoint(*host)
-                .is_some_and(|state| Condition::DiskStalled.is_in(state))
+        let unhealthy = metadata.nodes.keys().copied().filter(|host| {
+            gossip.endpoint(*host).is_some_and(|state| {
+                Condition::DiskStalled.is_in(state) || Condition::ClockAhead.is_in(state)
+            })
         });
         let mut impaired = Vec::clone(&self.inner().full_peers.load());
-        impaired.extend(stalled);
+        impaired.extend(unhealthy);
         self.inner().conditions.impaired.store(Arc::new(impaired));
     }
 }

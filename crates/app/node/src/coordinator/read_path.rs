@@ -6,12 +6,12 @@
 
 mod nearest;
 
-use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
+use crate::{Condition, World};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, OptionFuture, try_join_all};
 use futures_util::stream::FuturesOrdered;
@@ -357,7 +357,7 @@ impl<W: World> Reader<W> {
             |replica| {
                 // Prefer this node, then its rack, then its datacenter. Latency breaks ties.
                 let distance = if self.is_impaired(replica.host_id) {
-                    // An impaired replica (its disk is full or stalled) may lack recent writes.
+                    // A replica whose disk is full or stalled may lack recent writes.
                     4
                 } else if replica.host_id == identity.host_id {
                     0
@@ -604,6 +604,10 @@ impl<W: World> InFlightRead<W> {
         for (host, mutations) in repairs {
             let running = Arc::clone(self);
             self.reader.world().spawn(async move {
+                if running.reader.has_condition(host, Condition::DiskStalled) {
+                    // The repair would wait until the timeout, whereas the other replicas may be able to answer.
+                    return running.on_input(Input::Failed(host, FailureReason::Timeout));
+                }
                 let repaired = running.repair(host, mutations).await;
                 running.on_input(match repaired {
                     Ok(()) => Input::Repaired(host),

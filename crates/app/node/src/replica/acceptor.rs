@@ -295,7 +295,7 @@ impl Acceptor {
         // The ballot is far in the future, so store the promise in the partition's Paxos state, where it affects no
         // other partition. The request ids are not far in the future, and the promise bound must cover them so that a
         // restarted node knows that it may have forgotten their outcomes.
-        let now = unix_micros(replica);
+        let now = cluster_micros(replica);
         let newest_id = newest_id.clamp(now, now.saturating_add(ID_AHEAD_MAX_MICROS));
         let covered = self.promise_bound.cover(replica, newest_id).await;
         covered.map_err(failed)?;
@@ -383,6 +383,12 @@ impl PromiseTable {
 /// Returns the wall clock time in microseconds since 1970.
 pub(crate) fn unix_micros<W: World>(context: &NodeContext<W>) -> u64 {
     u64::try_from(context.world().unix_micros()).unwrap_or(0)
+}
+
+/// Like [`unix_micros`], but returns the cluster's time if this node's clock is far ahead. A promise bound that
+/// followed a wrong clock would give future timestamps to the LWTs of all partitions after a restart.
+pub(crate) fn cluster_micros<W: World>(context: &NodeContext<W>) -> u64 {
+    u64::try_from(context.expiry_micros()).unwrap_or(0)
 }
 
 /// Checks that this node is not fenced and that the round's plan is valid under the current layout.

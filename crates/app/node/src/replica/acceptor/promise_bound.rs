@@ -1,7 +1,7 @@
 //! Persists an upper bound on promised ballots. Promises are kept in memory, so after a restart the node treats every
 //! ballot up to this bound as promised.
 
-use super::unix_micros;
+use super::cluster_micros;
 use crate::World;
 use crate::context::world::BlobError;
 use crate::replica::LocalReplica;
@@ -65,7 +65,7 @@ impl PromiseBound {
 
     pub(super) fn can_cover<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> bool {
         micros <= self.durable()
-            || micros <= unix_micros(replica).saturating_add(Self::AHEAD_MICROS_MAX)
+            || micros <= cluster_micros(replica).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
     /// Completes when the durable bound is at least `micros`. Usually it already is.
@@ -103,7 +103,7 @@ impl PromiseBound {
             return Ok(());
         }
         let next = micros
-            .max(unix_micros(replica))
+            .max(cluster_micros(replica))
             .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
         replica.world().persist_blob(BLOB, bytes).await?;

@@ -175,7 +175,7 @@ impl<W: World> LwtCall<'_, W> {
         None
     }
 
-    /// Returns the first live replica that was not tried yet, preferring those whose disk is neither full nor stalled,
+    /// Returns the first live replica that was not tried yet, preferring those whose disk and clock are healthy,
     /// and then those in this node's datacenter.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;

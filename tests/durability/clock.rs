@@ -1,0 +1,91 @@
+//! A node whose clock is far ahead does not put its timestamps on the requests of other coordinators.
+
+use crate::preload::preloading_program;
+use anyhow::ensure;
+use quorate_client::proto::Consistency;
+use quorate_tests::{Cluster, Setup, until, with_cluster};
+use std::fs;
+use std::ops::Range;
+use std::time::Duration;
+
+/// A preloaded library that adds two hours to the wall clock while the file `TRIGGER` exists.
+const CLOCK_AHEAD: &str = r"
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = syscall(SYS_clock_gettime, clock, time);
+    if (clock == CLOCK_REALTIME && access(TRIGGER, F_OK) == 0) time->tv_sec += 7200;
+    return result;
+}
+";
+
+/// Writes rows by LWT and by increment through node 1, and checks that their timestamps are not an hour ahead.
+async fn expect_current_timestamps(cluster: &Cluster, keys: Range<u32>) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    let in_an_hour = (std::time::UNIX_EPOCH.elapsed()? + Duration::from_hours(1)).as_micros();
+    for key in keys {
+        for statement in [
+            format!("INSERT INTO shop.t (k) VALUES ({key}) IF NOT EXISTS"),
+            format!("UPDATE shop.n SET c = c + 1 WHERE k = {key}"),
+            format!("DELETE FROM shop.t USING TIMESTAMP {in_an_hour} WHERE k = {key}"),
+            format!("DELETE FROM shop.n WHERE k = {key}"),
+        ] {
+            node.execute(&statement, Vec::new(), Consistency::Quorum)
+                .await?;
+        }
+    }
+    for select in ["SELECT k FROM shop.t", "SELECT k FROM shop.n"] {
+        let left = node
+            .read_all_pages(select, Consistency::Quorum, 100)
+            .await?
+            .len();
+        ensure!(left == 0, "{select}: {left} rows survived their deletion");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_clock_that_is_ahead_gives_no_future_timestamps_to_lwts_and_counters() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let ahead = directory.path().join("ahead");
+    let program = preloading_program(directory.path(), &ahead, CLOCK_AHEAD)?;
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let client = cluster.client().await?;
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+            "CREATE TABLE shop.t (k int PRIMARY KEY)",
+            "CREATE TABLE shop.n (k int PRIMARY KEY, c counter)",
+        ] {
+            client.execute(statement, ()).await?;
+        }
+        cluster.stop(3).await?;
+        cluster.install(3, Some(program))?;
+        cluster.start(3)?;
+        cluster.settle().await?;
+
+        fs::write(&ahead, "")?;
+        until("node 3 is reported", Duration::from_mins(1), async || {
+            let nodes = cluster.direct(1)?.status().await?.nodes;
+            ensure!(nodes.iter().any(|node| node.conditions == ["clock_ahead"]));
+            Ok(())
+        })
+        .await?;
+        ensure!(
+            cluster
+                .metric(3, "quorate_condition{condition=\"clock_ahead\"}")
+                .await?
+                > 0.0
+        );
+        // Every quorum now includes node 3, which therefore stores a bound on its promises.
+        cluster.stop(2).await?;
+        cluster.settle().await?;
+        expect_current_timestamps(cluster, 0..20).await?;
+
+        cluster.kill(3)?;
+        fs::remove_file(&ahead)?;
+        cluster.start(3)?;
+        cluster.settle().await?;
+        expect_current_timestamps(cluster, 20..40).await
+    })
+}
