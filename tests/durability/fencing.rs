@@ -322,3 +322,47 @@ fn a_lost_node_can_be_replaced_while_another_has_a_corrupt_file() -> anyhow::Res
         Ok(())
     })
 }
+
+#[test]
+fn a_batch_log_with_a_corrupt_file_is_rebuilt() -> anyhow::Result<()> {
+    /// The start of the batch log's table id, which its SST files contain in the name of their column family.
+    const BATCH_LOG: &[u8] = b"919a4bc5";
+    let batch = |key| {
+        let insert = "INSERT INTO shop.locks (k) VALUES";
+        format!("BEGIN BATCH {insert} ({key}); {insert} (-{key}); APPLY BATCH")
+    };
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        let node = cluster.direct(1)?;
+        for key in 1..ROWS {
+            node.execute(&batch(key), Vec::new(), Consistency::All)
+                .await?;
+        }
+        cluster.stop(3).await?;
+        let mut files = quorate_tests::paths_below(&cluster.data_directory(3)?.join("rocksdb"));
+        files.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));
+        for path in files {
+            let mut bytes = fs::read(&path)?;
+            if bytes
+                .windows(BATCH_LOG.len())
+                .any(|window| window == BATCH_LOG)
+            {
+                *bytes.get_mut(200).context("the file is too short")? ^= 0x10;
+                fs::write(&path, bytes)?;
+            }
+        }
+        cluster.start(3)?;
+
+        until_logged(cluster, 3, "emptied the batch log").await?;
+        until("node 3 is ready", WITHIN, async || {
+            ensure!(cluster.page(3, "/ready").await?.0 == 200);
+            Ok(())
+        })
+        .await?;
+        cluster.settle().await?;
+        node.execute(&batch(ROWS), Vec::new(), Consistency::All)
+            .await?;
+        assert_eq!(count(cluster, 3, Consistency::All).await?, 2 * ROWS);
+        Ok(())
+    })
+}

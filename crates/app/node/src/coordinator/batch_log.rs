@@ -12,6 +12,8 @@
 //! * **BL3** A mutation is sent with the plan under which its batch was logged, so a `TRUNCATE` invalidates the logged
 //!   and the sent copy alike.
 
+mod rebuild;
+
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::AttemptError;
@@ -267,7 +269,12 @@ impl<W: World> BatchReplayer<W> {
             if self.requests().is_stopping() {
                 return;
             }
-            if let Err(error) = self.replay_once().await {
+            let replayed = if self.engine().corrupt_tables().contains(&batches_table_id()) {
+                self.rebuild().await
+            } else {
+                self.replay_once().await
+            };
+            if let Err(error) = replayed {
                 tracing::warn!(
                     error = error.to_string(),
                     "failed to replay the batch log; will retry"
@@ -381,8 +388,13 @@ fn batch_record<'a>(
         }],
         ..Row::default()
     };
+    record_of(key, &row)
+}
+
+/// Returns the mutation that stores a row in the batch log.
+fn record_of(key: &Bytes, row: &Row) -> Mutation {
     let mut record = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
-    record.insert(row_suffix(&[0x38]), &row);
+    record.insert(row_suffix(&[0x38]), row);
     record
 }
 

@@ -346,3 +346,18 @@ fn batch_replanned_after_a_truncation_is_applied_completely() {
         assert_eq!(rows.sum::<usize>(), 20, "BL3");
     });
 }
+
+#[test]
+fn rebuild_keeps_readable_batches() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        // More than one page.
+        for key in 0..200 {
+            abandon(cluster, key).await;
+        }
+        node.batch_replayer().rebuild().await.unwrap();
+        cluster.sleep(MINUTE).await;
+        node.batch_replayer().replay_once().await.unwrap();
+        assert_eq!(node.engine().count(table.id), 200);
+    });
+}
