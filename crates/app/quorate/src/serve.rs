@@ -640,6 +640,9 @@ fn open_engine(
         let advice = if error.to_string().contains("Corruption") {
             format!(" because its files are corrupt; move the data directory away and start with --replace {host_id} \
              to stream the data from the other replicas")
+        } else if error.to_string().contains("the commit log is corrupt") {
+            " (to skip the corrupt part and fetch its writes from other replicas, start once with \
+             --set commit_log_damage=skip)".to_owned()
         } else {
             String::new()
         };

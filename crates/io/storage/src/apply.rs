@@ -466,7 +466,7 @@ impl Sink for ApplySink {
 impl Drop for ApplySink {
     fn drop(&mut self) {
         if thread::panicking() {
-            let reason = "a turn of the commit log panicked".to_owned();
+            let reason = "a group commit panicked".to_owned();
             self.state.health.poison(&EngineError::Poisoned(reason));
         }
     }

@@ -61,6 +61,8 @@ pub(crate) fn discard(context: &mut WriterContext<'_>, table: &Table) -> Result<
             .and_then(|()| fs::hard_link(live.join(&name), quarantine.join(&name)));
         if let Err(error) = kept {
             tracing::warn!(file = name, %error, "failed to quarantine the corrupt file; deleting it");
+        } else {
+            tracing::warn!(path = %quarantine.join(&name).display(), "quarantined a corrupt file; delete it when it is no longer needed");
         }
     }
     let last = state.truncations.of(table.id);

@@ -267,7 +267,7 @@ fn advance_log_past_known_positions(state: &State, log: &mut CommitLog) -> Resul
     };
     tracing::warn!(log = %log.end(), files = %known, "the commit log ends before the position recorded in the SSTables: all or part of it was \
          lost, together with any writes that had not been flushed");
-    record_lost_writes(&state.config, "the end of the commit log was missing")?;
+    record_lost_writes(&state.config, "all or part of the commit log was missing")?;
     log.advance_past(known).map_err(|error| refused(&error))
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn is_reachable<W: World>(context: &NodeContext<W>, host: HostId) -> 
 /// The nodes that recovery is waiting for.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "waiting for {}; if a node is lost for good, restart this one with --accept-data-loss HOST_ID",
+    "waiting for {}; if a node is permanently lost, restart this one with --accept-data-loss and the lost node's host ID",
     .names.join(" and ")
 )]
 pub(crate) struct MissingSources {

@@ -28,11 +28,16 @@ pub enum NotReady {
     #[error("{0}")]
     Waiting(Arc<String>),
     /// The node may have lost data.
-    #[error("the node is fenced and is repairing itself: {cause}")]
+    #[error("the node is fenced until it has repaired itself: {cause}")]
     Fenced {
         /// The description of the fence's cause.
         cause: String,
     },
+    /// A clone has taken this node's place.
+    #[error(
+        "the node is fenced because another process is running with its host id; stop one of them"
+    )]
+    Superseded,
     /// The node has stopped serving clients.
     #[error("the node no longer accepts requests")]
     NotServing,
@@ -123,6 +128,9 @@ impl<W: World> ReadinessProbe<W> {
             return Err(NotReady::Waiting(reason));
         }
         if let Some((cause, _)) = fence {
+            if self.gossip().is_superseded() {
+                return Err(NotReady::Superseded);
+            }
             return Err(NotReady::Fenced {
                 cause: cause.description().to_owned(),
             });

@@ -572,8 +572,8 @@ impl<W: World> Startup<W> {
             self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
             let me = &self.identity().internode;
             let what = format!(
-                "cannot join: no node of the cluster has connected to this node at {me}; check \
-                 advertise_address, the firewall rules for that port and, with TLS, this node's \
+                "waiting to join: no node of the cluster has connected to this node at {me}; if this persists, \
+                 check advertise_address, the firewall rules for that port and, with TLS, this node's \
                  certificate"
             );
             self.log_wait(&mut last_logged, what);
@@ -629,7 +629,7 @@ impl<W: World> Startup<W> {
                     if self.is_peer_up(dead) || self.now().since(heartbeats.begun) < SILENCE =>
                 {
                     let what =
-                        format!("waiting up to 30 seconds to confirm that node {dead} is down");
+                        format!("waiting about 30 seconds to confirm that node {dead} is down");
                     self.log_wait(&mut last_logged, what);
                     self.world().sleep(RANGES_PAUSE).await;
                     continue;

@@ -132,7 +132,7 @@ impl<W: World> Recovery<W> {
             if service.has_left(*host) {
                 tracing::warn!(%host, "--accept-data-loss names a node that is not in the cluster");
             } else {
-                tracing::warn!(%host, "--accept-data-loss: recovery will not wait for this node");
+                tracing::warn!(%host, "--accept-data-loss: recovery will not wait for the lost node");
             }
         }
         while service.gossip().is_superseded() {
@@ -347,7 +347,7 @@ impl<W: World> Recovery<W> {
         own.map(|(range, _)| range).collect()
     }
 
-    /// **RC3**. A node's own system tables have no other replica.
+    /// **RC3**. The batch log has no other replica; `BatchReplayer` rebuilds it.
     fn can_rebuild(&self, table: TableId) -> bool {
         let metadata = self.service.current_metadata();
         metadata.table_by_id(table).is_some_and(|table| {
