@@ -74,6 +74,12 @@ pub enum InjectedBug {
     SkipTruncatePreparation,
     /// A node does not notice that its peers follow a clone of it.
     IgnoreClone,
+    /// A node does not report that its disk is full.
+    HideFullDisk,
+    /// Hints for view entries expire like those for rows.
+    ExpireViewHints,
+    /// A metadata replica is replaced only if it is down, never to cover more datacenters.
+    KeepMetadataReplicas,
 }
 
 impl InjectedBug {

@@ -21,6 +21,8 @@ pub struct DiskProfile {
     pub slowness: f64,
     /// Whether the disk is full and rejects writes and hints.
     pub is_full: bool,
+    /// Whether only the reserve is free: the engine reports that it is full, but blobs can still be written.
+    pub is_at_reserve: bool,
     /// Whether syncs never complete.
     pub is_stalled: bool,
 }
@@ -34,6 +36,7 @@ impl DiskProfile {
         hiccup_micros_max: 0,
         slowness: 1.0,
         is_full: false,
+        is_at_reserve: false,
         is_stalled: false,
     };
 

@@ -21,8 +21,8 @@ use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, ReadError};
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
 use quorate_engine::{
-    Engine, EngineError, Hint, HintPosition, HintSummary, PurgePolicy, SweepReport, TableStats,
-    WriteMark,
+    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, PurgePolicy, SweepReport,
+    TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
 use quorate_types::{HostId, TableId, Token, TokenRange};
@@ -174,7 +174,9 @@ impl SimEngine {
         kind: QueueKind,
         effect: Effect,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
-        let is_full = lock(&self.0.profile).is_full;
+        let profile = *lock(&self.0.profile);
+        let is_full =
+            profile.is_full || profile.is_at_reserve && !matches!(effect, Effect::Blob(..));
         let answer = if lock(&self.0.state).closed {
             Err(EngineError::Closed)
         } else if is_full && effect.needs_disk_space() {
@@ -303,6 +305,15 @@ impl Engine for SimEngine {
     fn batches_if_waiting(&self) -> Option<u64> {
         let syncs = lock(&self.0.state).queues.log_syncs_if_busy();
         syncs.filter(|_| self.0.injected != Some(InjectedBug::HideStalledDisk))
+    }
+
+    fn disk_admission(&self) -> DiskAdmission {
+        if lock(&self.0.profile).is_at_reserve && self.0.injected != Some(InjectedBug::HideFullDisk)
+        {
+            DiskAdmission::Nothing
+        } else {
+            DiskAdmission::Everything
+        }
     }
 
     fn corrupt_tables(&self) -> Vec<TableId> {

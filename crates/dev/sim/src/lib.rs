@@ -51,6 +51,8 @@ const TIME_MAX: Duration = Duration::from_hours(1);
 pub struct Report {
     /// The seed.
     pub seed: u64,
+    /// The bug that was injected, if any.
+    pub injected: Option<InjectedBug>,
     /// The rolling hash of all events.
     pub trace_hash: u64,
     /// The number of events in the trace.
@@ -71,10 +73,12 @@ pub struct Report {
     pub violations: Vec<Violation>,
 }
 
-impl Report {
-    /// Returns the command that reruns this seed.
-    pub fn replay(&self) -> String {
-        format!("cargo run -p quorate-sim -- --seed {}", self.seed)
+/// Returns the command that repeats a run.
+pub fn replay_command(seed: u64, injected: Option<InjectedBug>) -> String {
+    let command = format!("cargo run -p quorate-sim -- --seed {seed}");
+    match injected.and_then(|bug| clap::ValueEnum::to_possible_value(&bug)) {
+        Some(bug) => format!("{command} --plant {}", bug.get_name()),
+        None => command,
     }
 }
 
@@ -98,7 +102,7 @@ impl fmt::Display for Report {
             write!(f, "\n  {violation}")?;
         }
         if !self.violations.is_empty() {
-            write!(f, "\n  {}", self.replay())?;
+            write!(f, "\n  {}", replay_command(self.seed, self.injected))?;
         }
         Ok(())
     }
@@ -174,6 +178,7 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
         |write: &&history::Write| matches!(write.outcome, history::WriteOutcome::Acknowledged(_));
     Report {
         seed,
+        injected,
         trace_hash,
         events,
         time,

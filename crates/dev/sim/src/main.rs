@@ -2,29 +2,29 @@
 
 use clap::Parser;
 use quorate_sim::bugs::InjectedBug;
-use quorate_sim::run_seed;
 use quorate_sim::trace::TraceSink;
+use quorate_sim::{replay_command, run_seed};
 use std::io::Write;
 use std::process::ExitCode;
 use std::str::FromStr;
 use std::{io, panic};
 
-/// Runs clusters in a seeded world and checks what they promise.
+/// Runs deterministic cluster simulations and checks their guarantees.
 #[derive(Parser)]
 struct Args {
     /// The seed to run.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Seeds to run: `0..200`, the last one left out.
+    /// A range of seeds, such as `0..200`. The end is exclusive.
     #[arg(long)]
     seeds: Option<Seeds>,
-    /// Writes down everything that happens.
+    /// Prints every event.
     #[arg(long)]
     trace: bool,
     /// Shows what the nodes log, on standard error.
     #[arg(long)]
     log: bool,
-    /// A bug to plant.
+    /// A bug to inject.
     #[arg(long)]
     plant: Option<InjectedBug>,
 }
@@ -70,7 +70,7 @@ fn main() -> io::Result<ExitCode> {
         } else {
             failed += 1;
             writeln!(out, "seed {seed}: a task panicked")?;
-            writeln!(out, "  cargo run -p quorate-sim -- --seed {seed}")?;
+            writeln!(out, "  {}", replay_command(seed, injected))?;
         }
     }
     if failed > 0 {

@@ -387,6 +387,7 @@ fn disk_profile(rng: &mut Rng) -> DiskProfile {
         hiccup_micros_max: rng.log_uniform(10_000.0, 1_500_000.0) as u64,
         slowness: 1.0,
         is_full: false,
+        is_at_reserve: false,
         is_stalled: false,
     }
 }

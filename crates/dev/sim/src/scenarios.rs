@@ -72,6 +72,12 @@ pub enum Scenario {
     DatacenterMissesTruncate,
     /// The coordinator of a TRUNCATE dies between the two phases.
     TruncateIsAbandoned,
+    /// A node joins while a replica that lacks rows has a full disk.
+    JoinBesideFullDisk,
+    /// A replica of a view is down for longer than the view's gc_grace.
+    ViewReplicaIsAway,
+    /// A datacenter returns after its metadata replica has been replaced.
+    DatacenterReturns,
 }
 
 impl Scenario {
@@ -93,17 +99,23 @@ impl Scenario {
             InjectedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
             InjectedBug::HideStalledDisk => Self::DiskStalls,
             InjectedBug::SkipTruncatePreparation => Self::DatacenterMissesTruncate,
+            InjectedBug::HideFullDisk => Self::JoinBesideFullDisk,
+            InjectedBug::ExpireViewHints => Self::ViewReplicaIsAway,
+            InjectedBug::KeepMetadataReplicas => Self::DatacenterReturns,
             _ => return None,
         })
     }
 
     /// Returns a plan with no other faults, and no background repair that would hide the scenario's effect.
     pub(crate) fn plan(self, seed: u64) -> Plan {
-        let has_hints = self == Self::HintOutlastsDeletion;
+        let has_hints = matches!(self, Self::HintOutlastsDeletion | Self::ViewReplicaIsAway);
         Plan {
             nodes: NODES + 1,
             late: Some(1),
-            datacenters: if self == Self::DatacenterMissesTruncate {
+            datacenters: if matches!(
+                self,
+                Self::DatacenterMissesTruncate | Self::DatacenterReturns
+            ) {
                 3
             } else {
                 1
@@ -140,6 +152,9 @@ impl Scenario {
             Self::ClockJumpsAhead => runner.clock_jumps_ahead().await,
             Self::LeaderMissesDeletion => runner.leader_misses_deletion().await,
             Self::TruncateIsAbandoned => runner.truncate_is_abandoned().await,
+            Self::JoinBesideFullDisk => runner.join_beside_full_disk().await,
+            Self::ViewReplicaIsAway => runner.view_replica_is_away().await,
+            Self::DatacenterReturns => runner.datacenter_returns().await,
             Self::DiskStalls => runner.disk_stalls().await,
             Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
         }

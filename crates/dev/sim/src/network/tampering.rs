@@ -3,11 +3,14 @@
 use crate::bugs::InjectedBug;
 use crate::world::SimWorld;
 use bytes::Bytes;
+use quorate_cluster::{NodeChange, Transformation};
 use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
 use quorate_gossip::Message;
 use quorate_internode::{PeerRequest, RangeCommand};
 use quorate_node::{Node, World};
+use quorate_paxos::Request;
 use quorate_repair::WatermarkReport;
+use quorate_request::Frontend;
 use quorate_types::NowInSeconds;
 use std::time::Duration;
 
@@ -72,21 +75,22 @@ pub(super) fn tamper(
         (InjectedBug::TakeLateHints, PeerRequest::Hint { created_millis, .. }) => {
             *created_millis = now_millis;
         }
+        (
+            InjectedBug::ExpireViewHints,
+            PeerRequest::Hint {
+                mutation,
+                created_millis,
+                ..
+            },
+        ) if *created_millis / 1_000 < u64::from(now_secs - grace_secs) => {
+            drop_view_entries(mutation, asked);
+        }
+        (
+            InjectedBug::KeepMetadataReplicas,
+            PeerRequest::Metadata(Request::Propose { value, .. }),
+        ) if replaces_live_replica(value, asked) => value.clear(),
         (InjectedBug::CleanPointersNow, PeerRequest::Mutate(bytes)) => {
-            let metadata = asked.current_metadata();
-            if let Ok(mut mutation) = Mutation::decode(bytes.clone())
-                && metadata.views().any(|(view, _)| view.id == mutation.table)
-                && mutation.only_deletes()
-            {
-                for entry in &mut mutation.entries {
-                    let mut row = Row::decode(&entry.fragment).unwrap_or_default();
-                    for cell in &mut row.cells {
-                        cell.timestamp = asked.world().unix_micros();
-                    }
-                    entry.fragment = row.encode();
-                }
-                *bytes = mutation.encode();
-            }
+            delete_view_entries_now(bytes, asked);
         }
         (_, PeerRequest::Range { command, .. }) => match (bug, command) {
             (InjectedBug::ProveWithoutAll, command @ RangeCommand::Look) => {
@@ -106,4 +110,41 @@ pub(super) fn tamper(
         },
         _ => {}
     }
+}
+
+/// Decodes a mutation if it belongs to a view.
+fn view_mutation(bytes: &Bytes, asked: &Node<SimWorld>) -> Option<Mutation> {
+    let mutation = Mutation::decode(bytes.clone()).ok()?;
+    let metadata = asked.current_metadata();
+    let is_of_view = metadata.views().any(|(view, _)| view.id == mutation.table);
+    is_of_view.then_some(mutation)
+}
+
+fn drop_view_entries(bytes: &mut Bytes, asked: &Node<SimWorld>) {
+    if let Some(mut mutation) = view_mutation(bytes, asked) {
+        mutation.entries.clear();
+        *bytes = mutation.encode();
+    }
+}
+
+fn delete_view_entries_now(bytes: &mut Bytes, asked: &Node<SimWorld>) {
+    if let Some(mut mutation) = view_mutation(bytes, asked).filter(Mutation::only_deletes) {
+        for entry in &mut mutation.entries {
+            let mut row = Row::decode(&entry.fragment).unwrap_or_default();
+            for cell in &mut row.cells {
+                cell.timestamp = asked.world().unix_micros();
+            }
+            entry.fragment = row.encode();
+        }
+        *bytes = mutation.encode();
+    }
+}
+
+/// Returns whether an entry of the metadata log replaces a metadata replica that is up.
+fn replaces_live_replica(entry: &[u8], asked: &Node<SimWorld>) -> bool {
+    // The transformation follows the cluster id and the entry id.
+    matches!(
+        entry.get(32..).map(Transformation::decode),
+        Some(Ok(Transformation::Nodes(NodeChange::Relieve { absent, .. }))) if asked.is_up(absent)
+    )
 }

@@ -4,9 +4,12 @@ use super::{
     CLIENT_TIMEOUT, DELETE, GRACE, INSERT, LAGGING_NODE, MOMENT, NODES, REQUEST_TIMEOUT, ROWS,
     SELECT, ScenarioRunner,
 };
+use crate::cluster::Cluster;
+use crate::cluster::convergence::until;
 use crate::disk_profile::DiskProfile;
 use futures_util::future::{join, join_all};
 use quorate_types::ConsistencyLevel::{All, LocalQuorum, One, Quorum};
+use std::time::Duration;
 
 impl ScenarioRunner {
     pub(super) async fn quorum_outlasts_log(&self) -> Result<usize, String> {
@@ -140,6 +143,85 @@ impl ScenarioRunner {
         });
         let outcomes = join_all(requests.map(|text| self.ask(0, text, Quorum))).await;
         Ok(outcomes.iter().filter(|outcome| outcome.is_err()).count())
+    }
+
+    /// Returns the number of lost rows. All rows count as lost if the join does not finish.
+    pub(super) async fn join_beside_full_disk(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.without_lagging_node(INSERT).await?;
+        let full = DiskProfile {
+            is_at_reserve: true,
+            ..DiskProfile::HEALTHY
+        };
+        self.0.set_disk_profile(LAGGING_NODE, full);
+        if self.grow().await.is_err() {
+            return Ok(ROWS);
+        }
+        self.0.set_disk_profile(LAGGING_NODE, DiskProfile::HEALTHY);
+        Ok(ROWS - self.each(LAGGING_NODE, SELECT, Quorum).await?)
+    }
+
+    /// Returns the number of entries that the replica lacks after its hints have arrived.
+    pub(super) async fn view_replica_is_away(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
+            .await?;
+        let view = "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t WHERE v IS NOT NULL AND k IS NOT NULL \
+                    PRIMARY KEY (v, k) WITH gc_grace_seconds = 10";
+        self.ask(0, view.to_owned(), One).await?;
+        self.sleep(2 * GRACE).await;
+        self.0.crash(LAGGING_NODE);
+        self.sleep(MOMENT).await;
+        self.each(0, "INSERT INTO ks.t (k, v) VALUES (?, ?)", Quorum)
+            .await?;
+        self.sleep(2 * GRACE).await;
+        self.start(LAGGING_NODE).await?;
+        self.sleep(REQUEST_TIMEOUT).await;
+        // The hints for the rows have expired, and a read of the view needs the rows too.
+        self.each(0, SELECT, All).await?;
+        let select = "SELECT k FROM ks.by_v WHERE v = ?";
+        Ok(ROWS - self.each(LAGGING_NODE, select, One).await?)
+    }
+
+    /// Returns 1 if the datacenter does not get a metadata replica again.
+    pub(super) async fn datacenter_returns(&self) -> Result<usize, String> {
+        const REMOTE: usize = 1;
+        const LIMIT: Duration = Duration::from_mins(15);
+        let is_replica = |expected: bool| {
+            move |cluster: &Cluster| {
+                let metadata = cluster.newest_metadata().ok_or("no node runs")?;
+                let replicas = &metadata.metadata_replicas;
+                if replicas.contains(&cluster.host(REMOTE)) == expected {
+                    Ok(())
+                } else {
+                    Err(format!("the metadata replicas are {replicas:?}"))
+                }
+            }
+        };
+        self.found(3).await?;
+        until(
+            &self.0,
+            LIMIT,
+            "a datacenter has no replica",
+            is_replica(true),
+        )
+        .await?;
+        self.0.crash(REMOTE);
+        until(
+            &self.0,
+            LIMIT,
+            "the replica is not replaced",
+            is_replica(false),
+        )
+        .await?;
+        self.start(REMOTE).await?;
+        let returned = until(
+            &self.0,
+            LIMIT,
+            "the replica does not return",
+            is_replica(true),
+        );
+        Ok(usize::from(returned.await.is_err()))
     }
 
     /// Returns the number of acknowledged writes that are lost.
