@@ -40,37 +40,6 @@ async fn closed(stream: &mut TcpStream) -> anyhow::Result<()> {
         .context("the connection stays open")
 }
 
-#[test]
-fn incomplete_handshakes_time_out_and_use_little_memory() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |cluster| {
-        wait_for_native_port(cluster, 1).await?;
-        let before = cluster.resident_bytes(1)?;
-        let mut streams = Vec::new();
-        // Send nothing, half a header, or the beginning of the largest allowed frame.
-        let large = [&[4, 0, 0, 0, 1, 0, 1, 0, 0][..], &[b'x'; 100]].concat();
-        for prefix in [&[][..], &STARTUP[..5], &large] {
-            for _ in 0..HALF_OPEN {
-                let mut stream = connect(cluster).await?;
-                stream.write_all(prefix).await?;
-                streams.push(stream);
-            }
-        }
-        let held = cluster.resident_bytes(1)?.saturating_sub(before);
-        ensure!(
-            held < 24 * MIB,
-            "{} connections hold {held} bytes",
-            streams.len()
-        );
-        let begun = Instant::now();
-        for stream in &mut streams {
-            closed(stream).await?;
-        }
-        ensure!(begun.elapsed() < CLOSED_WITHIN);
-        // A new client can still connect.
-        ready(cluster).await.map(drop)
-    })
-}
-
 /// Encodes a QUERY frame at ONE without values.
 fn query(stream: u8, text: &str) -> Vec<u8> {
     let length = |bytes: usize| u32::try_from(bytes).unwrap_or(0).to_be_bytes();
@@ -132,10 +101,41 @@ fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
     })
 }
 
-/// The active client must never be delayed for as long as the idle timeout.
+/// These tests depend on the node's handshake and idle timeouts.
 #[cfg(test)]
 mod real_time {
     use super::*;
+
+    #[test]
+    fn incomplete_handshakes_time_out_and_use_little_memory() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(1), async |cluster| {
+            wait_for_native_port(cluster, 1).await?;
+            let before = cluster.resident_bytes(1)?;
+            let mut streams = Vec::new();
+            // Send nothing, half a header, or the beginning of the largest allowed frame.
+            let large = [&[4, 0, 0, 0, 1, 0, 1, 0, 0][..], &[b'x'; 100]].concat();
+            for prefix in [&[][..], &STARTUP[..5], &large] {
+                for _ in 0..HALF_OPEN {
+                    let mut stream = connect(cluster).await?;
+                    stream.write_all(prefix).await?;
+                    streams.push(stream);
+                }
+            }
+            let held = cluster.resident_bytes(1)?.saturating_sub(before);
+            ensure!(
+                held < 24 * MIB,
+                "{} connections hold {held} bytes",
+                streams.len()
+            );
+            let begun = Instant::now();
+            for stream in &mut streams {
+                closed(stream).await?;
+            }
+            ensure!(begun.elapsed() < CLOSED_WITHIN);
+            // A new client can still connect.
+            ready(cluster).await.map(drop)
+        })
+    }
 
     #[test]
     fn idle_connection_is_closed_and_active_one_stays_open() -> anyhow::Result<()> {
