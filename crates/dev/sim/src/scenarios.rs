@@ -66,7 +66,7 @@ pub enum Scenario {
     ClockJumpsAhead,
     /// Counters are deleted while their leader is down, and incremented after it returns.
     LeaderMissesDeletion,
-    /// LWTs and logged batches run while the disk of one replica is stalled.
+    /// Reads, LWTs and logged batches run while the disk of one replica is stalled.
     DiskStalls,
     /// A datacenter is cut off during a TRUNCATE, and takes writes after the statement has failed.
     DatacenterMissesTruncate,

@@ -123,6 +123,9 @@ impl ScenarioRunner {
     /// Returns the number of requests that fail.
     pub(super) async fn disk_stalls(&self) -> Result<usize, String> {
         self.found(3).await?;
+        // Every read then asks the stalled replica too, and read repair must not wait for it.
+        let speculate = "ALTER TABLE ks.t WITH speculative_retry = 'ALWAYS'";
+        self.ask(0, speculate.to_owned(), One).await?;
         let stalled = DiskProfile {
             is_stalled: true,
             ..DiskProfile::HEALTHY
@@ -133,6 +136,7 @@ impl ScenarioRunner {
         let requests = (ROWS..2 * ROWS).flat_map(|key| {
             let insert = |key: usize| INSERT.replace('?', &key.to_string());
             [
+                SELECT.replace('?', &(key - ROWS).to_string()),
                 format!("{} IF NOT EXISTS", insert(key)),
                 format!(
                     "BEGIN BATCH {}; {}; APPLY BATCH",
