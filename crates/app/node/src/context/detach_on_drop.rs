@@ -1,6 +1,7 @@
 //! [`DetachOnDrop`], a future that runs in its caller's task but finishes even if the caller is dropped.
 
 use crate::World;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorate_types::sync::lock;
 use std::fmt;
@@ -38,10 +39,11 @@ struct State {
 impl<W: World, T: Send + 'static> DetachOnDrop<W, T> {
     pub(crate) fn new(world: W, work: impl Future<Output = T> + Send + 'static) -> Self {
         let (result_tx, result_rx) = oneshot::channel();
-        let rest: BoxFuture<'static, ()> = Box::pin(async move {
+        // An async block would store `work` twice.
+        let rest: BoxFuture<'static, ()> = Box::pin(work.map(move |result| {
             // The caller may have been dropped.
-            let _ = result_tx.send(work.await);
-        });
+            let _ = result_tx.send(result);
+        }));
         let state = Mutex::new(State {
             rest: Some(rest),
             is_alone: false,

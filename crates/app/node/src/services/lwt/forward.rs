@@ -78,13 +78,14 @@ impl<W: World> LwtCall<'_, W> {
         let is_read = self.is_read;
         let (mut redirect, mut failed) = (None, None);
         for redirects in 0..REDIRECTS_MAX {
-            let sent_after = lwt.now().since(request.started);
+            let now = lwt.now();
+            let sent_after = now.since(request.started);
             let leader = match redirect.take() {
                 Some(leader) => Some(leader),
                 None => self.next_leader()?,
             };
             let Some(leader) = leader else { break };
-            let timeout = request.deadline.remaining(lwt.now());
+            let timeout = request.deadline.remaining(now);
             if timeout.is_zero() {
                 break;
             }

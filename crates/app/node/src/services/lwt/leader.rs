@@ -103,7 +103,9 @@ impl<W: World> LwtService<W> {
             is_first
         };
         if is_first {
-            self.world().spawn(serve_queue(self.clone(), instance));
+            // The future is large, and spawning would copy it several times.
+            self.world()
+                .spawn(Box::pin(serve_queue(self.clone(), instance)));
         }
         let late = pin!(self.world().sleep(timeout));
         if let Either::Left((Ok(answer), _)) = select(&mut answer_rx, late).await {
