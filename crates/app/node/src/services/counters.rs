@@ -339,9 +339,9 @@ impl Counters {
                     return match lead(service, request, planned, None).await? {
                         LeaderOutcome::Counted(receipt) => Ok(receipt),
                         LeaderOutcome::Declined if service.epoch() > request.metadata.epoch => {
-                            Err(AttemptError::StalePlan(service.me(), too_many_wait()))
+                            Err(AttemptError::StalePlan(service.me(), all_declined()))
                         }
-                        LeaderOutcome::Declined => Err(too_many_wait().into()),
+                        LeaderOutcome::Declined => Err(all_declined().into()),
                     };
                 }
                 let led = lead(service, request, planned.clone(), attempt).await?;
@@ -369,7 +369,7 @@ impl Counters {
                 Err(failure) if failure.did_nothing => continue,
                 // The increment was not applied.
                 Err(failure) if failure.is_stale => {
-                    return Err(AttemptError::StalePlan(leader.host_id, too_many_wait()));
+                    return Err(AttemptError::StalePlan(leader.host_id, all_declined()));
                 }
                 Err(failure) => failure,
             };
@@ -381,7 +381,7 @@ impl Counters {
             return Err(unknown(request, required).into());
         }
         if is_refused {
-            return Err(too_many_wait().into());
+            return Err(all_declined().into());
         }
         Err(AttemptError::Failed(RequestError::Unavailable {
             level: request.level,
@@ -494,11 +494,12 @@ impl Counters {
             return Err(PeerFailure::stale());
         }
         let lead = async {
-            // If too few replicas are up, reject the increment before it is applied.
-            let planned =
-                service
-                    .writer()
-                    .plan_write(&request, increment, service.write_millis())?;
+            let writer = service.writer();
+            let planned = match writer.plan_write(&request, increment, service.write_millis()) {
+                // The coordinator saw enough live replicas, so another leader may see them too.
+                Err(RequestError::Unavailable { .. }) => return Ok(false),
+                planned => planned?,
+            };
             let led = lead(service, &request, planned, attempt).await?;
             Ok(matches!(led, LeaderOutcome::Counted(_)))
         };
@@ -675,10 +676,10 @@ async fn count<W: World>(
     }
 }
 
-/// The increment was not applied.
-fn too_many_wait() -> RequestError {
+/// Returns the error for an increment that no replica could lead. It was not applied.
+fn all_declined() -> RequestError {
     RequestError::Overloaded(
-        "too many counter updates are queued for this partition, or the disks of its replicas are full"
+        "too many counter updates are queued for this partition, or its replicas have full disks or cannot reach each other"
             .to_owned(),
     )
 }

@@ -369,3 +369,25 @@ fn operation_id_cannot_be_reused_for_another_increment() {
         assert_eq!(value(cluster).await, Some(1));
     });
 }
+
+#[test]
+fn leader_that_sees_too_few_replicas_lets_another_lead() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        // Each node is in turn the only one that sees all replicas.
+        for coordinator in 1..=3 {
+            for node in cluster.nodes() {
+                let host = crate::testing::host(coordinator);
+                if node.me() != host {
+                    node.context().liveness().set(host, false, node.now());
+                }
+            }
+            cluster
+                .execute(coordinator, ADD, ConsistencyLevel::All)
+                .await
+                .unwrap();
+            cluster.set_up(coordinator, true);
+        }
+        assert_eq!(value(cluster).await, Some(3));
+    });
+}
