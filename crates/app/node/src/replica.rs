@@ -15,7 +15,7 @@ use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
-use quorate_cluster::Access;
+use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
 use quorate_data::paxos_state::outcomes_in;
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand};
@@ -166,8 +166,8 @@ impl<W: World> LocalReplica<W> {
             let metadata = self.peek();
             let table = metadata.table_by_id(command.table);
             let range = command.target.tokens();
-            let forgotten = table.map_or(0, |table| self.purge_before(&metadata, table, range));
-            command.purge_before_secs = command.purge_before_secs.min(forgotten);
+            let cutoff = table.map_or(0, |table| self.purge_before(&metadata, table, range));
+            command.purge_before_secs = command.purge_before_secs.min(cutoff);
         }
         command
     }
@@ -240,6 +240,11 @@ impl<W: World> LocalReplica<W> {
         }
         let metadata = self.current_metadata();
         let table = metadata.table_by_id(mutation.table);
+        if mutation.table == batches_table_id() && self.engine().is_corrupt(mutation.table) {
+            // The log is about to be emptied. The coordinator chooses another node.
+            let message = "the batch log has a corrupt file and is being rebuilt";
+            return on_complete(Err(EngineError::Io(message.to_owned())));
+        }
         if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
             return self.world().apply_with_callback(mutation, on_complete);
         }

@@ -493,6 +493,8 @@ pub(crate) struct Faults {
     pub(crate) hints_fail: bool,
     /// Hint writes never complete.
     pub(crate) hints_stall: bool,
+    /// This table is reported as corrupt.
+    pub(crate) corrupt_table: Option<TableId>,
 }
 
 impl TestEngine {
@@ -566,6 +568,10 @@ impl Engine for TestEngine {
         let table = stored.tables.get(&command.table).unwrap();
         let reply = quorate_data::partition::read(table, &command).unwrap();
         ready(Ok(reply))
+    }
+
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        Vec::from_iter(lock(&self.0).faults.corrupt_table)
     }
 
     async fn set_tables(&self, tables: Vec<Arc<TableSchema>>) -> Result<(), EngineError> {

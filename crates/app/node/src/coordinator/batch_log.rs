@@ -146,11 +146,11 @@ impl<W: World> Writer<W> {
         });
         let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
         let service = self.clone();
-        let forgotten = batch_tombstone(&key, timestamp, self.now_in_seconds().0);
+        let tombstone = batch_tombstone(&key, timestamp, self.now_in_seconds().0);
         self.world().spawn(async move {
             let settled = join_all(writes.iter().map(|write| write.settled())).await;
             if !settled.contains(&false) {
-                service.remove_batch(contacted, forgotten).await; // BL2
+                service.remove_batch(contacted, tombstone).await; // BL2
             }
         });
         Ok(combine_outcomes(request, outcomes)?)
@@ -240,13 +240,13 @@ impl<W: World> Writer<W> {
             .is_ok()
     }
 
-    async fn remove_batch(&self, hosts: Vec<HostId>, forgotten: Mutation) {
-        let forgotten = EncodedMutation::from(forgotten);
+    async fn remove_batch(&self, hosts: Vec<HostId>, tombstone: Mutation) {
+        let tombstone = EncodedMutation::from(tombstone);
         let deadline = Deadline(self.now().after(self.config().write_timeout));
         join_all(
             hosts
                 .into_iter()
-                .map(|host| self.send_batch(host, &forgotten, deadline)),
+                .map(|host| self.send_batch(host, &tombstone, deadline)),
         )
         .await;
     }
@@ -259,6 +259,10 @@ pub(crate) enum BatchLogError {
     Engine(#[from] EngineError),
     #[error(transparent)]
     Corrupt(#[from] CorruptFragment),
+    #[error(
+        "the batch log has a corrupt file, and no other node can take over an unfinished batch"
+    )]
+    NoTakeover,
 }
 
 impl<W: World> BatchReplayer<W> {
@@ -269,7 +273,7 @@ impl<W: World> BatchReplayer<W> {
             if self.requests().is_stopping() {
                 return;
             }
-            let replayed = if self.engine().corrupt_tables().contains(&batches_table_id()) {
+            let replayed = if self.engine().is_corrupt(batches_table_id()) {
                 self.rebuild().await
             } else {
                 self.replay_once().await
@@ -285,45 +289,63 @@ impl<W: World> BatchReplayer<W> {
 
     /// Makes one pass over the batch log.
     async fn replay_once(&self) -> Result<(), BatchLogError> {
-        let now = self.now_in_seconds();
-        let mut command = every_batch(now);
-        loop {
-            let reply = self.engine().read(command.clone()).await?;
-            for partition in &reply.partitions {
-                let live = live_rows(partition, now)?;
-                for (_, row) in &live.rows {
-                    if let Err(error) = self.replay_batch(&live.key, row).await {
-                        tracing::error!(
-                            key = format!("{:x}", live.key),
-                            error = error.to_string(),
-                            "failed to remove a batch from the batch log; it will be replayed again"
-                        );
-                    }
+        let mut scan = Some(every_batch(self.now_in_seconds()));
+        while let Some(page) = self.next_page(&mut scan).await? {
+            // Continue past batches that cannot be finished yet, so that they do not block later ones.
+            for (key, row) in page {
+                if let Err(error) = self.replay_batch(&key, &row).await {
+                    tracing::error!(
+                        key = format!("{key:x}"),
+                        error = error.to_string(),
+                        "failed to remove a batch from the batch log; it will be replayed again"
+                    );
                 }
             }
-            // Continue past batches that cannot be finished yet, so that they do not block later ones.
-            if reply.stopped_at.is_none() {
-                return Ok(());
-            }
-            command.after = reply.stopped_at;
         }
+        Ok(())
     }
 
-    async fn replay_batch(&self, key: &Bytes, row: &Row) -> Result<(), BatchLogError> {
+    /// Reads one page of unfinished batches with their keys, and advances `scan`. Returns `None` after the last page.
+    async fn next_page(
+        &self,
+        scan: &mut Option<ReadCommand>,
+    ) -> Result<Option<Vec<(Bytes, Row)>>, BatchLogError> {
+        let Some(command) = scan.take() else {
+            return Ok(None);
+        };
+        let reply = self.engine().read(command.clone()).await?;
+        let mut batches = Vec::new();
+        for partition in &reply.partitions {
+            let live = live_rows(partition, command.now)?;
+            batches.extend(
+                live.rows
+                    .into_iter()
+                    .map(|(_, row)| (live.key.clone(), row)),
+            );
+        }
+        *scan = reply.stopped_at.map(|position| ReadCommand {
+            after: Some(position),
+            ..command
+        });
+        Ok(Some(batches))
+    }
+
+    /// Replays a batch if it is old enough. Returns whether it was finished and removed from the log.
+    async fn replay_batch(&self, key: &Bytes, row: &Row) -> Result<bool, BatchLogError> {
         let Some(cell) = row.cells.first() else {
-            return Ok(());
+            return Ok(true);
         };
         if let Some((created_millis, mutations)) = read_batch(cell) {
             let timeout = self.config().write_timeout.as_millis() as u64 * 2;
             if created_millis.saturating_add(timeout) > self.unix_millis() {
-                return Ok(());
+                return Ok(false);
             }
             let replays = mutations
                 .into_iter()
                 .map(|mutation| self.writer().write_late(mutation, created_millis));
             let outcomes = join_all(replays).await;
             if outcomes.contains(&false) {
-                return Ok(()); // BL2
+                return Ok(false); // BL2
             }
         } else {
             tracing::error!(
@@ -331,18 +353,20 @@ impl<W: World> BatchReplayer<W> {
                 "discarding a corrupt batch log entry; the batch may remain partly applied"
             );
         }
-        let forgotten = batch_tombstone(key, cell.timestamp, self.now_in_seconds().0);
-        Ok(self.engine().apply(forgotten.into()).await?)
+        let tombstone = batch_tombstone(key, cell.timestamp, self.now_in_seconds().0);
+        self.engine().apply(tombstone.into()).await?;
+        Ok(true)
     }
 
     /// Returns whether this node's log still holds unfinished batches.
     pub(crate) async fn has_stored_batches(&self) -> Result<bool, BatchLogError> {
-        let now = self.now_in_seconds();
-        let reply = self.engine().read(every_batch(now)).await?;
-        let has_rows = |partition| live_rows(partition, now).map(|live| !live.rows.is_empty());
-        let has_rows = reply.partitions.iter().map(has_rows);
-        let has_rows = has_rows.collect::<Result<Vec<_>, _>>()?;
-        Ok(has_rows.contains(&true))
+        let mut scan = Some(every_batch(self.now_in_seconds()));
+        while let Some(page) = self.next_page(&mut scan).await? {
+            if !page.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

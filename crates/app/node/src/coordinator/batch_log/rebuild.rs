@@ -5,56 +5,68 @@
 
 use super::{BatchLogError, BatchReplayer, every_batch, record_of};
 use crate::World;
-use quorate_cluster::batches_table_id;
-use quorate_data::read::live_rows;
-use quorate_data::{Mutation, ReadTarget};
+use quorate_cluster::{NodeState, batches_table_id};
+use quorate_data::{EncodedMutation, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
 use quorate_repair::Bisection;
-use quorate_types::TokenRange;
+use quorate_types::{Deadline, TokenRange};
 
 impl<W: World> BatchReplayer<W> {
-    /// Empties the batch log, and stores its readable batches again.
+    /// Empties the batch log after each readable batch has been finished or stored on another node.
     pub(super) async fn rebuild(&self) -> Result<(), BatchLogError> {
-        let mut readable = Vec::new();
+        // The replica rejects new batches by now. Wait for those that are still queued for the commit log.
+        self.engine()
+            .write_mark(batches_table_id(), TokenRange::FULL)
+            .await?;
         let mut bisection = Bisection::new(TokenRange::FULL);
         while let Some(part) = bisection.next_part() {
-            match self.batches_in(part).await {
-                Ok(batches) => readable.extend(batches),
+            match self.drain(part).await {
                 Err(
                     BatchLogError::Engine(EngineError::Corrupt { .. }) | BatchLogError::Corrupt(_),
                 ) => {
                     bisection.on_corruption(part);
                 }
-                Err(error) => return Err(error),
+                drained => drained?,
             }
         }
         self.engine().discard(batches_table_id()).await?;
         tracing::warn!(
-            kept = readable.len(),
-            "emptied the batch log because it had a corrupt file; readable batches are kept"
+            "emptied the batch log because it had a corrupt file; its readable batches were replayed or moved to another node"
         );
-        for batch in readable {
-            self.engine().apply(batch.into()).await?;
+        Ok(())
+    }
+
+    /// Finishes the batches in a token range, or else hands them over.
+    async fn drain(&self, range: TokenRange) -> Result<(), BatchLogError> {
+        let mut scan = Some(ReadCommand {
+            target: ReadTarget::Range(range),
+            ..every_batch(self.now_in_seconds())
+        });
+        while let Some(page) = self.next_page(&mut scan).await? {
+            for (key, row) in page {
+                if !self.replay_batch(&key, &row).await? {
+                    self.hand_over(&record_of(&key, &row).into()).await?;
+                }
+            }
         }
         Ok(())
     }
 
-    /// Returns the records of the unfinished batches in a token range.
-    async fn batches_in(&self, range: TokenRange) -> Result<Vec<Mutation>, BatchLogError> {
-        let now = self.now_in_seconds();
-        let mut command = every_batch(now);
-        command.target = ReadTarget::Range(range);
-        let mut records = Vec::new();
-        loop {
-            let reply = self.engine().read(command.clone()).await?;
-            for partition in &reply.partitions {
-                let live = live_rows(partition, now)?;
-                records.extend(live.rows.iter().map(|(_, row)| record_of(&live.key, row)));
+    /// Stores a batch in the log of the first other node that accepts it.
+    async fn hand_over(&self, record: &EncodedMutation) -> Result<(), BatchLogError> {
+        let metadata = self.current_metadata();
+        for node in metadata.nodes.values() {
+            let host = node.host_id;
+            let is_usable =
+                node.state == NodeState::Normal && self.is_peer_up(host) && !self.is_impaired(host);
+            let deadline = Deadline(self.now().after(self.config().write_timeout));
+            if host != self.me()
+                && is_usable
+                && self.writer().send_batch(host, record, deadline).await
+            {
+                return Ok(());
             }
-            if reply.stopped_at.is_none() {
-                return Ok(records);
-            }
-            command.after = reply.stopped_at;
         }
+        Err(BatchLogError::NoTakeover)
     }
 }

@@ -348,16 +348,59 @@ fn batch_replanned_after_a_truncation_is_applied_completely() {
 }
 
 #[test]
-fn rebuild_keeps_readable_batches() {
+fn rebuild_replays_readable_batches() {
     with_nodes(1, async |cluster| {
         let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
         // More than one page.
         for key in 0..200 {
             abandon(cluster, key).await;
         }
-        node.batch_replayer().rebuild().await.unwrap();
         cluster.sleep(MINUTE).await;
-        node.batch_replayer().replay_once().await.unwrap();
+        node.batch_replayer().rebuild().await.unwrap();
         assert_eq!(node.engine().count(table.id), 200);
+    });
+}
+
+#[test]
+fn rebuild_discards_nothing_that_it_could_not_save() {
+    with_nodes(1, async |cluster| {
+        let (_, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        abandon(cluster, 1).await;
+        cluster.sleep(MINUTE).await;
+        node.engine().set_faults(Faults {
+            writes_fail: true,
+            ..no_hints()
+        });
+        assert!(node.batch_replayer().rebuild().await.is_err());
+        assert_eq!(kept_by(&node).await, 1);
+    });
+}
+
+#[test]
+fn rebuild_moves_unfinished_batches_to_another_node() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, WEEK);
+        cluster.set_up(2, false);
+        abandon(cluster, 1).await;
+        cluster.node(1).batch_replayer().rebuild().await.unwrap();
+        assert_eq!(kept_by(&cluster.node(1)).await, 0);
+        assert_eq!(kept_by(&cluster.node(3)).await, 1);
+    });
+}
+
+#[test]
+fn corrupt_batch_log_takes_no_new_batches() {
+    with_nodes(3, async |cluster| {
+        let (table, node) = (cluster.create_table(3, WEEK), cluster.node(2));
+        node.engine().set_faults(Faults {
+            corrupt_table: Some(batches_table_id()),
+            ..Faults::default()
+        });
+        cluster
+            .execute(1, &twenty_rows(""), ConsistencyLevel::All)
+            .await
+            .unwrap();
+        assert_eq!(node.engine().count(batches_table_id()), 0);
+        assert_eq!(node.engine().count(table.id), 20);
     });
 }
