@@ -422,7 +422,14 @@ fn rewrite(found: &ScannedSegment) -> io::Result<()> {
     let (used, _) = bytes.split_at(bytes.len().min((last + 1) * PAGE_BYTES));
     match found.file.write_at(used, 0) {
         // A copy-on-write file system needs free space for this, and a full node must still start.
-        Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+            ) =>
+        {
+            Ok(())
+        }
         written => written,
     }
 }

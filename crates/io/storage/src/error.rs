@@ -13,10 +13,7 @@ pub(crate) fn io(action: &str, path: &std::path::Path, source: &std::io::Error) 
 }
 
 fn of_file(message: String, source: &std::io::Error) -> EngineError {
-    if matches!(
-        source.kind(),
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
-    ) {
+    if lacks_space(source) {
         EngineError::DiskFull(message)
     } else {
         EngineError::Io(message)
@@ -47,4 +44,12 @@ pub(crate) fn of_append(error: &LogError) -> EngineError {
 /// Returns whether RocksDB failed because the disk is full.
 pub(crate) fn is_disk_full(error: &rocksdb::Error) -> bool {
     error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No space left")
+}
+
+/// Returns whether a file operation failed because the disk is full or the user's quota is used up.
+pub(crate) fn lacks_space(error: &std::io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
 }
