@@ -149,8 +149,10 @@ impl Nemesis {
                 cluster
                     .executor()
                     .note(format_args!("n{node} disk is full"));
+                // Odd nodes notice the shortage in time and report it. The writes of the others just fail.
                 let profile = DiskProfile {
-                    is_full: true,
+                    is_full: node % 2 == 0,
+                    is_at_reserve: node % 2 == 1,
                     ..cluster.plan().disk
                 };
                 self.degrade_disk(node, profile)
