@@ -77,6 +77,12 @@ fn a_clock_that_is_ahead_gives_no_future_timestamps_to_lwts_and_counters() -> an
                 .await?
                 > 0.0
         );
+        let (node, lwt) = (
+            cluster.direct(3)?,
+            "INSERT INTO shop.t (k) VALUES (-1) IF NOT EXISTS",
+        );
+        let rejected = node.execute(lwt, Vec::new(), Consistency::Quorum).await;
+        ensure!(rejected.is_err(), "an LWT from the future was applied");
         // Every quorum now includes node 3, which therefore stores a bound on its promises.
         cluster.stop(2).await?;
         cluster.settle().await?;

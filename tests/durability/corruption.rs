@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Returns the path, number and used bytes of the fullest commit log segment.
-fn fullest_segment(data: &Path) -> anyhow::Result<(PathBuf, u64, usize)> {
+pub(crate) fn fullest_segment(data: &Path) -> anyhow::Result<(PathBuf, u64, usize)> {
     let mut fullest: Option<(PathBuf, u64, usize)> = None;
     for entry in std::fs::read_dir(data.join("commitlog"))? {
         let path = entry?.path();

@@ -167,6 +167,33 @@ fn a_lost_commit_log_fences_the_node_across_restarts() -> anyhow::Result<()> {
 }
 
 #[test]
+fn skipping_a_corrupt_commit_log_record_fences_the_node() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        cluster.stop(2).await?;
+        take_locks(cluster).await?;
+        cluster.kill(3)?;
+        cluster.kill(1)?;
+        let (path, ..) = crate::corruption::fullest_segment(&cluster.data_directory(3)?)?;
+        let mut bytes = fs::read(&path)?;
+        // Corrupt a value, because a byte at a fixed position could be padding.
+        let value = bytes.windows(3).position(|window| window == b"ada");
+        let value = value.context("no lock is logged")?;
+        *bytes.get_mut(value).context("no such byte")? ^= 0x10;
+        fs::write(&path, bytes)?;
+
+        cluster.start(3)?;
+        ensure!(!cluster.wait_for_exit(3, WITHIN).await?.success());
+        until_logged(cluster, 3, "--set commit_log_damage=skip").await?;
+        cluster.start(2)?;
+        cluster.start_with(3, &["--set", "commit_log_damage=skip"])?;
+        expect_no_quorum(cluster).await?;
+        cluster.start(1)?;
+        expect_recovery(cluster).await
+    })
+}
+
+#[test]
 #[ignore = "release tier: process"]
 fn accept_data_loss_lifts_the_fence_without_the_missing_replica() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
@@ -240,7 +267,11 @@ fn a_clone_does_not_serve_beside_its_original() -> anyhow::Result<()> {
         take_locks(cluster).await?;
         cluster.resume(3)?;
         until_logged(cluster, 3, "this node is fenced").await?;
-        ensure!(cluster.page(3, "/ready").await?.0 == 503);
+        let (status, reason) = cluster.page(3, "/ready").await?;
+        ensure!(
+            status == 503 && reason.contains("another process"),
+            "{reason}"
+        );
         cluster.kill(clone)?;
         expect_recovery(cluster).await
     })

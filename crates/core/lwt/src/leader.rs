@@ -46,7 +46,7 @@ pub struct RoundBallot {
 /// The properties of a live replica that determine how early it is asked.
 #[derive(Debug, Clone, Copy)]
 pub struct Proximity {
-    /// Whether the replica has reported a problem with its disk.
+    /// Whether the replica has reported a problem with its disk or its clock.
     pub is_impaired: bool,
     /// Whether it is in another datacenter than the leader.
     pub is_remote: bool,

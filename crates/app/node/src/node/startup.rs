@@ -734,7 +734,7 @@ impl<W: World> Startup<W> {
             }
             let what = match &metadata.movement {
                 Some(movement) => format!(
-                    "this node is bootstrapping: range movement {} is in step '{}' and is waiting for {} nodes",
+                    "this node is bootstrapping: range movement {} is in step '{}' and is waiting for {} of the nodes",
                     movement.id,
                     movement.step.name(),
                     movement.waits_for.len()
