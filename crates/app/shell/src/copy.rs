@@ -9,6 +9,7 @@
 mod command;
 mod csv;
 mod decode;
+mod escape_detection;
 mod escapes;
 mod from;
 mod header;
@@ -26,6 +27,7 @@ mod rejects;
 mod resume;
 mod retry;
 mod row;
+mod separators;
 mod source;
 mod table;
 mod to;

@@ -5,8 +5,8 @@
 //!
 //! ```text
 //!   interactive (lines, history, completion) ─┐
-//!   lib (--execute, --file, a pipe) ──────────┴─▶ script ─▶ session ─▶ execute, commands, copy
-//!                                                                        └─▶ format ─▶ output
+//!   lib (--execute, --file, a pipe) ──────────┴─▶ script ─▶ dispatch ─▶ execute, commands, copy
+//!                                                                         └─▶ format ─▶ output
 //! ```
 //!
 //! Exit codes: 0 on success, 1 if no node could be contacted or the shell itself failed, and 2 if a
@@ -19,6 +19,7 @@ mod complete;
 mod connection;
 mod copy;
 mod describe;
+mod dispatch;
 mod editor;
 mod errors;
 mod execute;
@@ -74,7 +75,7 @@ pub async fn run(args: ShellArgs) -> anyhow::Result<ExitCode> {
     };
     let flushed = session.output.flush().map_err(ShellError::Output);
     let code = match result.and_then(|flow| flushed.map(|()| flow)) {
-        Ok(_) if session.has_failed() => 2,
+        Ok(_) if session.has_failed => 2,
         Ok(_) => 0,
         Err(error) => {
             let is_printed = matches!(error, ShellError::Reported(_));

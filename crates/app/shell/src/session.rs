@@ -1,26 +1,13 @@
-//! The shell session. It holds the settings and dispatches each statement or command.
-//!
-//! ```text
-//!   text ──script::units──▶ Unit ──┬─ Statement ──▶ execute ──▶ Printer ──▶ Output
-//!                                  └─ Command ──▶ commands (copy, describe, settings, …)
-//! ```
+//! The state of a shell session. The `dispatch` module runs statements and commands in it.
 
 use crate::args::ShellArgs;
-use crate::command::parse_command;
 use crate::connection::Connection;
-use crate::copy::discard_inline_data;
 use crate::errors::ShellError;
 use crate::format::OutputFormat;
 use crate::output::Output;
-use crate::script::{Unit, UnitKind, incomplete_statement, line_of, read_script, units};
 use quorate_client::{Access, Client, ConsistencyLevel, Receipt, RequestOptions};
-use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The maximum nesting depth of SOURCE, which stops files that include each other.
-const SOURCE_DEPTH_MAX: usize = 16;
 
 /// The default page size in an interactive session.
 const PAGE_ROWS: u32 = 100;
@@ -64,9 +51,11 @@ pub(crate) struct Session {
     pub(crate) last_unknown: Option<(String, String)>,
     /// Whether the script comes from standard input.
     pub(crate) is_piped: bool,
-    continue_on_error: bool,
-    has_failed: bool,
-    source_depth: usize,
+    pub(crate) continue_on_error: bool,
+    /// Whether any statement of a script has failed.
+    pub(crate) has_failed: bool,
+    /// The number of nested script files that are running.
+    pub(crate) source_depth: usize,
 }
 
 impl Session {
@@ -102,11 +91,6 @@ impl Session {
         session
     }
 
-    /// Returns whether any statement of a script has failed.
-    pub(crate) const fn has_failed(&self) -> bool {
-        self.has_failed
-    }
-
     /// Returns the effective output format, taking EXPAND into account.
     pub(crate) const fn format(&self) -> OutputFormat {
         match self.settings.format {
@@ -133,91 +117,5 @@ impl Session {
             timeout: Some(self.settings.request_timeout),
             ..RequestOptions::default()
         }
-    }
-
-    /// Runs one unit of a text.
-    pub(crate) async fn run_unit(&mut self, text: &str, unit: &Unit) -> Result<Flow, ShellError> {
-        let body = text.get(unit.range.clone()).unwrap_or_default();
-        let flow = match unit.kind {
-            UnitKind::Statement if !unit.is_complete => {
-                let rest = text.get(unit.range.start..).unwrap_or_default();
-                return Err(ShellError::Command(incomplete_statement(rest)));
-            }
-            UnitKind::Statement => self.run_statement(body).await.map(|()| Flow::Continue)?,
-            UnitKind::Command => {
-                let command = parse_command(body).map_err(|why| {
-                    if self.is_piped {
-                        discard_inline_data(body);
-                    }
-                    ShellError::Command(why)
-                })?;
-                self.run_command(command).await?
-            }
-        };
-        self.output.flush()?;
-        Ok(flow)
-    }
-
-    /// Runs a script. An error is printed with its line number and ends the script, unless
-    /// `--continue-on-error` is set.
-    ///
-    /// # Errors
-    /// [`ShellError::Reported`] after an error was printed, or [`ShellError::Output`] if output fails.
-    pub(crate) async fn run_script(&mut self, text: &str, name: &str) -> Result<Flow, ShellError> {
-        self.run_part(text, name, 0).await
-    }
-
-    /// Like [`Self::run_script`], for a part of a script that follows `lines_before` lines.
-    pub(crate) async fn run_part(
-        &mut self,
-        text: &str,
-        name: &str,
-        lines_before: usize,
-    ) -> Result<Flow, ShellError> {
-        for unit in units(text) {
-            let error = match self.run_unit(text, &unit).await {
-                Ok(Flow::Continue) => continue,
-                Ok(Flow::Exit) => return Ok(Flow::Exit),
-                Err(error) => error,
-            };
-            self.has_failed = true;
-            match &error {
-                ShellError::Reported(_) => {}
-                ShellError::Connection(_) => self.output.error(&error.to_string())?,
-                // The output has failed, so the error may not be printable.
-                ShellError::Output(_) => return Err(error),
-                ShellError::Request(_) | ShellError::Command(_) => {
-                    let line = lines_before + line_of(text, unit.range.start);
-                    self.output.error(&format!("{name}:{line}:{error}"))?;
-                }
-            }
-            if error.is_fatal() || !self.continue_on_error {
-                return Err(ShellError::Reported(error.exit_code()));
-            }
-        }
-        Ok(Flow::Continue)
-    }
-
-    /// Runs a script file. The future is boxed because SOURCE makes this function recursive.
-    pub(crate) fn run_file<'s>(
-        &'s mut self,
-        path: &'s Path,
-    ) -> Pin<Box<dyn Future<Output = Result<Flow, ShellError>> + Send + 's>> {
-        Box::pin(async move {
-            if self.source_depth == SOURCE_DEPTH_MAX {
-                return Err(ShellError::command(format!(
-                    "SOURCE commands are nested {SOURCE_DEPTH_MAX} deep; check whether the files include each other"
-                )));
-            }
-            let file = std::fs::File::open(path).map_err(|error| {
-                ShellError::command(format!("Could not open '{}': {error}", path.display()))
-            })?;
-            let name = path.display().to_string();
-            let text = read_script(Box::new(file), &name, &mut self.output)?;
-            self.source_depth += 1;
-            let result = self.run_script(&text, &name).await;
-            self.source_depth -= 1;
-            result
-        })
     }
 }

@@ -111,7 +111,7 @@ async fn script_stops_at_first_error_without_continue_on_error() {
     );
     let (mut session, sink) = node.session(&["--continue-on-error"]);
     run(&mut session, script).await.unwrap();
-    assert!(session.has_failed());
+    assert!(session.has_failed);
     let output = sink.take();
     assert!(output.contains("Consistency level set to ALL."), "{output}");
     assert!(

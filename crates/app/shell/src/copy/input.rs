@@ -5,7 +5,7 @@
 
 use super::csv::Syntax;
 use super::decode::SAMPLE_BYTES;
-use super::escapes::Trials;
+use super::escape_detection::Trials;
 use super::json::JsonLines;
 use super::record::{Record, Step, count_lines};
 use quorate_client::REQUEST_BYTES_MAX;

@@ -6,7 +6,7 @@
 
 use super::CopyCommand;
 use super::csv::{Sample, Syntax};
-use super::escapes::Trials;
+use super::escape_detection::Trials;
 use super::header::{DELIMITERS, Names, Target, delimiter_option};
 use super::input::Parser;
 use super::json::JsonLines;

@@ -4,11 +4,14 @@
 use super::csv::Syntax;
 use super::decode::encoding_named;
 use super::escapes::Escapes;
-use super::values::{SPREADSHEET_FORMAT, Separators};
+use super::separators::Separators;
 use crate::format::Dialect;
 use encoding_rs::{Encoding, UTF_8};
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// The DATETIMEFORMAT for a spreadsheet's serial numbers: days since 1899-12-30.
+pub(super) const SPREADSHEET_FORMAT: &str = "excel";
 
 /// The direction of a COPY.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,11 +9,9 @@ mod formula;
 mod number;
 mod temporal;
 
-pub(super) use number::Separators;
-pub(super) use temporal::SPREADSHEET_FORMAT;
-
 use super::options::CopyOptions;
 use super::record::Form;
+use super::separators::{Separators, is_grouped};
 use crate::format::printable;
 use quorate_client::{CqlType, Value};
 use quorate_value::Scalar;
@@ -99,7 +97,7 @@ impl Notation {
             }
             Some(Scalar::Text | Scalar::Ascii) => Ok(self.text(text, form, warning)),
             Some(scalar) => {
-                if self.doubts_points && scalar.is_numeric() && number::is_grouped(trimmed, '.') {
+                if self.doubts_points && scalar.is_numeric() && is_grouped(trimmed, '.') {
                     *warning = Some(AMBIGUOUS_POINT);
                 }
                 self.scalar(scalar, trimmed, self.separators, warning)
@@ -246,7 +244,7 @@ pub(super) fn detect_notation(
             && notation.separators.is_none()
             && numbers
                 .iter()
-                .all(|text| !text.contains('.') || number::is_grouped(text, '.'));
+                .all(|text| !text.contains('.') || is_grouped(text, '.'));
     }
     let dates = of(|scalar| matches!(scalar, Scalar::Date | Scalar::Timestamp));
     notes.extend(notation.dates.detect_order(&dates).map(str::to_owned));

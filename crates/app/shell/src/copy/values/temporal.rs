@@ -2,6 +2,7 @@
 //! notation that is unambiguous. A timestamp without a zone is in UTC.
 
 use super::{Hint, Warning, cql};
+use crate::copy::options::SPREADSHEET_FORMAT;
 use jiff::Timestamp;
 use jiff::fmt::strtime;
 use jiff::fmt::strtime::BrokenDownTime;
@@ -9,9 +10,6 @@ use jiff::tz::TimeZone;
 use quorate_client::Value;
 use quorate_value::Scalar;
 use std::ops::RangeInclusive;
-
-/// The DATETIMEFORMAT for a spreadsheet's serial numbers: days since 1899-12-30.
-pub(crate) const SPREADSHEET_FORMAT: &str = "excel";
 
 /// CQL's numbers for the dates from the year 0 to 9999. 1970-01-01 is 2^31.
 const CQL_DAY_NUMBERS: RangeInclusive<i64> = (1 << 31) - 719_528..=(1 << 31) + 2_932_896;
