@@ -1,17 +1,10 @@
-//! Divides memory between clients, memtables and the block cache, and sheds load when the process
-//! nears its limit.
+//! Divides memory between clients, memtables and the block cache. The `memory_guard` module
+//! enforces the limit.
 //!
 //! Three quarters of the limit are budgeted. The rest is for the kernel's page cache, and for freed
 //! memory that the allocator has not yet returned.
 
-use crate::limits::anonymous_rss_bytes;
-use crate::monitor::Monitor;
-use quorate_request::Memory;
 use quorate_storage::MemorySettings;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
-use std::{io, thread};
 
 /// Minimum client memory. Less would not hold the largest request.
 pub(crate) const CLIENT_BYTES_MIN: usize = 32 << 20;
@@ -32,12 +25,6 @@ const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Headroom for requests in flight when load shedding begins, including the kernel's socket
 /// buffers.
 const IN_FLIGHT_BYTES: usize = 128 << 20;
-/// Interval between checks of the process's memory use.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval used while more than half of the limit is in use.
-const FAST_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Minimum interval between warnings about low memory.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The memory budget, in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +70,7 @@ impl Budget {
     /// Returns the next capacity of a cache with capacity `size` and usage `holds`, when the
     /// process uses `taken` bytes. Changes are small, because freed memory shows only a second
     /// later.
-    fn next_cache_bytes(&self, size: usize, holds: usize, taken: usize) -> usize {
+    pub(crate) fn next_cache_bytes(&self, size: usize, holds: usize, taken: usize) -> usize {
         let next = if taken > self.low_memory_threshold() - self.limit / 10 {
             (size.min(holds) / 64 * 63).max(PART_BYTES_MIN)
         } else {
@@ -94,48 +81,8 @@ impl Budget {
 
     /// Returns the memory use above which only small reads are accepted: 85 % of a large limit, 75
     /// % of a small one.
-    fn low_memory_threshold(&self) -> usize {
+    pub(crate) fn low_memory_threshold(&self) -> usize {
         self.limit - IN_FLIGHT_BYTES.clamp(self.limit / 100 * 15, self.limit / 4)
-    }
-
-    /// Starts the thread that keeps the process under its limit while the node is open. It needs
-    /// its own thread, because it must run when the others are overloaded.
-    pub(crate) fn guard(self, monitor: Arc<Monitor>, memory: Arc<Memory>) -> io::Result<()> {
-        let mut cache_bytes = self.engine.block_cache_bytes;
-        let (mut had_enough, mut warned_at) = (Instant::now(), None::<Instant>);
-        let mut check = move || {
-            let (node, taken) = (monitor.node().ok()?, anonymous_rss_bytes().unwrap_or(0));
-            cache_bytes = self.next_cache_bytes(cache_bytes, node.engine().cache_bytes(), taken);
-            let is_short = taken > self.low_memory_threshold();
-            node.engine().set_memory_pressure(cache_bytes, is_short);
-            if !is_short {
-                had_enough = Instant::now();
-            } else if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
-                warned_at = Some(Instant::now());
-                tracing::warn!(
-                    used_mib = taken >> 20,
-                    limit_mib = self.limit >> 20,
-                    "memory is low: rejecting writes and large reads until usage drops"
-                );
-            }
-            monitor
-                .low_memory_seconds
-                .store(had_enough.elapsed().as_secs(), Relaxed);
-            memory.set_short(is_short);
-            Some(if taken > self.limit / 2 {
-                FAST_CHECK_INTERVAL
-            } else {
-                CHECK_INTERVAL
-            })
-        };
-        let guard = thread::Builder::new()
-            .name("memory".to_owned())
-            .spawn(move || {
-                while let Some(pause) = check() {
-                    thread::sleep(pause);
-                }
-            });
-        guard.map(drop)
     }
 }
 

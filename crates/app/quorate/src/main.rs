@@ -6,6 +6,7 @@ mod dev;
 mod first_start;
 mod limits;
 mod manual;
+mod memory_guard;
 mod metadata_renewal;
 mod monitor;
 mod monitoring;

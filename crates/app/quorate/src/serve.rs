@@ -10,7 +10,7 @@ use crate::permissions::{keep_new_files_private, make_private};
 use crate::settings::{Identities, Settings};
 use crate::threads::Threads;
 use crate::world::{RealWorld, load_blob};
-use crate::{first_start, systemd, telemetry, threads};
+use crate::{first_start, memory_guard, systemd, telemetry, threads};
 use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
@@ -54,7 +54,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for driver connections to become idle and close at shutdown.
 const DRIVER_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a node is started with.
+/// The arguments of `quorate serve`.
 #[derive(Args)]
 pub(crate) struct ServeArgs {
     /// Path of the configuration file (TOML)
@@ -259,7 +259,7 @@ fn allocate_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Resul
     );
     let memory = Memory::new(budget.clients);
     monitor.watch_memory(&memory);
-    let guarded = budget.guard(Arc::clone(monitor), Arc::clone(&memory));
+    let guarded = memory_guard::spawn(budget, Arc::clone(monitor), Arc::clone(&memory));
     guarded.context("cannot start the memory monitor thread")?;
     Ok(memory)
 }
