@@ -1,7 +1,7 @@
 //! The `quorate admin` commands. Each sends a request to one node and prints the response as text or
 //! JSON.
 //!
-//! This crate only formats results; all figures come from the connected node. Start with [`run`].
+//! This crate only formats results; all values come from the connected node. Start with [`run`].
 //! `rpc.rs` sends the requests, `report.rs` defines the results, and `text.rs` formats them.
 //!
 //! # JSON
@@ -25,7 +25,7 @@
 //! | `restart` | `restarted`: client addresses |
 //! | `finalize` | `level` |
 //! | `repair` | `tables`, `ranges`, `incomplete`, `failed`, `partitions` |
-//! | `repair --why` | `tables`: `keyspace`, `table`, `ranges`, `unproved`, `oldest_secs` (null when nothing was ever proved), `why`: texts |
+//! | `repair --why` | `tables`: `keyspace`, `table`, `ranges`, `unproved`, `oldest_secs` (null when there is no repair watermark), `why`: texts |
 //! | `remove`, `apply remove` | `removed`: host ids |
 //! | `plan` | `epoch`, `ranges`, `moving`, `nodes`: `address` (null for one that would join), `gained`, `lost`, `free` (null when it is not known): bytes |
 //! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second` |
@@ -58,7 +58,7 @@ use uuid::Uuid;
 /// The exit code when the node rejects a command.
 const REFUSED: u8 = 2;
 
-/// Which node to ask, what, and how to print it.
+/// The arguments of `quorate admin`: the node, the command and the output format.
 #[derive(Debug, Clone, Args)]
 pub struct AdminArgs {
     /// Node to connect to, as HOST or HOST:PORT
@@ -199,7 +199,7 @@ pub enum Verb {
     },
 }
 
-/// A change of who replicates what.
+/// A change to the placement of replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
 pub enum LayoutChange {
@@ -282,7 +282,7 @@ impl std::fmt::Display for LayoutChange {
     }
 }
 
-/// What is done about a movement.
+/// An action on the current movement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum MovementAction {
     /// Pause the movement

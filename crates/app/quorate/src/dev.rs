@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 /// The setting with the first node's address.
 const ADDRESS: &str = "listen_address=";
 
-/// What a local cluster is started with.
+/// The arguments of `quorate dev`.
 #[derive(Args)]
 #[command(subcommand_negates_reqs = true)]
 pub(crate) struct DevArgs {

@@ -6,14 +6,14 @@ use anyhow::anyhow;
 use std::io;
 
 /// A missing setting, the reason why it is needed, and the additions to the example command.
-struct Missing {
+struct MissingSetting {
     setting: &'static str,
     why: String,
     variables: String,
     flags: String,
 }
 
-impl Missing {
+impl MissingSetting {
     fn new(setting: &'static str, why: impl Into<String>, value: &str) -> Self {
         Self {
             setting,
@@ -37,11 +37,11 @@ pub(crate) fn check(
     if let Some(error) = mkdir_error {
         let directory = settings.data_directory.display();
         let why = format!("cannot create {directory}: {error}");
-        missing.push(Missing::new("data_directory", why, "quorate-data"));
+        missing.push(MissingSetting::new("data_directory", why, "quorate-data"));
     }
     if settings.seeds.is_empty() {
         let why = "list this node to create a new cluster, or existing nodes to join their cluster";
-        missing.push(Missing::new("seeds", why, settings.advertised()));
+        missing.push(MissingSetting::new("seeds", why, settings.advertised()));
     }
     let founds = founds_cluster || settings.is_only_seed();
     if settings.authentication && founds && settings.superuser().is_none() {
@@ -49,14 +49,14 @@ pub(crate) fn check(
         let name = &settings.initial_superuser;
         let mut role = if name.is_empty() {
             let why = "authentication is on, so a new cluster needs the name and password of its first superuser";
-            Missing::new("initial_superuser", why, "admin")
+            MissingSetting::new("initial_superuser", why, "admin")
         } else {
             let why = format!(
                 "set this environment variable to the password for the initial superuser {name}"
             );
-            Missing {
+            MissingSetting {
                 flags: String::new(),
-                ..Missing::new(PASSWORD_VARIABLE, why, "")
+                ..MissingSetting::new(PASSWORD_VARIABLE, why, "")
             }
         };
         role.variables = variables;

@@ -8,7 +8,7 @@ use quorate_storage::BlobStore;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
 use std::time::Duration;
 
-/// How long a node may take to answer.
+/// Timeout for a node's reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -376,13 +376,13 @@ impl Monitor {
 }
 
 fn read_engine(node: &Node<RealWorld>, samples: &mut Samples) {
-    let figures = node.engine().stats();
+    let stats = node.engine().stats();
     let mut put = |metric, labels: &[&str], value: u64| samples.put(metric, labels, value as f64);
-    put(&catalogue::COMMIT_LOG_BYTES, &[], figures.log_bytes);
-    put(&catalogue::MEMORY, &["cache"], figures.cache_bytes);
-    put(&catalogue::MEMORY, &["memtables"], figures.memtable_bytes);
-    put(&catalogue::LEVEL0_FILES, &[], figures.level0_files_max);
-    let pending = figures.compaction_pending_bytes;
+    put(&catalogue::COMMIT_LOG_BYTES, &[], stats.log_bytes);
+    put(&catalogue::MEMORY, &["cache"], stats.cache_bytes);
+    put(&catalogue::MEMORY, &["memtables"], stats.memtable_bytes);
+    put(&catalogue::LEVEL0_FILES, &[], stats.level0_files_max);
+    let pending = stats.compaction_pending_bytes;
     put(&catalogue::COMPACTION_PENDING, &[], pending);
     let counts = node.engine().counts();
     put(&catalogue::CACHE, &["hit"], counts.cache_hits.load(Relaxed));

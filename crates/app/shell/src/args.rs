@@ -7,7 +7,7 @@ use quorate_client::ConsistencyLevel;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What the shell is started with.
+/// The arguments of `quorate shell`.
 #[derive(Debug, Clone, Args)]
 pub struct ShellArgs {
     /// A node to contact; the same as --host

@@ -19,7 +19,7 @@ use std::io;
 use std::io::Write;
 use std::str::FromStr;
 
-/// How rows are shown.
+/// The output format of rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
     /// An aligned table, as in cqlsh.

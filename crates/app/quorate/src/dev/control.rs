@@ -18,7 +18,7 @@ const STOP: u8 = b'-';
 const START: u8 = b'+';
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What can be done to one node of a running local cluster.
+/// An action on one node of a running local cluster.
 #[derive(Clone, Copy, Subcommand)]
 pub(super) enum Action {
     /// Stop one node of a running local cluster

@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 const RANGES_PER_WORKER: u32 = 8;
 
 /// A message from a worker.
-enum Piece {
+enum WorkerMessage {
     /// Rows as CSV.
     Rows { text: Vec<u8>, rows: u64 },
     /// A range is done.
@@ -141,11 +141,11 @@ impl Session {
         write(writer(&mut self.output, &mut file), header)?;
         while let Some(piece) = pieces.recv().await {
             match piece {
-                Piece::Rows { text, rows } => {
+                WorkerMessage::Rows { text, rows } => {
                     point.rows += rows;
                     write(writer(&mut self.output, &mut file), &text)?;
                 }
-                Piece::Range => point.position += 1,
+                WorkerMessage::Range => point.position += 1,
             }
             point.retries = export.retries.load(Ordering::Relaxed);
             progress.show(point)?;
@@ -199,7 +199,7 @@ impl Export {
     }
 
     /// Claims and reads ranges until none is left.
-    async fn work(&self, pieces: &mpsc::Sender<Piece>) -> Result<(), ClientError> {
+    async fn work(&self, pieces: &mpsc::Sender<WorkerMessage>) -> Result<(), ClientError> {
         loop {
             let part = self.next.fetch_add(1, Ordering::Relaxed);
             if part >= self.parts() {
@@ -213,7 +213,7 @@ impl Export {
             let mut paging_state = None;
             loop {
                 let page = self.page(&values, paging_state, part).await?;
-                let piece = Piece::Rows {
+                let piece = WorkerMessage::Rows {
                     text: self.text(&page),
                     rows: page.rows.len() as u64,
                 };
@@ -225,7 +225,7 @@ impl Export {
                     break;
                 }
             }
-            if pieces.send(Piece::Range).await.is_err() {
+            if pieces.send(WorkerMessage::Range).await.is_err() {
                 return Ok(());
             }
         }

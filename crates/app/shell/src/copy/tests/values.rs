@@ -179,7 +179,7 @@ fn order_of_day_and_month_is_detected_from_other_rows() {
 }
 
 #[test]
-fn number_separators_are_detected_if_the_sample_proves_them() {
+fn number_separators_are_detected_if_the_sample_is_unambiguous() {
     column("decimal", &["2,5", "1,234"], "").gives(&["2.5", "1.234"]);
     column("decimal", &["2.5", "1,234"], "").gives(&["2.5", "1234"]);
     column("decimal", &["1.234,5", "2.000"], "").gives(&["1234.5", "2000"]);
