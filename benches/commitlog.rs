@@ -46,13 +46,13 @@ fn main() -> anyhow::Result<()> {
     for (name, mode) in modes {
         for writers in WRITERS {
             if run.wants(name) {
-                let figures = runtime.block_on(append(mode, writers))?;
-                let syncs = figures.syncs as f64 / figures.appends.max(1) as f64;
+                let stats = runtime.block_on(append(mode, writers))?;
+                let syncs = stats.syncs as f64 / stats.appends.max(1) as f64;
                 table.row([
                     name.to_owned(),
                     writers.to_string(),
-                    per_second(figures.appends, figures.elapsed),
-                    format!("{:.1}", micros(figures.cpu, figures.appends)),
+                    per_second(stats.appends, stats.elapsed),
+                    format!("{:.1}", micros(stats.cpu, stats.appends)),
                     format!("{syncs:.3}"),
                 ]);
             }
@@ -62,14 +62,15 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Figures {
+/// The totals of one run of concurrent appends.
+struct AppendStats {
     appends: u64,
     syncs: u64,
     elapsed: Duration,
     cpu: Duration,
 }
 
-async fn append(mode: SyncMode, writers: usize) -> anyhow::Result<Figures> {
+async fn append(mode: SyncMode, writers: usize) -> anyhow::Result<AppendStats> {
     let directory = tempfile::tempdir()?;
     let mut config = LogConfig::new(directory.path().join("log"));
     config.sync_mode = mode;
@@ -94,7 +95,7 @@ async fn append(mode: SyncMode, writers: usize) -> anyhow::Result<Figures> {
     let batches = batches.load(Relaxed) - batches_before;
     writer.shutdown();
     writer.join().context("the log failed")?;
-    Ok(Figures {
+    Ok(AppendStats {
         appends,
         // Outside the periodic mode each batch has one sync.
         syncs: match mode {

@@ -72,7 +72,7 @@ fn loaded(
         count,
         &[&repair, "stop_delay_ms=0", "write_timeout_ms=60000"],
     )?;
-    runtime.block_on(cluster.settled())?;
+    runtime.block_on(cluster.wait_until_ready())?;
     let level = if count < 3 {
         ConsistencyLevel::One
     } else {
@@ -193,7 +193,7 @@ fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Res
         cluster.stop(Stop::Clean)?;
         // Use the files of a node that never had the table.
         let mut empty = Cluster::start(1, &["stop_delay_ms=0"])?;
-        runtime.block_on(empty.settled())?;
+        runtime.block_on(empty.wait_until_ready())?;
         empty.stop(Stop::Clean)?;
         for folder in ["rocksdb", "commitlog"] {
             let lost = cluster.folder().join("node3/data").join(folder);
@@ -201,7 +201,7 @@ fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Res
             std::fs::rename(empty.folder().join("node1/data").join(folder), lost)?;
         }
         runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
-        runtime.block_on(cluster.settled())?;
+        runtime.block_on(cluster.wait_until_ready())?;
         let (begun, before) = (Instant::now(), bytes_sent()?);
         cluster.admin(by, "repair")?;
         let (took, sent) = (begun.elapsed(), (bytes_sent()? - before) as f64);

@@ -213,9 +213,9 @@ fn writes(servers: &[Server], time: Duration) -> anyhow::Result<()> {
         alternate(&mut loads, time)?;
         for [plain, indexed] in loads.as_chunks().0 {
             let (without, with) = (plain.micros(), indexed.micros());
-            let figures = [without, with, with - without].map(|figure| format!("{figure:.1}"));
+            let cells = [without, with, with - without].map(|value| format!("{value:.1}"));
             let name = [kind, plain.server.name].map(str::to_owned);
-            table.row(name.into_iter().chain(figures));
+            table.row(name.into_iter().chain(cells));
         }
     }
     table.print();
@@ -387,7 +387,7 @@ struct Server {
 impl Server {
     fn quorate(nodes: u8) -> anyhow::Result<(Cluster, Self)> {
         let cluster = Cluster::start(nodes, &[])?;
-        Runtime::new()?.block_on(async { cluster.settled().await.map(drop) })?;
+        Runtime::new()?.block_on(async { cluster.wait_until_ready().await.map(drop) })?;
         let server = Self {
             name: "Quorate",
             address: cluster.native_address(1),

@@ -9,8 +9,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_benches::{Run, Table, cpu, micros, per_second, unary};
 use quorate_internode::{
-    Certificate, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest, Peers,
-    PeersConfig,
+    AdmissionError, Certificate, Destination, Handler, Introduction, MessageHeader, PeerReply,
+    PeerRequest, Peers, PeersConfig,
 };
 use quorate_net::Cores;
 use quorate_random::Random;
@@ -98,10 +98,10 @@ async fn drive(call: &Call, in_flight: usize, time: Duration) -> anyhow::Result<
 }
 
 #[derive(Clone)]
-struct Acknowledging;
+struct AckHandler;
 
-impl Handler for Acknowledging {
-    fn admit(&self, _: &Introduction, _: Option<&Certificate>) -> Result<(), String> {
+impl Handler for AckHandler {
+    fn admit(&self, _: &Introduction, _: Option<&Certificate>) -> Result<(), AdmissionError> {
         Ok(())
     }
 
@@ -144,7 +144,7 @@ async fn stream_call(mutation: Bytes) -> anyhow::Result<Call> {
     };
     tokio::spawn(quorate_internode::serve(
         listener,
-        Acknowledging,
+        AckHandler,
         std::future::pending(),
     ));
     let peers = Peers::new(PeersConfig {
@@ -165,7 +165,7 @@ async fn stream_call(mutation: Bytes) -> anyhow::Result<Call> {
 }
 
 #[tonic::async_trait]
-impl Unary for Acknowledging {
+impl Unary for AckHandler {
     async fn mutate(
         &self,
         request: Request<unary::MutateRequest>,
@@ -187,7 +187,7 @@ async fn unary_call(mutation: Bytes) -> anyhow::Result<Call> {
     });
     tokio::spawn(
         tonic::transport::Server::builder()
-            .add_service(UnaryServer::new(Acknowledging))
+            .add_service(UnaryServer::new(AckHandler))
             .serve_with_incoming(connections),
     );
     let channel = tonic::transport::Endpoint::from_shared(address)?

@@ -1,6 +1,6 @@
 //! CPU time of the pure parts: reconcile, row codec, key codec, mutation, digest, statements.
 //!
-//! One thread; each figure is the median of five samples of at least 120 ms of CPU time.
+//! One thread; each result is the median of five samples of at least 120 ms of CPU time.
 
 use bytes::Bytes;
 use quorate_benches::{Run, Table, cpu, samples};

@@ -81,7 +81,7 @@ fn main() -> anyhow::Result<()> {
     let rows = std::env::var("QUORATE_VIEW_ROWS").map_or(Ok(ROWS), |wanted| wanted.parse())?;
     let groups = (rows / GROUP_ROWS).max(1);
     let cluster = Cluster::start(3, &["stop_delay_ms=0", "write_timeout_ms=60000"])?;
-    Runtime::new()?.block_on(cluster.settled())?;
+    Runtime::new()?.block_on(cluster.wait_until_ready())?;
     let mut connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
     SCHEMA.iter().try_for_each(|text| connection.query(text))?;
     let mut bench = Bench {
@@ -120,7 +120,10 @@ fn main() -> anyhow::Result<()> {
     note("read of 1 row", of_second, of_view);
 
     let whole = |table| format!("SELECT v FROM bench.{table} WHERE g = ?");
-    let (group, often) = (|turn| vec![number(turn % groups)], (4 * groups, 8));
+    let (group, often) = (
+        |iteration| vec![number(iteration % groups)],
+        (4 * groups, 8),
+    );
     let of_second = bench.measure(&whole("second"), often, group)?;
     let of_view = bench.measure(&whole("by_g"), often, group)?;
     note("read of 100 rows", of_second, of_view);

@@ -133,7 +133,7 @@ fn main() -> anyhow::Result<()> {
 struct Requests {
     connection: Connection,
     /// The statements, in the order of [`BUDGETS`].
-    statements: [Named; KINDS],
+    statements: [NamedStatement; KINDS],
     random: Random,
 }
 
@@ -169,7 +169,7 @@ impl Requests {
         })
     }
 
-    fn drive(&mut self, (name, statement): &Named, count: usize) -> anyhow::Result<()> {
+    fn drive(&mut self, (name, statement): &NamedStatement, count: usize) -> anyhow::Result<()> {
         let random = &mut self.random;
         let next = || statement.execute(values(name, random.below(ROWS)));
         self.connection.drive(IN_FLIGHT, up_to(count), next)?;
@@ -177,7 +177,7 @@ impl Requests {
     }
 
     /// Sends requests at a fixed rate and returns their number.
-    fn pace(&mut self, (name, statement): &Named) -> anyhow::Result<u64> {
+    fn pace(&mut self, (name, statement): &NamedStatement) -> anyhow::Result<u64> {
         let random = &mut self.random;
         let next = || statement.execute(values(name, random.below(ROWS)));
         let seen = self.connection.drive_open_loop(PER_SECOND, PACED, next)?;
@@ -192,7 +192,7 @@ impl Requests {
 }
 
 /// A statement with its name in [`BUDGETS`].
-type Named = (&'static str, Statement);
+type NamedStatement = (&'static str, Statement);
 
 fn values(request: &str, key: u64) -> Vec<WireValue> {
     let key = WireValue::Bytes(Bytes::copy_from_slice(&key.to_be_bytes()));
@@ -218,11 +218,11 @@ fn count(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]>
     // Form the cluster without callgrind. With this many tokens, metadata log rounds would time out
     // under it.
     let mut cluster = start()?;
-    runtime.block_on(cluster.settled())?;
+    runtime.block_on(cluster.wait_until_ready())?;
     cluster.stop(Stop::Kill)?;
     cluster.launch_with(callgrind::launcher(&folder));
     runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
-    runtime.block_on(cluster.settled())?;
+    runtime.block_on(cluster.wait_until_ready())?;
     let counted = count_in(&folder, &cluster);
     if counted.is_err() {
         cluster.print_logs();
@@ -270,7 +270,7 @@ fn profiles() -> anyhow::Result<PathBuf> {
 /// Measures the context switches and CPU microseconds per request of each kind.
 fn pace(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]> {
     let cluster = start()?;
-    runtime.block_on(cluster.settled())?;
+    runtime.block_on(cluster.wait_until_ready())?;
     let mut requests = Requests::prepare(&cluster)?;
     let statements = requests.statements.clone();
     let mut least = [[f64::MAX; 2]; KINDS];

@@ -1,7 +1,7 @@
 //! Benchmarks real nodes on one machine through the Rust driver: server CPU time per write and read,
 //! client-side latency, memory and startup time.
 //!
-//! The primary figure is the nodes' CPU time (`utime + stime` of their processes). The client shares
+//! The primary measurement is the nodes' CPU time (`utime + stime` of their processes). The client shares
 //! the machine's cores with the nodes, so throughput depends as much on the client as on them.
 
 mod load;
@@ -65,37 +65,38 @@ fn main() -> anyhow::Result<()> {
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let mut figures = Figures::new();
+        let mut report = Report::new();
         if run.wants("start") {
-            start_up(&mut figures).await?;
+            start_up(&mut report).await?;
         }
         let time = run.seconds(SECONDS)?;
         for section in &SECTIONS {
             if run.wants(section.name) {
-                requests(&mut figures, &run, section, time).await?;
+                requests(&mut report, &run, section, time).await?;
             }
         }
         if run.wants("model") {
-            data_model(&mut figures, time).await?;
+            data_model(&mut report, time).await?;
         }
         if run.wants("conditional") {
-            conditional(&mut figures, &run, time).await?;
+            conditional(&mut report, &run, time).await?;
         }
         if run.wants("flights") {
-            flights(&mut figures).await?;
+            flights(&mut report).await?;
         }
-        figures.print();
+        report.print();
         Ok(())
     })
 }
 
-struct Figures {
+/// The result tables, which are printed at the end of the run.
+struct Report {
     requests: Table,
     memory: Table,
     start: Table,
 }
 
-impl Figures {
+impl Report {
     fn new() -> Self {
         Self {
             requests: Table::new(
@@ -183,44 +184,44 @@ impl Figures {
 }
 
 /// Measures one node's startup: on an empty directory, after a clean stop, and after `kill -9`.
-async fn start_up(figures: &mut Figures) -> anyhow::Result<()> {
+async fn start_up(report: &mut Report) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut cluster = Cluster::start(1, &[])?;
     let first = "CREATE KEYSPACE IF NOT EXISTS first WITH replication = \
                  {'class': 'SimpleStrategy', 'replication_factor': 1}";
     let started = cluster.first_answer(begun, first).await?;
-    figures.started("first, on an empty directory", started);
+    report.started("first, on an empty directory", started);
 
-    let client = cluster.settled().await?;
+    let client = cluster.wait_until_ready().await?;
     let load = Load::prepare(&client, 1, ROWS).await?;
     load.fill(&client, ConsistencyLevel::One).await?;
     cluster.stop(Stop::Clean)?;
     let read = "SELECT v FROM bench.kv WHERE k = 7";
     let started = cluster.start_again(read).await?;
-    figures.started(&format!("after a clean stop, {ROWS} rows"), started);
+    report.started(&format!("after a clean stop, {ROWS} rows"), started);
 
-    let client = cluster.settled().await?;
+    let client = cluster.wait_until_ready().await?;
     load.fill(&client, ConsistencyLevel::One).await?;
     cluster.stop(Stop::Kill)?;
     let started = cluster.start_again(read).await?;
-    figures.started(&format!("after kill -9, {ROWS} records to replay"), started);
+    report.started(&format!("after kill -9, {ROWS} records to replay"), started);
     Ok(())
 }
 
 /// Measures reads and writes at each of the section's consistency and concurrency levels.
 async fn requests(
-    figures: &mut Figures,
+    report: &mut Report,
     run: &Run,
     section: &Section,
     time: Duration,
 ) -> anyhow::Result<()> {
     let setting = format!("commit_log_sync={}", section.sync);
     let cluster = Cluster::start(section.nodes, &[&setting])?;
-    let client = cluster.settled().await?;
+    let client = cluster.wait_until_ready().await?;
     if section.sync == "group" {
-        figures.memory(&cluster, "idle, empty").await?;
+        report.memory(&cluster, "idle, empty").await?;
     }
-    let result = measure_requests(figures, run, section, &cluster, &client, time).await;
+    let result = measure_requests(report, run, section, &cluster, &client, time).await;
     if result.is_err() {
         cluster.print_logs();
     }
@@ -228,7 +229,7 @@ async fn requests(
 }
 
 async fn measure_requests(
-    figures: &mut Figures,
+    report: &mut Report,
     run: &Run,
     section: &Section,
     cluster: &Cluster,
@@ -251,7 +252,7 @@ async fn measure_requests(
                 let measurement = load
                     .drive(cluster, client, kind, level, in_flight, time)
                     .await?;
-                figures.request(&request, section, in_flight, &measurement);
+                report.request(&request, section, in_flight, &measurement);
             }
         }
     }
@@ -259,11 +260,11 @@ async fn measure_requests(
 }
 
 /// Compares LWTs and serial reads with plain requests, first on many partitions and then on one.
-async fn conditional(figures: &mut Figures, run: &Run, time: Duration) -> anyhow::Result<()> {
+async fn conditional(report: &mut Report, run: &Run, time: Duration) -> anyhow::Result<()> {
     let level = ConsistencyLevel::Quorum;
     let [_, three, _] = &SECTIONS;
     let cluster = Cluster::start(three.nodes, &[])?;
-    let client = cluster.settled().await?;
+    let client = cluster.wait_until_ready().await?;
     let mut load = Load::prepare(&client, three.nodes, ROWS).await?;
     load.fill(&client, ConsistencyLevel::All).await?;
     cluster.flush()?;
@@ -288,7 +289,7 @@ async fn conditional(figures: &mut Figures, run: &Run, time: Duration) -> anyhow
                 }
                 let drive = |time| load.drive(&cluster, &client, *kind, level, in_flight, time);
                 drive(WARM_UP).await?;
-                figures.request(&request, three, in_flight, &drive(time).await?);
+                report.request(&request, three, in_flight, &drive(time).await?);
             }
         }
     }
@@ -296,15 +297,15 @@ async fn conditional(figures: &mut Figures, run: &Run, time: Duration) -> anyhow
 }
 
 /// Compares sets with columns and counters with plain numbers, and times a count of many rows.
-async fn data_model(figures: &mut Figures, time: Duration) -> anyhow::Result<()> {
+async fn data_model(report: &mut Report, time: Duration) -> anyhow::Result<()> {
     const ROUNDS: u32 = 3;
     let [one, ..] = &SECTIONS;
     let cluster = Cluster::start(1, &[])?;
-    let client = cluster.settled().await?;
+    let client = cluster.wait_until_ready().await?;
     model::prepare(&client).await?;
     for _ in 0..ROUNDS {
         let done =
-            |name: &str, measurement: &Measurement| figures.request(name, one, 16, measurement);
+            |name: &str, measurement: &Measurement| report.request(name, one, 16, measurement);
         model::drive(&cluster, &client, time, done).await?;
     }
     let took = model::count(&client).await?;
@@ -313,9 +314,9 @@ async fn data_model(figures: &mut Figures, time: Duration) -> anyhow::Result<()>
 }
 
 /// Loads the flights data set at QUORUM, and measures the nodes' memory afterwards.
-async fn flights(figures: &mut Figures) -> anyhow::Result<()> {
+async fn flights(report: &mut Report) -> anyhow::Result<()> {
     let cluster = Cluster::start(3, &[])?;
-    let client = cluster.settled().await?;
+    let client = cluster.wait_until_ready().await?;
     Load::prepare(&client, 3, 0).await?;
     let loaded = load::load_flights(&cluster, &client, Flights::open()?, 128).await;
     if loaded.is_err() {
@@ -323,7 +324,7 @@ async fn flights(figures: &mut Figures) -> anyhow::Result<()> {
     }
     let measurement = loaded?;
     let [_, three, _] = &SECTIONS;
-    figures.request("load of the flights, QUORUM", three, 128, &measurement);
+    report.request("load of the flights, QUORUM", three, 128, &measurement);
     let when = format!("after the load of {} flights", measurement.operations);
-    figures.memory(&cluster, &when).await
+    report.memory(&cluster, &when).await
 }

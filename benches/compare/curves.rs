@@ -3,7 +3,7 @@
 
 use crate::{Server, charts, joined};
 use anyhow::Context;
-use quorate_benches::native::{Connection, Seen, Statement, number, until, up_to};
+use quorate_benches::native::{ClosedLoopResult, Connection, Statement, number, until, up_to};
 use quorate_benches::nodes::Cluster;
 use quorate_benches::{Table, cpu, micros, per_second};
 use quorate_frame::{Request, WireValue};
@@ -58,7 +58,12 @@ impl Points {
         self.read.execute(vec![number(self.random.below(rows))])
     }
 
-    fn fill(&mut self, connection: &mut Connection, from: u64, to: u64) -> anyhow::Result<Seen> {
+    fn fill(
+        &mut self,
+        connection: &mut Connection,
+        from: u64,
+        to: u64,
+    ) -> anyhow::Result<ClosedLoopResult> {
         let mut key = from;
         connection.drive(IN_FLIGHT, up_to(usize::try_from(to - from)?), || {
             key += 1;
@@ -70,7 +75,7 @@ impl Points {
 /// Returns the CPU microseconds per request and the p99 latency in milliseconds.
 fn cost(
     cpu: impl Fn() -> anyhow::Result<Duration>,
-    run: impl FnOnce() -> anyhow::Result<Seen>,
+    run: impl FnOnce() -> anyhow::Result<ClosedLoopResult>,
 ) -> anyhow::Result<(f64, f64)> {
     let before = cpu()?;
     let seen = run()?;
@@ -245,7 +250,7 @@ pub(crate) fn nodes(runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
     );
     for count in NODES {
         let cluster = Cluster::start(count, &[])?;
-        drop(runtime.block_on(cluster.settled())?);
+        drop(runtime.block_on(cluster.wait_until_ready())?);
         let mut connection =
             Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
         let mut points = filled(&mut connection, count.min(3))?;
@@ -285,7 +290,7 @@ pub(crate) fn threads(runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
     let mut count = 1;
     while count <= cores {
         let cluster = Cluster::start(1, &[&format!("worker_threads={count}")])?;
-        drop(runtime.block_on(cluster.settled())?);
+        drop(runtime.block_on(cluster.wait_until_ready())?);
         let address = cluster.native_address(1);
         filled(&mut Connection::open(&address, ConsistencyLevel::One)?, 1)?;
         let before = cluster.cpu()?;

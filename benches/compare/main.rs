@@ -53,7 +53,7 @@ struct Server {
 }
 
 /// CPU microseconds per request, requests per second, and p50, p99 and p99.9 latency in milliseconds.
-type Figures = [f64; 5];
+type RoundStats = [f64; 5];
 
 fn main() -> anyhow::Result<()> {
     let Some(run) = Run::begin("compare") else {
@@ -61,12 +61,12 @@ fn main() -> anyhow::Result<()> {
     };
     let time = run.seconds(SECONDS)?;
     let runtime = Runtime::new()?;
-    let both = Both::start(&runtime, &[])?;
-    side_by_side(both, &run, time)?;
+    let pair = ServerPair::start(&runtime, &[])?;
+    side_by_side(pair, &run, time)?;
     if run.wants("slow disk") {
         let disk = SlowDisk::new()?;
-        let both = Both::start(&runtime, &disk.launcher())?;
-        on_a_slow_disk(both, &disk, time)?;
+        let pair = ServerPair::start(&runtime, &disk.launcher())?;
+        on_a_slow_disk(pair, &disk, time)?;
     }
     if run.wants("nodes") {
         curves::nodes(&runtime, time)?;
@@ -77,8 +77,8 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn side_by_side(both: Both, run: &Run, time: Duration) -> anyhow::Result<()> {
-    let Both { mut servers, .. } = both;
+fn side_by_side(pair: ServerPair, run: &Run, time: Duration) -> anyhow::Result<()> {
+    let ServerPair { mut servers, .. } = pair;
     let charts = charts::folder()?;
     for workload in WORKLOADS.iter().filter(|workload| workload.is_wanted(run)) {
         for server in &mut servers {
@@ -110,18 +110,18 @@ fn side_by_side(both: Both, run: &Run, time: Duration) -> anyhow::Result<()> {
 }
 
 /// One Quorate node and one Cassandra node, with the same rows.
-struct Both {
+struct ServerPair {
     servers: Vec<Server>,
     _ours: Cluster,
     _theirs: Option<Cassandra>,
 }
 
-impl Both {
+impl ServerPair {
     /// Starts both servers, under `launcher` if it is not empty.
     fn start(runtime: &Runtime, launcher: &[String]) -> anyhow::Result<Self> {
         let begun = Instant::now();
         let ours = Cluster::start_with(launcher, &std::env::temp_dir(), 1, &[])?;
-        drop(runtime.block_on(ours.settled())?);
+        drop(runtime.block_on(ours.wait_until_ready())?);
         let started_after = begun.elapsed();
         let process = *ours.pids().first().context("no process")?;
         let (address, folder) = (ours.native_address(1), ours.folder());
@@ -175,7 +175,7 @@ impl Server {
         &mut self,
         workload: &workloads::Workload,
         time: Duration,
-    ) -> anyhow::Result<Figures> {
+    ) -> anyhow::Result<RoundStats> {
         let before = cpu::of_process(self.process)?;
         let client = &mut self.client;
         let seen = self
@@ -196,8 +196,8 @@ impl Server {
     }
 }
 
-/// Returns the median of each figure.
-fn medians(rounds: &[Figures]) -> Figures {
+/// Returns the median of each statistic.
+fn medians(rounds: &[RoundStats]) -> RoundStats {
     std::array::from_fn(|place| {
         let mut column: Vec<f64> = rounds
             .iter()
@@ -234,11 +234,11 @@ fn requests(
         }
         let mut rounds = vec![Vec::new(); servers.len()];
         for _ in 0..ROUNDS {
-            for (server, figures) in servers.iter_mut().zip(&mut rounds) {
-                figures.push(server.measure(workload, time)?);
+            for (server, stats) in servers.iter_mut().zip(&mut rounds) {
+                stats.push(server.measure(workload, time)?);
             }
         }
-        let found: Vec<Figures> = rounds.iter().map(|rounds| medians(rounds)).collect();
+        let found: Vec<RoundStats> = rounds.iter().map(|rounds| medians(rounds)).collect();
         for (server, [cpu, rate, p50, p99, p999]) in servers.iter().zip(&found) {
             table.row([
                 workload.name.to_owned(),
@@ -349,12 +349,12 @@ fn beside(servers: &mut [Server], time: Duration) -> anyhow::Result<()> {
 }
 
 /// Measures whether slow syncs delay reads that need no disk access.
-fn on_a_slow_disk(both: Both, disk: &SlowDisk, time: Duration) -> anyhow::Result<()> {
+fn on_a_slow_disk(pair: ServerPair, disk: &SlowDisk, time: Duration) -> anyhow::Result<()> {
     let mut table = Table::new(
         "1,000 small reads and 1,000 small writes per second on a slow disk, p99 in ms",
         &["a sync takes longer by", "server", "reads", "writes"],
     );
-    let Both { mut servers, .. } = both;
+    let ServerPair { mut servers, .. } = pair;
     for slower in SLOW.map(Duration::from_millis) {
         disk.slow_by(slower)?;
         for server in &mut servers {

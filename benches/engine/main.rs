@@ -3,7 +3,7 @@
 //!
 //! A raw write is one `WriteBatch` of merges, with or without RocksDB's own log (not synced). An engine
 //! write decodes and validates the mutation, logs it, applies it and acknowledges it. A raw read is one
-//! `get` of the row's key; an engine read executes a read command. Figures are the medians of
+//! `get` of the row's key; an engine read executes a read command. Results are the medians of
 //! interleaved repetitions, each in a fresh directory.
 
 mod raw;
@@ -79,8 +79,8 @@ fn writes(runtime: &Runtime) -> anyhow::Result<Table> {
         .collect();
     let interval = Duration::from_secs(10);
     for in_flight in IN_FLIGHT {
-        let mut figures: [Vec<f64>; 5] = Default::default();
-        let [bare, logged, calls, periodic, group] = &mut figures;
+        let mut timings: [Vec<f64>; 5] = Default::default();
+        let [bare, logged, calls, periodic, group] = &mut timings;
         for _ in 0..REPETITIONS {
             bare.push(raw_write(&pairs, in_flight, false)?);
             let mode = SyncMode::Periodic { interval };
@@ -94,7 +94,7 @@ fn writes(runtime: &Runtime) -> anyhow::Result<Table> {
             };
             group.push(runtime.block_on(engine_write(some, in_flight, SyncMode::Group))?);
         }
-        let [bare, logged, calls, periodic, group] = figures.map(median);
+        let [bare, logged, calls, periodic, group] = timings.map(median);
         table.row([
             in_flight.to_string(),
             format!("{bare:.2}"),
@@ -132,22 +132,22 @@ fn reads(runtime: &Runtime) -> anyhow::Result<Table> {
             runtime.block_on(engine.flush(None))?;
             runtime.block_on(engine.compact(samples::table_id()))?;
         }
-        let (mut raw_figures, mut engine_figures) = (Vec::new(), Vec::new());
+        let (mut raw_timings, mut engine_timings) = (Vec::new(), Vec::new());
         // The first repetition warms the caches and is not counted.
         for repetition in 0..=REPETITIONS {
-            let raw_figure = raw_read(&bare, &pairs)?;
-            let engine_figure = runtime.block_on(engine_read(&engine))?;
+            let raw_time = raw_read(&bare, &pairs)?;
+            let engine_time = runtime.block_on(engine_read(&engine))?;
             if repetition > 0 {
-                raw_figures.push(raw_figure);
-                engine_figures.push(engine_figure);
+                raw_timings.push(raw_time);
+                engine_timings.push(engine_time);
             }
         }
-        let (raw_figure, engine_figure) = (median(raw_figures), median(engine_figures));
+        let (raw_time, engine_time) = (median(raw_timings), median(engine_timings));
         table.row([
             place.to_owned(),
-            format!("{raw_figure:.2}"),
-            format!("{engine_figure:.2}"),
-            format!("{:.0} %", 100.0 * raw_figure / engine_figure),
+            format!("{raw_time:.2}"),
+            format!("{engine_time:.2}"),
+            format!("{:.0} %", 100.0 * raw_time / engine_time),
         ]);
     }
     Ok(table)
@@ -232,7 +232,7 @@ async fn engine_read(engine: &DiskEngine) -> anyhow::Result<f64> {
     ))
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures.get(figures.len() / 2).copied().unwrap_or_default()
+fn median(mut timings: Vec<f64>) -> f64 {
+    timings.sort_by(f64::total_cmp);
+    timings.get(timings.len() / 2).copied().unwrap_or_default()
 }

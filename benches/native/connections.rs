@@ -30,7 +30,7 @@ pub(crate) async fn measure() -> anyhow::Result<Table> {
     let (mut native, mut grpc) = (Vec::new(), Vec::new());
     for protocol in ["native", "gRPC"] {
         let cluster = Cluster::start(1, &[])?;
-        cluster.settled().await?;
+        cluster.wait_until_ready().await?;
         tokio::time::sleep(REST).await;
         let before = cluster.resident_bytes()?;
         row(&mut table, protocol, 0, before, before);

@@ -65,7 +65,7 @@ async fn requests(
 ) -> anyhow::Result<()> {
     let time = run.seconds(SECONDS)?;
     let cluster = Cluster::start(nodes, &[])?;
-    cluster.settled().await?;
+    cluster.wait_until_ready().await?;
     let latte = Latte::new(cluster.host(1))?;
     latte.fill(nodes)?;
     cluster.flush()?;

@@ -44,7 +44,7 @@ pub struct Statement {
 
 /// The result of a closed-loop run, in which each response triggers the next request.
 #[derive(Debug)]
-pub struct Seen {
+pub struct ClosedLoopResult {
     /// Latencies in microseconds.
     pub latencies: Histogram<u64>,
     /// The time from the first request to the last response.
@@ -157,7 +157,7 @@ impl Connection {
         in_flight: usize,
         mut may_begin: impl FnMut(Instant) -> bool,
         mut next: impl FnMut() -> Request,
-    ) -> anyhow::Result<Seen> {
+    ) -> anyhow::Result<ClosedLoopResult> {
         let mut latencies = histogram()?;
         let begun = Instant::now();
         let mut free: Vec<usize> = (0..in_flight).rev().collect();
@@ -179,7 +179,7 @@ impl Connection {
                 *sent.get_mut(stream).context("a stream")? = now;
             }
             if free.len() == in_flight {
-                return Ok(Seen {
+                return Ok(ClosedLoopResult {
                     latencies,
                     elapsed: begun.elapsed(),
                 });

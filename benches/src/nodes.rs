@@ -185,16 +185,16 @@ impl Cluster {
     ///
     /// # Errors
     /// The wait times out. The nodes' logs are then printed.
-    pub async fn settled(&self) -> anyhow::Result<Client> {
-        let mut settled = None;
+    pub async fn wait_until_ready(&self) -> anyhow::Result<Client> {
+        let mut last_client = None;
         for (number, _) in (1_u8..).zip(&self.nodes) {
             let client = until("the nodes see each other", READY_TIMEOUT, async || {
                 self.sees_all(number).await
             })
             .await;
-            settled = Some(client.inspect_err(|_| self.print_logs())?);
+            last_client = Some(client.inspect_err(|_| self.print_logs())?);
         }
-        settled.context("a cluster without nodes")
+        last_client.context("a cluster without nodes")
     }
 
     async fn sees_all(&self, number: u8) -> anyhow::Result<Client> {

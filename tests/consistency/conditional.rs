@@ -137,7 +137,7 @@ async fn add(reader: &Client, lwt_client: &LwtClient, key: i32, name: i32) -> Op
     while let Outcome::Unknown(Some(ticket)) = &outcome {
         match lwt_client.execute_lwt(&format!("SETTLE {ticket}")).await {
             Outcome::Unknown(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-            settled => outcome = settled,
+            resolved => outcome = resolved,
         }
     }
     Some(outcome)

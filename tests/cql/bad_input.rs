@@ -725,8 +725,8 @@ fn random_bytes_on_client_and_internode_ports_do_not_crash_the_node() -> anyhow:
         set_up(cluster).await?;
         let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         for address in [cluster.client_address(1)?, cluster.internode_address(1)?] {
-            for turn in 0..60 {
-                let mut noise = match turn % 3 {
+            for iteration in 0..60 {
+                let mut noise = match iteration % 3 {
                     0 => Vec::new(),
                     1 => preface.clone(),
                     _ => b"GET / HTTP/1.1\r\n\r\n".to_vec(),

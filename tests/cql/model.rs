@@ -131,16 +131,16 @@ pub(crate) struct Applied {
 }
 
 /// The value and timestamp of the winning cell, if it is live.
-pub(crate) type Found = Option<(Datum, i64)>;
+pub(crate) type LiveCell = Option<(Datum, i64)>;
 
 /// A row in a query result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
     /// `None` in the one row of a partition that has only its static column.
     pub(crate) key: Option<Key>,
-    pub(crate) s: Found,
-    pub(crate) v: Found,
-    pub(crate) w: Found,
+    pub(crate) s: LiveCell,
+    pub(crate) v: LiveCell,
+    pub(crate) w: LiveCell,
     /// Elements of the set.
     pub(crate) e: Vec<i32>,
     /// Keys and values of the map.
@@ -260,7 +260,7 @@ fn best_cell(
     place: Option<Key>,
     column: Column,
     now: TimeSpan,
-) -> Result<Found, Ambiguous> {
+) -> Result<LiveCell, Ambiguous> {
     let deleted = deleted_at(effects, place);
     let cells = effects.iter().filter_map(|applied| match &applied.effect {
         Effect::Cell(at, of, datum) if *at == place && *of == column => Some((applied, datum)),

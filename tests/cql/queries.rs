@@ -1,6 +1,6 @@
 //! Generates random SELECT statements, and computes their expected results from the model.
 
-use crate::model::{Ambiguous, Datum, Found, Model, PARTITIONS, Row, Rows, TimeSpan};
+use crate::model::{Ambiguous, Datum, LiveCell, Model, PARTITIONS, Row, Rows, TimeSpan};
 use crate::statements::{random_rows, rows_cql};
 use quorate_client::proto::Value;
 use quorate_tests::{Random, integer, text};
@@ -62,7 +62,7 @@ impl Filter {
     }
 
     fn accepts(self, row: &Row) -> bool {
-        let above = |found: &Found, least: i32| match found {
+        let above = |found: &LiveCell, least: i32| match found {
             Some((Datum::Number(number), _)) => *number > least,
             _ => false,
         };
@@ -236,7 +236,7 @@ fn some_limit(random: &mut Random) -> Option<usize> {
         .then(|| usize::try_from(random.below(8)).unwrap_or(0) + 1)
 }
 
-fn value(found: &Found) -> Value {
+fn value(found: &LiveCell) -> Value {
     match found {
         None => Value::default(),
         Some((Datum::Number(number), _)) => integer(*number),
@@ -244,7 +244,7 @@ fn value(found: &Found) -> Value {
     }
 }
 
-fn written_at(found: &Found) -> Value {
+fn written_at(found: &LiveCell) -> Value {
     found
         .as_ref()
         .map_or_else(Value::default, |(_, timestamp)| integer(*timestamp))

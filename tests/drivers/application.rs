@@ -17,7 +17,7 @@ use std::process::Command;
 const NODES: u8 = 3;
 
 /// Runs a program with the first node as its contact point, and checks its token-aware routing.
-pub(crate) fn works(mut command: Command) -> anyhow::Result<()> {
+pub(crate) fn check_program(mut command: Command) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(NODES), async |cluster| {
         wait_for_native_port(cluster, NODES).await?;
         command.arg(host(cluster, 1)?);

@@ -45,7 +45,7 @@ pub(crate) fn steady() -> anyhow::Result<Command> {
 #[ignore = "release tier: drivers"]
 fn gocql_application_succeeds() -> anyhow::Result<()> {
     let program = program()?;
-    application::works(Command::new(program))
+    application::check_program(Command::new(program))
 }
 
 #[test]

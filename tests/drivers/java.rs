@@ -78,7 +78,7 @@ pub(crate) fn program(class: &str) -> anyhow::Result<Command> {
 #[ignore = "release tier: drivers"]
 fn java_driver_application_succeeds() -> anyhow::Result<()> {
     let command = program("Main")?;
-    application::works(command)
+    application::check_program(command)
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn program() -> anyhow::Result<PathBuf> {
 }
 
 /// Runs the workloads against `nodes` nodes, each of which is a replica of every row.
-fn works(nodes: u8) -> anyhow::Result<()> {
+fn run_workloads(nodes: u8) -> anyhow::Result<()> {
     let latte = program()?;
     with_cluster(Setup::nodes(nodes), async |cluster| {
         wait_for_native_port(cluster, nodes).await?;
@@ -73,11 +73,11 @@ fn works(nodes: u8) -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: latte"]
 fn latte_runs_against_one_node() -> anyhow::Result<()> {
-    works(1)
+    run_workloads(1)
 }
 
 #[test]
 #[ignore = "release tier: latte"]
 fn latte_runs_against_three_nodes() -> anyhow::Result<()> {
-    works(3)
+    run_workloads(3)
 }

@@ -48,7 +48,7 @@ pub(crate) fn program(name: &str) -> anyhow::Result<Command> {
 #[ignore = "release tier: drivers"]
 fn node_js_driver_application_succeeds() -> anyhow::Result<()> {
     let command = program("main.js")?;
-    application::works(command)
+    application::check_program(command)
 }
 
 #[test]

@@ -63,8 +63,8 @@ fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
                 "{refused:?}"
             );
         }
-        let nobody = refusal(cluster, Access::default().tls(security.tls()?)).await?;
-        ensure!(nobody.contains("log in"), "{nobody}");
+        let anonymous = refusal(cluster, Access::default().tls(security.tls()?)).await?;
+        ensure!(anonymous.contains("log in"), "{anonymous}");
 
         let strange = Tls::new(std::fs::read(security.untrusted_ca_path())?);
         let strange = refusal(cluster, Access::default().tls(strange)).await?;

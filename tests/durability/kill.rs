@@ -47,11 +47,11 @@ async fn write(client: Client, insert: PreparedStatement, writer: i64, write_log
         timeout: Some(Duration::from_secs(3)),
         ..RequestOptions::default()
     };
-    for turn in 0_u64.. {
+    for iteration in 0_u64.. {
         if write_log.stop.load(Ordering::Relaxed) {
             return;
         }
-        let key = if turn.is_multiple_of(2) {
+        let key = if iteration.is_multiple_of(2) {
             writer
         } else {
             FIRST_FRESH_KEY + write_log.next_key.fetch_add(1, Ordering::Relaxed)

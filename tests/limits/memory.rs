@@ -124,9 +124,11 @@ mod real_time {
             }
             let (ends, mut clients) = (Instant::now() + lasts, Vec::new());
             for (rows, (bytes, count)) in tables.iter().zip(TABLES) {
-                let turns = TABLE_BYTES / i64::try_from(bytes)? / count;
+                let iterations = TABLE_BYTES / i64::try_from(bytes)? / count;
                 clients.extend((0..count).map(|client| {
-                    let keys = (0..turns).map(move |turn| turn * count + client).cycle();
+                    let keys = (0..iterations)
+                        .map(move |iteration| iteration * count + client)
+                        .cycle();
                     (rows, tokio::spawn(work(rows.clone(), keys, ends)))
                 }));
             }

@@ -42,15 +42,15 @@ async fn work(
 ) -> Vec<Failed> {
     let [insert, select] = statements;
     let mut failed = Vec::new();
-    for turn in 0_i64.. {
+    for iteration in 0_i64.. {
         if load.stop.load(Ordering::Relaxed) || failed.len() > 5 {
             break;
         }
-        let key = turn * WORKERS + worker;
+        let key = iteration * WORKERS + worker;
         let started = Instant::now();
         let options = RequestOptions::default();
         let written = client
-            .execute_prepared(&insert, (key, turn), options.clone())
+            .execute_prepared(&insert, (key, iteration), options.clone())
             .await;
         let outcome = match written {
             Ok(_) => client.execute_prepared(&select, (key,), options).await,
@@ -58,8 +58,8 @@ async fn work(
         };
         let value = outcome.and_then(|answer| answer.single::<i64>());
         let problem = match value {
-            Ok(value) if value == turn => None,
-            Ok(value) => Some(format!("{value} was read, expected {turn}")),
+            Ok(value) if value == iteration => None,
+            Ok(value) => Some(format!("{value} was read, expected {iteration}")),
             Err(error) => Some(error.to_string()),
         };
         let took = started.elapsed();

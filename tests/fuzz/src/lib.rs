@@ -1,26 +1,26 @@
-//! What both targets share: an allocator that stops the process when a target holds too much.
+//! The allocator of both fuzz targets. It aborts the process when a target exceeds a memory limit.
 //!
-//! libFuzzer counts memory with a sanitizer's help, which we have no need of, or by what is
-//! resident, which misses memory that was claimed and never touched. So the claims are counted
-//! here: a length in a message that is believed before its bytes are there becomes a crash.
+//! libFuzzer measures memory with a sanitizer, which these targets do not need, or by resident size,
+//! which misses memory that was allocated but never touched. This allocator counts allocations, so
+//! a decoder that trusts a length field before the bytes have arrived causes a crash.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What a target may hold at one time. An input has at most 64 KiB; decompressed and decoded it
+/// The memory limit of a target. An input has at most 64 KiB; decompressed and decoded it
 /// becomes some megabytes at the worst.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting {
+static ALLOCATOR: CountingAllocator = CountingAllocator {
     held_bytes: AtomicUsize::new(0),
 };
 
-struct Counting {
+struct CountingAllocator {
     held_bytes: AtomicUsize,
 }
 
-impl Counting {
+impl CountingAllocator {
     fn claim(&self, bytes: usize) {
         let before = self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before.saturating_add(bytes) > HELD_BYTES_MAX {
@@ -37,7 +37,7 @@ impl Counting {
 }
 
 // SAFETY: every call goes to the system's allocator as it came; counting touches no memory of it.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.claim(layout.size());
         unsafe { System.alloc(layout) }
