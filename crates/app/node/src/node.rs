@@ -29,7 +29,7 @@ use quorate_cluster::{Change, Level, Metadata, TableSchema, Transformation};
 use quorate_engine::{EngineError, TableStats};
 use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
-    Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
+    AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
 use quorate_repair::RepairTotals;
 use quorate_request::{
@@ -434,7 +434,7 @@ impl<W: World> Handler for Node<W> {
         &self,
         caller: &Introduction,
         certificate: Option<&Certificate>,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdmissionError> {
         self.0.peer_handler.admit(caller, certificate)
     }
 

@@ -35,7 +35,7 @@ mod shutdown;
 mod tests;
 
 pub use config::PeersConfig;
-pub use error::CallError;
+pub use error::{AdmissionError, CallError};
 pub use limits::PAYLOAD_BYTES_MAX;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,

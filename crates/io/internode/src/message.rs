@@ -1,5 +1,6 @@
 //! The requests and replies that nodes exchange, and the trait that handles them.
 
+use crate::error::AdmissionError;
 use bytes::Bytes;
 use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
@@ -223,8 +224,11 @@ pub trait Handler: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the rejection reason, for the caller's log.
-    fn admit(&self, caller: &Introduction, certificate: Option<&Certificate>)
-    -> Result<(), String>;
+    fn admit(
+        &self,
+        caller: &Introduction,
+        certificate: Option<&Certificate>,
+    ) -> Result<(), AdmissionError>;
 
     /// Returns the id of the cluster that this node currently belongs to.
     fn cluster(&self) -> ClusterId;

@@ -252,7 +252,7 @@ impl Caller {
     fn admit_to(&self, handler: &impl Handler) -> Result<(), Status> {
         handler
             .admit(&self.introduction, self.certificate.as_ref())
-            .map_err(Status::permission_denied)
+            .map_err(|refusal| Status::permission_denied(refusal.to_string()))
     }
 }
 

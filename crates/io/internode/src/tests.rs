@@ -1,8 +1,8 @@
 //! Tests authentication, large messages, timeouts and shutdown over loopback connections.
 
 use crate::{
-    Answered, CallError, Certificate, Destination, Handler, Introduction, Listener, MessageHeader,
-    PeerReply, PeerRequest, Peers, PeersConfig, RequestOwner, Secret,
+    AdmissionError, Answered, CallError, Certificate, Destination, Handler, Introduction, Listener,
+    MessageHeader, PeerReply, PeerRequest, Peers, PeersConfig, RequestOwner, Secret,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -57,12 +57,15 @@ struct Node {
 }
 
 impl Handler for Node {
-    fn admit(&self, caller: &Introduction, _: Option<&Certificate>) -> Result<(), String> {
-        if caller.host.is_some_and(|owner| owner != host(1)) {
-            return Err("somebody else answers here".to_owned());
+    fn admit(&self, caller: &Introduction, _: Option<&Certificate>) -> Result<(), AdmissionError> {
+        if let Some(expected) = caller.host.filter(|expected| *expected != host(1)) {
+            return Err(AdmissionError::OtherNode {
+                me: host(1),
+                expected,
+            });
         }
         if !self.cluster().admits(caller.cluster) {
-            return Err("another cluster".to_owned());
+            return Err(AdmissionError::OtherClusterName);
         }
         Ok(())
     }

@@ -2,36 +2,7 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use quorate_internode::{Certificate, Introduction};
-use quorate_types::{ClusterId, Endpoint, HostId};
-
-/// The reason why a connection from another node is refused.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AdmissionError {
-    /// The text does not reveal the cluster name to a caller that does not know it.
-    #[error("the two nodes belong to different clusters; check cluster_name and seeds")]
-    OtherClusterName,
-    #[error(
-        "two clusters are named '{name}': node {me} belongs to {my_cluster}, node {caller} to {caller_cluster}"
-    )]
-    OtherClusterId {
-        name: String,
-        me: HostId,
-        my_cluster: ClusterId,
-        caller: HostId,
-        caller_cluster: ClusterId,
-    },
-    #[error(
-        "the connecting node's certificate is for clients only; a node certificate must also allow server authentication"
-    )]
-    ClientCertificate,
-    #[error("the connecting node's certificate is not valid for {name} (node_certificate_name)")]
-    CertificateName { name: String },
-    #[error("the certificate of node {caller} is not valid for its address {address}")]
-    CertificateAddress { caller: HostId, address: Endpoint },
-    #[error("this address belongs to node {me}, not to node {expected}")]
-    OtherNode { me: HostId, expected: HostId },
-}
+use quorate_internode::{AdmissionError, Certificate, Introduction};
 
 /// Checks the introduction and the certificate of a connecting node.
 pub(super) fn admit<W: World>(

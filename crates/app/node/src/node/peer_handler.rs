@@ -18,7 +18,7 @@ use quorate_cluster::{Access, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{
-    Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
+    AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
 use quorate_types::{ClusterId, Deadline, Endpoint, FailureReason, HostId, NowInSeconds};
 use std::ops::Deref;
@@ -343,9 +343,8 @@ impl<W: World> Handler for PeerHandler<W> {
         &self,
         caller: &Introduction,
         certificate: Option<&Certificate>,
-    ) -> Result<(), String> {
-        // The refusal is sent to the caller as text.
-        admit(self, caller, certificate).map_err(|refusal| refusal.to_string())
+    ) -> Result<(), AdmissionError> {
+        admit(self, caller, certificate)
     }
 
     async fn handle(

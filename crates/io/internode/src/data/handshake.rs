@@ -11,6 +11,7 @@
 use super::FIRST_BYTE;
 use super::frame::REPLY_BYTES_MAX;
 use crate::config::PeersConfig;
+use crate::error::AdmissionError;
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message::Introduction;
 use crate::outages::ConnectError;
@@ -76,8 +77,8 @@ pub(super) async fn initiate(
 pub(super) async fn accept(
     connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secret: Option<&Secret>,
-    admit: impl FnOnce(&Introduction) -> Result<(), String>,
-) -> io::Result<Result<(Introduction, usize), String>> {
+    admit: impl FnOnce(&Introduction) -> Result<(), AdmissionError>,
+) -> io::Result<Result<(Introduction, usize), AdmissionError>> {
     let mut first = [0];
     connection.read_exact(&mut first).await?;
     let hello: proto::DataHello = receive(connection).await?;
@@ -103,9 +104,9 @@ pub(super) async fn accept(
     let admitted = if is_known {
         admit(&introduction)
     } else {
-        Err("the connecting node does not have the same internode_secret".to_owned())
+        Err(AdmissionError::SecretMismatch)
     };
-    let refusal = admitted.as_ref().err().cloned();
+    let refusal = admitted.as_ref().err().map(ToString::to_string);
     send(connection, &proto::DataVerdict { refusal }).await?;
     let reply_bytes_max =
         (hello.reply_bytes_max as usize).clamp(MESSAGE_BYTES_MAX, REPLY_BYTES_MAX);

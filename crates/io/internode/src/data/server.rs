@@ -2,6 +2,7 @@
 //! concurrently.
 
 use super::{UNSENT_BYTES_MAX, frame, handshake};
+use crate::error::AdmissionError;
 use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX};
 use crate::message::{Handler, PeerReply};
 use crate::secret::Secret;
@@ -32,7 +33,7 @@ pub(crate) async fn answer<H: Handler>(
         let has_room = peer.permit.establish();
         has_room
             .then_some(())
-            .ok_or_else(|| "too many nodes are connected".to_owned())
+            .ok_or(AdmissionError::TooManyConnections)
     });
     let opened = tokio::select! {
         opened = opened => opened,
@@ -62,7 +63,7 @@ async fn serve<H: Handler>(
     handler: &H,
     from: quorate_types::HostId,
     reply_bytes_max: usize,
-    still_admitted: impl Fn() -> Result<(), String>,
+    still_admitted: impl Fn() -> Result<(), AdmissionError>,
     shutdown: Shutdown,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(connection);
