@@ -168,8 +168,8 @@ impl<W: World> Node<W> {
     }
 
     /// Reports that a connection to the node at `at` broke or was refused.
-    pub fn doubt(&self, at: &Endpoint, is_refused: bool) {
-        self.0.base.gossiper.doubt(at, is_refused);
+    pub fn suspect(&self, at: &Endpoint, is_refused: bool) {
+        self.0.base.gossiper.suspect(at, is_refused);
     }
 
     /// Checks whether this node is ready, so that another node may be stopped.

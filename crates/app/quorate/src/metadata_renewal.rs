@@ -58,7 +58,7 @@ pub(crate) async fn renew_metadata(
                 ask(peers, host, &address, PeerRequest::MetadataSnapshot).await
             {
                 renewal
-                    .heard(host, &state)
+                    .record_reply(host, &state)
                     .with_context(|| format!("cannot use the metadata from {address}"))?;
             }
         }

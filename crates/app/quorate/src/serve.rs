@@ -358,7 +358,7 @@ async fn open(
     let detector = node.clone();
     tokio::spawn(async move {
         while let Some(Suspicion { at, is_refused }) = suspicions.recv().await {
-            detector.doubt(&at, is_refused);
+            detector.suspect(&at, is_refused);
         }
     });
     Ok(Opened {

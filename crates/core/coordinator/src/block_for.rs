@@ -307,7 +307,7 @@ impl Tally {
         }
         assert!(
             self.received as usize == self.counted.len()
-                || cfg!(feature = "planted-count-replica-twice"),
+                || cfg!(feature = "injected-count-replica-twice"),
             "B1: every counted replica counts once"
         );
     }
@@ -318,7 +318,7 @@ impl Tally {
         if is_new {
             self.counted.push(host);
         }
-        is_new || cfg!(feature = "planted-count-replica-twice")
+        is_new || cfg!(feature = "injected-count-replica-twice")
     }
 
     /// Returns whether a response from `replica` would bring the level closer to being satisfied.

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_follows_what_is_measured() {
+    fn percentile_follows_the_measured_latencies() {
         let mut tracker = LatencyTracker::new();
         let mut record = |millis, count| {
             for _ in 0..count {

@@ -478,7 +478,7 @@ impl Read {
             return self.finish(Ok(merged), effects);
         }
         self.verdict = DigestVerdict::Differed;
-        if !self.read_repair || cfg!(feature = "planted-skip-read-repair") {
+        if !self.read_repair || cfg!(feature = "injected-skip-read-repair") {
             return self.finish(Ok(merged), effects);
         }
         let mut holders = Box::new(Tally::new(&self.block_for));

@@ -16,7 +16,7 @@
 //! * **CW2** Success is reported only when distinct replicas satisfying the level have acknowledged (or, for ANY, a
 //!   hint was stored).
 //! * **CW3** Every replica of the plan either acknowledges the write or is passed to hinted handoff.
-//! * **CW4** A write needs no retry (`is_settled`) only when it is durable somewhere, and every replica that is not
+//! * **CW4** A write needs no retry (`needs_no_retry`) only when it is durable somewhere, and every replica that is not
 //!   left to repair has the write or a stored hint.
 
 use crate::{Answer, BlockFor, Coverage, ReplicaReceipt, Replicas, Tally};
@@ -361,7 +361,7 @@ impl Write {
 
     /// Returns whether the write needs no retry to reach its replicas (**CW4**). Replicas that get no hints need
     /// repair anyway, but repair can only find a write that is stored somewhere.
-    pub fn is_settled(&self) -> bool {
+    pub fn needs_no_retry(&self) -> bool {
         let mut contacts = self.contacts.iter();
         self.is_over()
             && self.contacts.iter().any(Contact::has_write_or_hint)

@@ -230,10 +230,10 @@ mod tests {
 
     /// Generates a history of one node over two generations. Each step is a heartbeat or a state change.
     fn history() -> impl Strategy<Value = Vec<EndpointState>> {
-        let life = prop::collection::vec(prop::option::of((0u16..4, 0u8..3)), 1..12);
-        (life.clone(), life).prop_map(|lives| {
+        let incarnation = prop::collection::vec(prop::option::of((0u16..4, 0u8..3)), 1..12);
+        (incarnation.clone(), incarnation).prop_map(|incarnations| {
             let mut all = Vec::new();
-            for (generation, steps) in [(1, lives.0), (2, lives.1)] {
+            for (generation, steps) in [(1, incarnations.0), (2, incarnations.1)] {
                 let mut state = EndpointState::new(Generation(generation));
                 for (version, step) in (1..).zip(steps) {
                     let version = HeartbeatVersion(version);

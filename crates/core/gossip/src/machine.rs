@@ -211,7 +211,7 @@ impl Gossip {
     /// Reports that a connection to `at` broke or was refused, as happens when a process exits. The peer is sent an
     /// echo request, and is marked down if that connection is refused too before a newer heartbeat arrives. This
     /// detects a crash sooner than the failure detector can.
-    pub fn doubt(&mut self, now: Monotonic, at: &Endpoint, is_refused: bool) -> Vec<Effect> {
+    pub fn suspect(&mut self, now: Monotonic, at: &Endpoint, is_refused: bool) -> Vec<Effect> {
         if self.stopped {
             return Vec::new(); // G6
         }
@@ -234,7 +234,7 @@ impl Gossip {
 
     /// Removes a node that has left the ring, and ignores gossip about it for [`Config::quarantine`]. No
     /// [`Effect::Down`] follows, because the caller already knows.
-    pub fn forget(&mut self, host: HostId) {
+    pub fn remove_peer(&mut self, host: HostId) {
         if host == self.config.me {
             return;
         }

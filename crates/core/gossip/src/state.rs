@@ -271,13 +271,13 @@ mod tests {
         let wall = WallSeconds(1_000_000);
         let year = Generation::AHEAD_MAX_SECONDS;
         let wrong = Generation::at_start(WallSeconds(wall.0 + 2 * year), None);
-        assert!(!wrong.is_plausible(wall), "peers ignore that life");
+        assert!(!wrong.is_plausible(wall), "peers ignore that generation");
         let after = Generation::at_start(wall, Some(wrong));
         assert!(after.is_plausible(wall));
         let ahead = Generation::at_start(WallSeconds(wall.0 + year), None);
         assert!(
             Generation::at_start(wall, Some(ahead)) > ahead,
-            "peers know that life"
+            "peers know that generation"
         );
     }
 

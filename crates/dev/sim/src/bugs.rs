@@ -1,6 +1,6 @@
 //! Bugs that tests inject to verify that the checkers detect them. A normal run has none.
 //!
-//! `--plant` selects a bug at the start of a run. The engine's bugs can also be enabled by the cargo feature
+//! `--inject` selects a bug at the start of a run. The engine's bugs can also be enabled by the cargo feature
 //! of the same name. The features named like [`InjectedBug::SkipReadRepair`] and
 //! [`InjectedBug::CountReplicaTwice`] change the coordinator itself, whereas the variants here only imitate
 //! those bugs.
@@ -23,9 +23,11 @@ pub enum InjectedBug {
     /// A node continues its counter shards after an undetected loss.
     KeepShardId,
     /// A leader does not record the idempotency key of a peer's counter update.
-    ForgetOperations,
+    #[value(alias = "forget-operations")]
+    DropIdempotencyKeys,
     /// Paxos promises are lost at restart.
-    ForgetPromises,
+    #[value(alias = "forget-promises")]
+    LosePromises,
     /// The engine accepts writes that were planned before their table was truncated.
     TakeOldPlans,
     /// A node repeats a truncation at restart.
@@ -41,11 +43,14 @@ pub enum InjectedBug {
     /// Reads that were planned before a movement are answered after it.
     ServeOldReads,
     /// A repair watermark is set while a replica is down.
-    ProveWithoutAll,
+    #[value(alias = "prove-without-all")]
+    WatermarkWithoutAll,
     /// A watermark covers deletions up to the time of its repair, instead of gc_grace earlier.
-    ProveWithoutGrace,
+    #[value(alias = "prove-without-grace")]
+    WatermarkWithoutGrace,
     /// A watermark takes effect without a delay.
-    ProveAtOnce,
+    #[value(alias = "prove-at-once")]
+    WatermarkWithoutDelay,
     /// Reads omit tombstones that no watermark covers.
     ReadByAge,
     /// Read repairs of any age are accepted.
@@ -53,11 +58,14 @@ pub enum InjectedBug {
     /// Hints of any age are accepted.
     TakeLateHints,
     /// Only rows that satisfy all predicates count as candidates.
-    TwoTestsSelect,
+    #[value(alias = "two-tests-select")]
+    FilterBeforeMerge,
     /// When index candidates differ, those of some replicas are not read.
-    SkipGather,
+    #[value(alias = "skip-gather")]
+    SkipIndexCandidates,
     /// A stale view entry is deleted at the current time instead of its own timestamp.
-    CleanPointersNow,
+    #[value(alias = "clean-pointers-now")]
+    DeleteViewEntriesNow,
     /// A node that has lost writes is not fenced.
     IgnoreLostWrites,
     /// A restored node keeps rows whose tombstones the other replicas have purged.
@@ -90,11 +98,11 @@ impl InjectedBug {
 
     /// Returns the engine bug that the cargo features enable, if any.
     pub const fn of_features() -> Option<Self> {
-        if cfg!(feature = "planted-ack-before-sync") {
+        if cfg!(feature = "injected-ack-before-sync") {
             Some(Self::AckBeforeSync)
-        } else if cfg!(feature = "planted-drop-hints") {
+        } else if cfg!(feature = "injected-drop-hints") {
             Some(Self::DropHints)
-        } else if cfg!(feature = "planted-purge-early") {
+        } else if cfg!(feature = "injected-purge-early") {
             Some(Self::PurgeEarly)
         } else {
             None

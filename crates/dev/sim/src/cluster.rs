@@ -170,9 +170,9 @@ impl Cluster {
     }
 
     /// Records a failure that no checker covers.
-    pub fn trouble(&self, what: String) {
+    pub fn record_failure(&self, what: String) {
         self.0.executor.note(format_args!("trouble: {what}"));
-        lock(&self.0.history).troubles.push(what);
+        lock(&self.0.history).failures.push(what);
     }
 
     fn with<T>(&self, index: NodeIndex, act: impl FnOnce(&mut Machine) -> T) -> Option<T> {
@@ -288,14 +288,16 @@ impl Cluster {
             machine.incarnation = Some(incarnation);
             Some((group, world, machine.address.clone(), tables.err()))
         });
-        let Some(Some((group, world, address, damage))) = begun else {
+        let Some(Some((group, world, address, corruption))) = begun else {
             return;
         };
         self.0
             .executor
             .note(format_args!("n{index} starts as {address}"));
-        if let Some(damage) = damage {
-            self.trouble(format!("node {index} cannot read its metadata: {damage}"));
+        if let Some(corruption) = corruption {
+            self.record_failure(format!(
+                "node {index} cannot read its metadata: {corruption}"
+            ));
         }
         let cluster = self.clone();
         self.0.executor.spawn(group, async move {
@@ -348,7 +350,9 @@ impl Cluster {
                         cluster.start(index, false);
                     });
             }
-            Err(error) => return self.trouble(format!("node {index} does not open: {error}")),
+            Err(error) => {
+                return self.record_failure(format!("node {index} does not open: {error}"));
+            }
         };
         let network = &self.0.network;
         network.listen(address, index, group, node.clone());
@@ -381,7 +385,7 @@ impl Cluster {
                 });
             }
             Err(error) if self.is_member(index) && !self.has_left(index) => {
-                self.trouble(format!("node {index} does not start: {error}"));
+                self.record_failure(format!("node {index} does not start: {error}"));
             }
             Err(error) => executor.note(format_args!("n{index} stays outside: {error}")),
         }

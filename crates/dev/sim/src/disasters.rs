@@ -12,7 +12,7 @@ pub(crate) async fn prepare(cluster: &Cluster) -> Result<Option<DiskCopy>, Strin
     if !matches!(plan.disaster, Some(Disaster::OldCopy | Disaster::Clone)) {
         return Ok(None);
     }
-    let node = Rng::stream(plan.seed, "copying", 0).index(plan.founders());
+    let node = Rng::stream(plan.seed, "copying", 0).index(plan.initial_nodes());
     cluster.copy_disk(node).await.map(Some)
 }
 
@@ -26,7 +26,7 @@ pub(crate) async fn inject(cluster: Cluster, copy: Option<DiskCopy>) {
     let executor = cluster.executor();
     let moment = plan.fault_time.mul_f64(0.1 + 0.4 * rng.unit());
     executor.sleep(moment).await;
-    let node = rng.index(plan.founders());
+    let node = rng.index(plan.initial_nodes());
     executor.note(format_args!("{disaster:?}"));
     match disaster {
         Disaster::LostDisk { after_power_cut } => {

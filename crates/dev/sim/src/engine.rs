@@ -103,11 +103,11 @@ impl SimEngine {
             if parts.injected == Some(InjectedBug::DropHints) {
                 disk.hints.clear();
             }
-            if parts.injected == Some(InjectedBug::ForgetPromises) {
+            if parts.injected == Some(InjectedBug::LosePromises) {
                 disk.blobs.remove("promises");
             }
-            let is_planted = parts.injected == Some(InjectedBug::AckBeforeSync);
-            is_planted.then(|| disk.tables.clone())
+            let is_injected = parts.injected == Some(InjectedBug::AckBeforeSync);
+            is_injected.then(|| disk.tables.clone())
         };
         Self(Arc::new(Inner {
             executor: parts.executor,
@@ -199,11 +199,12 @@ impl SimEngine {
         if compares && self.0.injected == Some(InjectedBug::LoseRanges) {
             return Ok(DataReply::default());
         }
-        let forgetful = (self.0.injected == Some(InjectedBug::ReadByAge)).then(|| ReadCommand {
-            purge_before_secs: command.now.0,
-            ..command.clone()
-        });
-        let command = forgetful.as_ref().unwrap_or(command);
+        let purging_by_age =
+            (self.0.injected == Some(InjectedBug::ReadByAge)).then(|| ReadCommand {
+                purge_before_secs: command.now.0,
+                ..command.clone()
+            });
+        let command = purging_by_age.as_ref().unwrap_or(command);
         let mut state = lock(&self.0.state);
         let counters = state.counters.entry(command.table).or_default();
         counters.reads += 1;
@@ -268,8 +269,8 @@ fn with_injected_bug(
         return reply;
     };
     match bug {
-        Some(InjectedBug::TwoTestsSelect) => chosen.candidates = reply.digest(command),
-        Some(InjectedBug::SkipGather) if chosen.is_keys && chosen.rows_read % 2 == 0 => {
+        Some(InjectedBug::FilterBeforeMerge) => chosen.candidates = reply.digest(command),
+        Some(InjectedBug::SkipIndexCandidates) if chosen.is_keys && chosen.rows_read % 2 == 0 => {
             reply.partitions.clear();
         }
         _ => {}
@@ -522,7 +523,7 @@ impl Engine for SimEngine {
         target: HostId,
         up_to: HintPosition,
     ) -> Result<(), EngineError> {
-        let effect = Effect::ForgetHints {
+        let effect = Effect::DeleteHints {
             target,
             up_to: up_to.file,
         };

@@ -265,7 +265,7 @@ pub enum LwtOperation {
         value: i64,
     },
     /// Reads the partition.
-    Look,
+    Read,
 }
 
 impl LwtOperation {
@@ -274,7 +274,7 @@ impl LwtOperation {
     /// # Errors
     /// If the operation changes nothing, returns the non-null values that the client receives. As in
     /// Cassandra, these include the static column only if the request tests or writes it.
-    pub fn act(self, key: i64, state: &Partition) -> Result<Partition, Vec<i64>> {
+    pub fn apply(self, key: i64, state: &Partition) -> Result<Partition, Vec<i64>> {
         let refused = |values: &[Option<i64>]| Err(values.iter().copied().flatten().collect());
         match self {
             Self::Insert { row, value } => match state.value(row) {
@@ -306,7 +306,7 @@ impl LwtOperation {
                 rows: state.rows,
             }),
             Self::Share { .. } => refused(&[state.shared]),
-            Self::Look => {
+            Self::Read => {
                 let rows = (0_i64..).zip(state.rows);
                 let rows = rows.filter(|(_, value)| value.is_some());
                 let shown = rows.flat_map(|(row, value)| [Some(row), value, state.shared]);
@@ -342,7 +342,7 @@ pub struct Decision {
     /// The time at which the outcome became known.
     pub completed: Option<u64>,
     /// The operation.
-    pub deed: LwtOperation,
+    pub operation: LwtOperation,
     /// The outcome of the request.
     pub verdict: Verdict,
     /// The ticket with which `SETTLE` resolves an unknown outcome.
@@ -452,7 +452,7 @@ pub struct History {
     pub read_repairs: u64,
     /// Failures that no checker covers, such as a node that does not start or a cluster that does not
     /// converge.
-    pub troubles: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 impl History {

@@ -77,7 +77,7 @@ pub struct Report {
 pub fn replay_command(seed: u64, injected: Option<InjectedBug>) -> String {
     let command = format!("cargo run -p quorate-sim -- --seed {seed}");
     match injected.and_then(|bug| clap::ValueEnum::to_possible_value(&bug)) {
-        Some(bug) => format!("{command} --plant {}", bug.get_name()),
+        Some(bug) => format!("{command} --inject {}", bug.get_name()),
         None => command,
     }
 }
@@ -165,14 +165,14 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
     let history = lock(cluster.history());
     let mut violations = check_history(&history);
     violations.extend(cluster.network().violations());
-    let trouble = |what: String| Violation {
+    let failure = |what: String| Violation {
         guarantee: "liveness",
         what,
     };
-    violations.extend(history.troubles.iter().cloned().map(trouble));
+    violations.extend(history.failures.iter().cloned().map(failure));
     match outcome {
         Ok(found) => violations.extend(found),
-        Err(stuck) => violations.push(trouble(stuck.to_string())),
+        Err(stuck) => violations.push(failure(stuck.to_string())),
     }
     let acknowledged =
         |write: &&history::Write| matches!(write.outcome, history::WriteOutcome::Acknowledged(_));

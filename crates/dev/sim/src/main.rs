@@ -25,8 +25,8 @@ struct Args {
     #[arg(long)]
     log: bool,
     /// A bug to inject.
-    #[arg(long)]
-    plant: Option<InjectedBug>,
+    #[arg(long, alias = "plant")]
+    inject: Option<InjectedBug>,
 }
 
 /// A range of seeds.
@@ -58,7 +58,7 @@ fn main() -> io::Result<ExitCode> {
         (None, Some(seeds)) => seeds,
         (None, None) => Seeds(0, 20),
     };
-    let injected = args.plant.or_else(InjectedBug::of_features);
+    let injected = args.inject.or_else(InjectedBug::of_features);
     let mut failed = 0_u64;
     for seed in from..to {
         let trace = args.trace;

@@ -344,8 +344,8 @@ impl Network {
         };
         if let Some(Listener { group, node, .. }) = sender {
             let at = at.clone();
-            let doubt = move || node.doubt(&at, is_refused);
-            self.0.executor.after(delay, group, doubt);
+            let suspect = move || node.suspect(&at, is_refused);
+            self.0.executor.after(delay, group, suspect);
         }
     }
 
@@ -426,27 +426,27 @@ impl Network {
         node.engine().range_snapshot(table, range)
     }
 
-    /// Passes a repair command to the repair checker. `was_kept` is false before the node executes it, and
+    /// Passes a repair command to the repair checker. `was_flushed` is false before the node executes it, and
     /// true afterwards.
     fn observe_repair(
         &self,
         from: &Sender,
         (asked, index): (&Node<SimWorld>, NodeIndex),
         (table, range, command): (TableId, TokenRange, RangeCommand),
-        was_kept: bool,
+        was_flushed: bool,
     ) {
         let comparison = ((from.host, from.index), table, range);
         let replica = (asked.identity().host_id, index);
         match command {
-            RangeCommand::Look if !was_kept => {
+            RangeCommand::GetState if !was_flushed => {
                 let both = [comparison.0, replica].into_iter();
                 let held = both.filter_map(|one| Some((one, self.snapshot_of(one, table, range)?)));
                 lock(&self.0.watermark_checker).begin(comparison, held.collect::<Vec<_>>());
             }
-            RangeCommand::Keep if was_kept => {
+            RangeCommand::Flush if was_flushed => {
                 lock(&self.0.watermark_checker).end(comparison, replica);
             }
-            RangeCommand::Note(_) if was_kept => {
+            RangeCommand::SetWatermark(_) if was_flushed => {
                 let now = WALL_BEGIN_MICROS as u64 + self.0.executor.now_micros();
                 let now = (now / 1_000_000) as u32 + 1;
                 let command = full_scan(table, now, self.0.gc_grace);
@@ -462,7 +462,7 @@ impl Network {
                 };
                 lock(&self.0.watermark_checker).check(comparison, held, seen);
             }
-            RangeCommand::Look | RangeCommand::Keep | RangeCommand::Note(_) => {}
+            RangeCommand::GetState | RangeCommand::Flush | RangeCommand::SetWatermark(_) => {}
         }
     }
 
@@ -609,9 +609,9 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
 
 const fn range_command_kind(command: &RangeCommand) -> &'static str {
     match command {
-        RangeCommand::Look => "look at range",
-        RangeCommand::Keep => "keep range",
-        RangeCommand::Note(_) => "note proof",
+        RangeCommand::GetState => "look at range",
+        RangeCommand::Flush => "keep range",
+        RangeCommand::SetWatermark(_) => "note proof",
     }
 }
 

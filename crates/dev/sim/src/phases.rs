@@ -53,24 +53,24 @@ const WORKLOAD_AFTER_FAULTS: Duration = Duration::from_secs(4);
 
 /// Runs the plan, and returns the violations found in the replicas' data.
 pub(crate) async fn run(cluster: Cluster, injected: Option<InjectedBug>) -> Vec<Violation> {
-    if let Err(trouble) = form(&cluster, injected).await {
-        cluster.trouble(trouble);
+    if let Err(failure) = form_cluster(&cluster, injected).await {
+        cluster.record_failure(failure);
         return Vec::new();
     }
     match disasters::prepare(&cluster).await {
         Ok(copy) => work_under_faults(&cluster, copy).await,
-        Err(trouble) => {
-            cluster.trouble(trouble);
+        Err(failure) => {
+            cluster.record_failure(failure);
             return Vec::new();
         }
     }
-    if let Err(trouble) = converge(&cluster).await {
-        cluster.trouble(trouble);
+    if let Err(failure) = converge(&cluster).await {
+        cluster.record_failure(failure);
         return Vec::new();
     }
     let mut violations = check_hints(&cluster);
-    if let Err(trouble) = look(&cluster).await {
-        cluster.trouble(trouble);
+    if let Err(failure) = final_reads(&cluster).await {
+        cluster.record_failure(failure);
     } else {
         violations.extend(compare_replicas(&cluster));
     }
@@ -117,9 +117,9 @@ fn wall_seconds(cluster: &Cluster) -> u64 {
     (WALL_BEGIN_MICROS as u64 + cluster.executor().now_micros()) / 1_000_000
 }
 
-async fn form(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), String> {
+async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), String> {
     let mut rng = Rng::stream(cluster.plan().seed, "forming", 0);
-    let mut order: Vec<NodeIndex> = (0..cluster.plan().founders()).collect();
+    let mut order: Vec<NodeIndex> = (0..cluster.plan().initial_nodes()).collect();
     while !order.is_empty() {
         let node = order.swap_remove(rng.index(order.len()));
         cluster.start(node, false);
@@ -127,7 +127,7 @@ async fn form(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), St
         cluster.executor().sleep(pause).await;
     }
     for _ in 0..cluster.plan().crashes_while_forming {
-        let node = rng.index(cluster.plan().founders());
+        let node = rng.index(cluster.plan().initial_nodes());
         cluster.crash(node);
         let executor = cluster.executor();
         executor
@@ -147,7 +147,7 @@ async fn form(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), St
     .await?;
     let replication = cluster.plan().replication();
     let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS ks WITH {replication}");
-    everywhere(cluster, &keyspace).await?;
+    execute_on_all_nodes(cluster, &keyspace).await?;
     let read_repair = if injected == Some(InjectedBug::SkipReadRepair) {
         "NONE"
     } else {
@@ -155,17 +155,17 @@ async fn form(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), St
     };
     let statements = Statements::new(cluster.plan());
     for table in &cluster.plan().tables {
-        everywhere(cluster, &statements.create_table(table, read_repair)).await?;
+        execute_on_all_nodes(cluster, &statements.create_table(table, read_repair)).await?;
         for index in indexes::create_indexes(table) {
-            everywhere(cluster, &index).await?;
+            execute_on_all_nodes(cluster, &index).await?;
         }
     }
-    everywhere(cluster, &statements.create_ledger()).await?;
-    everywhere(cluster, counters::CREATE).await?;
-    everywhere(cluster, lwt::CREATE).await?;
-    everywhere(cluster, truncation::CREATE).await?;
+    execute_on_all_nodes(cluster, &statements.create_ledger()).await?;
+    execute_on_all_nodes(cluster, counters::CREATE).await?;
+    execute_on_all_nodes(cluster, lwt::CREATE).await?;
+    execute_on_all_nodes(cluster, truncation::CREATE).await?;
     if cluster.plan().view_share > 0.0 {
-        everywhere(cluster, views::CREATE).await?;
+        execute_on_all_nodes(cluster, views::CREATE).await?;
     }
     truncate_all(cluster).await;
     let formed = cluster.node(0).map(|node| node.current_metadata());
@@ -183,7 +183,7 @@ async fn truncate_all(cluster: &Cluster) {
 }
 
 /// Runs an idempotent schema statement on all nodes at once. It must succeed on each.
-async fn everywhere(cluster: &Cluster, text: &str) -> Result<(), String> {
+async fn execute_on_all_nodes(cluster: &Cluster, text: &str) -> Result<(), String> {
     let asked = cluster.members().into_iter();
     let asked = asked.map(|node| statement(cluster, node, CLIENT_TIMEOUT, text.to_owned()));
     let outcomes = futures_util::future::join_all(asked).await;
@@ -212,7 +212,7 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
     if cluster.plan().truncations {
         executor.spawn(
             Group::WORLD,
-            truncation::empty(cluster.clone(), stopped.clone()),
+            truncation::truncate_repeatedly(cluster.clone(), stopped.clone()),
         );
     }
     if cluster.plan().view_share > 0.0 {
@@ -396,7 +396,7 @@ async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
 
 /// Performs the final reads of every table from all remaining replicas. Each is done twice, through random
 /// nodes: the first read repairs, and the second must agree.
-async fn look(cluster: &Cluster) -> Result<(), String> {
+async fn final_reads(cluster: &Cluster) -> Result<(), String> {
     let mut rng = Rng::stream(cluster.plan().seed, "looking", 0);
     let members = cluster.members();
     let statements = Statements::new(cluster.plan());

@@ -305,7 +305,7 @@ impl Plan {
     }
 
     /// Returns the number of nodes that form the initial cluster.
-    pub fn founders(&self) -> usize {
+    pub fn initial_nodes(&self) -> usize {
         self.nodes - self.late.unwrap_or(0)
     }
 
@@ -340,7 +340,7 @@ impl Plan {
     /// Returns whether a node's datacenter keeps enough nodes for its replicas if that node leaves.
     pub(crate) fn can_spare(&self, node: usize) -> bool {
         let datacenter = self.datacenter_of(node);
-        let others = (0..self.founders())
+        let others = (0..self.initial_nodes())
             .filter(|other| *other != node && self.datacenter_of(*other) == datacenter);
         self.datacenters == 1 || others.count() > usize::from(datacenter == 1)
     }

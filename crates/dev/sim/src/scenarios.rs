@@ -45,9 +45,9 @@ pub enum Scenario {
     /// A replica misses deletions, and is down while the others run repair and tombstone GC.
     ReplicaIsAway,
     /// Deletions are in flight during a repair, and reach all replicas but one.
-    DeletionOutlastsComparison,
+    DeletionOutlastsAntiEntropy,
     /// A read sees a row on a replica that lacks its deletion, and reaches the others after a repair.
-    ReadOutlastsComparison,
+    ReadOutlastsAntiEntropy,
     /// A read repair arrives after the row is deleted and its tombstone is purged.
     RepairOutlastsDeletion,
     /// A hint arrives after the row is deleted and its tombstone is purged.
@@ -86,12 +86,12 @@ impl Scenario {
         Some(match bug {
             InjectedBug::ServeOldWrites => Self::WriteOutlastsMovement,
             InjectedBug::ServeOldReads => Self::ReadOutlastsMovement,
-            InjectedBug::ProveWithoutAll | InjectedBug::ReadByAge => Self::ReplicaIsAway,
-            InjectedBug::ProveWithoutGrace => Self::DeletionOutlastsComparison,
-            InjectedBug::ProveAtOnce => Self::ReadOutlastsComparison,
+            InjectedBug::WatermarkWithoutAll | InjectedBug::ReadByAge => Self::ReplicaIsAway,
+            InjectedBug::WatermarkWithoutGrace => Self::DeletionOutlastsAntiEntropy,
+            InjectedBug::WatermarkWithoutDelay => Self::ReadOutlastsAntiEntropy,
             InjectedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
             InjectedBug::TakeLateHints => Self::HintOutlastsDeletion,
-            InjectedBug::TwoTestsSelect => Self::CellsLieApart,
+            InjectedBug::FilterBeforeMerge => Self::CellsLieApart,
             InjectedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
             InjectedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
             InjectedBug::IgnoreClone => Self::CloneTakesWrites,
@@ -140,8 +140,8 @@ impl Scenario {
             Self::WriteOutlastsMovement => runner.write_outlasts_movement().await,
             Self::ReadOutlastsMovement => runner.read_outlasts_movement().await,
             Self::ReplicaIsAway => runner.replica_is_away().await,
-            Self::DeletionOutlastsComparison => runner.deletion_outlasts_comparison().await,
-            Self::ReadOutlastsComparison => runner.read_outlasts_comparison().await,
+            Self::DeletionOutlastsAntiEntropy => runner.deletion_outlasts_anti_entropy().await,
+            Self::ReadOutlastsAntiEntropy => runner.read_outlasts_anti_entropy().await,
             Self::RepairOutlastsDeletion => runner.repair_outlasts_deletion().await,
             Self::HintOutlastsDeletion => runner.hint_outlasts_deletion().await,
             Self::CellsLieApart => runner.cells_lie_apart().await,
@@ -165,74 +165,82 @@ struct ScenarioRunner(Cluster);
 
 impl ScenarioRunner {
     async fn write_outlasts_movement(&self) -> Result<usize, String> {
-        self.found(1).await?;
+        self.create_cluster(1).await?;
         let is_write = |_, request: &_| matches!(request, PeerRequest::Mutate(_));
-        self.outlast(is_write, self.each(0, INSERT, Quorum), self.grow())
-            .await?;
-        Ok(ROWS - self.each(0, SELECT, Quorum).await?)
+        self.outlast(
+            is_write,
+            self.query_each_key(0, INSERT, Quorum),
+            self.add_node(),
+        )
+        .await?;
+        Ok(ROWS - self.query_each_key(0, SELECT, Quorum).await?)
     }
 
     async fn read_outlasts_movement(&self) -> Result<usize, String> {
-        self.found(1).await?;
-        self.each(0, INSERT, Quorum).await?;
+        self.create_cluster(1).await?;
+        self.query_each_key(0, INSERT, Quorum).await?;
         let is_read = |from, request: &_| from == 0 && matches!(request, PeerRequest::Read(_));
-        let seen = self.outlast(is_read, self.each(0, SELECT, Quorum), self.grow());
+        let seen = self.outlast(
+            is_read,
+            self.query_each_key(0, SELECT, Quorum),
+            self.add_node(),
+        );
         Ok(ROWS - seen.await?)
     }
 
     async fn replica_is_away(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.each(0, INSERT, All).await?;
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
         self.0.crash(LAGGING_NODE);
-        self.each(0, DELETE, Quorum).await?;
+        self.query_each_key(0, DELETE, Quorum).await?;
         self.purge_tombstones().await?;
         self.start(LAGGING_NODE).await?;
-        self.each(0, SELECT, All).await
+        self.query_each_key(0, SELECT, All).await
     }
 
-    async fn deletion_outlasts_comparison(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.each(0, INSERT, All).await?;
-        let compared = async {
-            self.compare(LAGGING_NODE).await?;
+    async fn deletion_outlasts_anti_entropy(&self) -> Result<usize, String> {
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
+        let repaired = async {
+            self.repair(LAGGING_NODE).await?;
             self.0.crash(LAGGING_NODE);
             Ok(())
         };
         let is_write = |_, request: &_| matches!(request, PeerRequest::Mutate(_));
-        self.outlast(is_write, self.each(0, DELETE, Quorum), compared)
+        self.outlast(is_write, self.query_each_key(0, DELETE, Quorum), repaired)
             .await?;
         self.sleep(2 * GRACE).await;
         self.start(LAGGING_NODE).await?;
-        self.each(0, SELECT, All).await
+        self.query_each_key(0, SELECT, All).await
     }
 
-    async fn read_outlasts_comparison(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.each(0, INSERT, All).await?;
+    async fn read_outlasts_anti_entropy(&self) -> Result<usize, String> {
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
         self.without_lagging_node(DELETE).await?;
         self.sleep(GRACE + MOMENT).await;
         let is_read =
             |from, request: &_| from == LAGGING_NODE && matches!(request, PeerRequest::Read(_));
         self.outlast(
             is_read,
-            self.each(LAGGING_NODE, SELECT, All),
-            self.compare(0),
+            self.query_each_key(LAGGING_NODE, SELECT, All),
+            self.repair(0),
         )
         .await
     }
 
     async fn repair_outlasts_deletion(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         self.without_lagging_node(INSERT).await?;
         let network = self.0.network();
         network.hold_back(|_, request| matches!(request, PeerRequest::Repair { .. }));
         // These reads time out waiting for their read repairs.
-        drop(self.each(0, SELECT, All).await);
+        drop(self.query_each_key(0, SELECT, All).await);
         self.delete_before_arrival().await
     }
 
     async fn hint_outlasts_deletion(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         let network = self.0.network();
         network.hold_back(|_, request| matches!(request, PeerRequest::Hint { .. }));
         self.without_lagging_node(INSERT).await?;
@@ -241,11 +249,11 @@ impl ScenarioRunner {
     }
 
     async fn cells_lie_apart(&self) -> Result<usize, String> {
-        self.found(NODES as u64).await?;
+        self.create_cluster(NODES as u64).await?;
         for column in ["a", "b"] {
-            self.ask(0, format!("ALTER TABLE ks.t ADD {column} int"), One)
+            self.query(0, format!("ALTER TABLE ks.t ADD {column} int"), One)
                 .await?;
-            self.ask(0, format!("CREATE INDEX ON ks.t ({column})"), One)
+            self.query(0, format!("CREATE INDEX ON ks.t ({column})"), One)
                 .await?;
         }
         // The remaining nodes now form the only quorum.
@@ -253,12 +261,12 @@ impl ScenarioRunner {
         self.sleep(REQUEST_TIMEOUT).await;
         let network = self.0.network();
         network.hold_back(|_, request| matches!(request, PeerRequest::Mutate(_)));
-        self.each(0, "UPDATE ks.t SET a = 1 WHERE k = ?", One)
+        self.query_each_key(0, "UPDATE ks.t SET a = 1 WHERE k = ?", One)
             .await?;
-        self.each(1, "UPDATE ks.t SET b = 2 WHERE k = ?", One)
+        self.query_each_key(1, "UPDATE ks.t SET b = 2 WHERE k = ?", One)
             .await?;
         let search = "SELECT k FROM ks.t WHERE a = 1 AND b = 2 ALLOW FILTERING";
-        let found = self.ask(2, search.to_owned(), Quorum).await?;
+        let found = self.query(2, search.to_owned(), Quorum).await?;
         self.release()?;
         Ok(ROWS - found)
     }
@@ -266,11 +274,11 @@ impl ScenarioRunner {
     /// Deletes all rows, purges the tombstones, and then delivers the delayed messages. Returns the number of
     /// resurrected rows.
     async fn delete_before_arrival(&self) -> Result<usize, String> {
-        self.each(0, DELETE, All).await?;
+        self.query_each_key(0, DELETE, All).await?;
         self.purge_tombstones().await?;
         self.release()?;
         self.sleep(MOMENT).await;
-        self.each(0, SELECT, All).await
+        self.query_each_key(0, SELECT, All).await
     }
 
     /// Runs `requests`, and delays the messages that `is_late` selects until `meanwhile` has completed.
@@ -298,7 +306,7 @@ impl ScenarioRunner {
         }
     }
 
-    async fn found(&self, replicas: u64) -> Result<(), String> {
+    async fn create_cluster(&self, replicas: u64) -> Result<(), String> {
         (1..NODES).for_each(|node| self.0.start(node, false));
         self.start(0).await?;
         let grace = GRACE.as_secs();
@@ -310,7 +318,7 @@ impl ScenarioRunner {
             format!("CREATE KEYSPACE ks WITH {replication}"),
             format!("CREATE TABLE ks.t (k int PRIMARY KEY) WITH gc_grace_seconds = {grace}"),
         ] {
-            self.ask(0, text, One).await?;
+            self.query(0, text, One).await?;
         }
         Ok(())
     }
@@ -323,13 +331,13 @@ impl ScenarioRunner {
         Ok(())
     }
 
-    async fn grow(&self) -> Result<(), String> {
+    async fn add_node(&self) -> Result<(), String> {
         self.start(NODES).await
     }
 
     async fn without_lagging_node(&self, text: &str) -> Result<(), String> {
         self.0.crash(LAGGING_NODE);
-        self.each(0, text, Quorum).await?;
+        self.query_each_key(0, text, Quorum).await?;
         self.start(LAGGING_NODE).await
     }
 
@@ -337,34 +345,35 @@ impl ScenarioRunner {
     async fn purge_tombstones(&self) -> Result<(), String> {
         for by in 0..2 {
             self.sleep(GRACE + MOMENT).await;
-            self.compare(by).await?;
+            self.repair(by).await?;
         }
         self.sleep(GRACE + MOMENT).await;
         Ok(())
     }
 
-    async fn compare(&self, by: NodeIndex) -> Result<(), String> {
-        let compared = self.0.request(by, CLIENT_TIMEOUT, |node| {
+    async fn repair(&self, by: NodeIndex) -> Result<(), String> {
+        let repaired = self.0.request(by, CLIENT_TIMEOUT, |node| {
             node.repair(&node.tables("ks", "t")).1.collect::<Vec<_>>()
         });
-        match compared.await.unwrap_or_default().last() {
+        match repaired.await.unwrap_or_default().last() {
             Some(sum) if sum.failed == 0 => Ok(()),
-            other => Err(format!("comparing ended as {other:?}")),
+            other => Err(format!("repair ended as {other:?}")),
         }
     }
 
     /// Executes a statement concurrently for each key. Returns the total number of rows received.
-    async fn each(
+    async fn query_each_key(
         &self,
         node: NodeIndex,
         text: &str,
         level: ConsistencyLevel,
     ) -> Result<usize, String> {
-        let asked = (0..ROWS).map(|key| self.ask(node, text.replace('?', &key.to_string()), level));
+        let asked =
+            (0..ROWS).map(|key| self.query(node, text.replace('?', &key.to_string()), level));
         join_all(asked).await.into_iter().sum()
     }
 
-    async fn ask(
+    async fn query(
         &self,
         node: NodeIndex,
         text: String,

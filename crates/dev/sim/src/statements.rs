@@ -147,7 +147,7 @@ impl<'a> Statements<'a> {
         )
     }
 
-    fn place(self, rng: &mut Rng) -> Option<RowAddress<'a>> {
+    fn random_row(self, rng: &mut Rng) -> Option<RowAddress<'a>> {
         let number = rng.index(self.plan.tables.len());
         let table = self.plan.tables.get(number)?;
         let row = rng.below(self.plan.rows as u64) as i64;
@@ -161,26 +161,26 @@ impl<'a> Statements<'a> {
 
     /// Returns a write of one or both columns. `fresh` supplies unique values.
     pub(crate) fn put(self, rng: &mut Rng, mut fresh: impl FnMut() -> i64) -> Option<Modification> {
-        let place = self.place(rng)?;
+        let address = self.random_row(rng)?;
         let both = rng.chance(0.4);
         let columns: Vec<usize> = if both { vec![0, 1] } else { vec![rng.index(2)] };
         let written: Vec<(usize, i64)> = columns.iter().map(|column| (*column, fresh())).collect();
         let cells = written
             .iter()
-            .map(|(column, value)| (place.cell(*column), Some(*value)));
+            .map(|(column, value)| (address.cell(*column), Some(*value)));
         let names: Vec<&str> = columns
             .iter()
             .filter_map(|column| COLUMNS.get(*column).copied())
             .collect();
         let new_values = written.iter().map(|(_, value)| BoundValue::Integer(*value));
-        let name = &place.table.name;
+        let name = &address.table.name;
         let (text, values) = if rng.chance(0.5) {
-            let (key, marks) = if place.table.clustered {
+            let (key, marks) = if address.table.clustered {
                 ("pk, ck", "?, ?")
             } else {
                 ("pk", "?")
             };
-            let (_, mut values) = place.condition();
+            let (_, mut values) = address.condition();
             values.extend(new_values);
             let more = ", ?".repeat(names.len());
             let columns = names.join(", ");
@@ -189,7 +189,7 @@ impl<'a> Statements<'a> {
                 values,
             )
         } else {
-            let (condition, key) = place.condition();
+            let (condition, key) = address.condition();
             let mut values: Vec<BoundValue> = new_values.collect();
             values.extend(key);
             let sets: Vec<String> = names.iter().map(|name| format!("{name} = ?")).collect();
@@ -208,33 +208,33 @@ impl<'a> Statements<'a> {
 
     /// Returns a DELETE of a cell, a row, a range of rows or a partition.
     pub(crate) fn delete(self, rng: &mut Rng) -> Option<Modification> {
-        let place = self.place(rng)?;
-        let name = &place.table.name;
-        let (condition, key) = place.condition();
-        let kind = rng.below(if place.table.clustered { 4 } else { 2 });
+        let address = self.random_row(rng)?;
+        let name = &address.table.name;
+        let (condition, key) = address.condition();
+        let kind = rng.below(if address.table.clustered { 4 } else { 2 });
         let (text, values, cells) = match kind {
             0 => {
                 let column = rng.index(COLUMNS.len());
                 let column_name = COLUMNS.get(column)?;
                 let text = format!("DELETE {column_name} FROM ks.{name} WHERE {condition}");
-                (text, key, vec![place.cell(column)])
+                (text, key, vec![address.cell(column)])
             }
             1 => {
                 let text = format!("DELETE FROM ks.{name} WHERE {condition}");
-                (text, key, Self::cells_of(place, place.row, place.row))
+                (text, key, Self::cells_of(address, address.row, address.row))
             }
             2 => {
                 let last = self.plan.rows - 1;
                 let from = rng.between(0, last as u64) as i64;
                 let to = rng.between(from as u64, last as u64) as i64;
                 let text = format!("DELETE FROM ks.{name} WHERE pk = ? AND ck >= ? AND ck <= ?");
-                let values = integers(&[place.partition, from, to]);
-                (text, values, Self::cells_of(place, from, to))
+                let values = integers(&[address.partition, from, to]);
+                (text, values, Self::cells_of(address, from, to))
             }
             _ => {
                 let text = format!("DELETE FROM ks.{name} WHERE pk = ?");
-                let cells = Self::cells_of(place, 0, self.plan.rows - 1);
-                (text, integers(&[place.partition]), cells)
+                let cells = Self::cells_of(address, 0, self.plan.rows - 1);
+                (text, integers(&[address.partition]), cells)
             }
         };
         let cells = cells.into_iter().map(|cell| (cell, None)).collect();
@@ -246,42 +246,46 @@ impl<'a> Statements<'a> {
     }
 
     /// Returns the cells of the rows `from` to `to` of a partition.
-    fn cells_of(place: RowAddress<'_>, from: i64, to: i64) -> Vec<Register> {
-        let (from, to) = if place.table.clustered {
+    fn cells_of(address: RowAddress<'_>, from: i64, to: i64) -> Vec<Register> {
+        let (from, to) = if address.table.clustered {
             (from, to)
         } else {
             (0, 0)
         };
         (from..=to)
             .flat_map(|row| {
-                let place = RowAddress { row, ..place };
-                (0..COLUMNS.len()).map(move |column| place.cell(column))
+                let address = RowAddress { row, ..address };
+                (0..COLUMNS.len()).map(move |column| address.cell(column))
             })
             .collect()
     }
 
     /// Returns a SELECT of a row, a slice, a partition or a whole table.
     pub(crate) fn select(self, rng: &mut Rng) -> Option<Selection> {
-        let place = self.place(rng)?;
+        let address = self.random_row(rng)?;
         let last = self.plan.rows - 1;
-        let (condition, key) = place.condition();
+        let (condition, key) = address.condition();
         let (condition, values, cells) = match rng.below(4) {
-            0 if place.table.clustered => {
+            0 if address.table.clustered => {
                 let from = rng.between(0, last as u64) as i64;
                 let to = rng.between(from as u64, last as u64) as i64;
-                let values = integers(&[place.partition, from, to]);
-                let cells = Self::cells_of(place, from, to);
+                let values = integers(&[address.partition, from, to]);
+                let cells = Self::cells_of(address, from, to);
                 ("pk = ? AND ck >= ? AND ck <= ?", values, cells)
             }
-            1 => return self.select_all(place.number),
+            1 => return self.select_all(address.number),
             2 => {
-                let cells = Self::cells_of(place, 0, last);
-                ("pk = ?", integers(&[place.partition]), cells)
+                let cells = Self::cells_of(address, 0, last);
+                ("pk = ?", integers(&[address.partition]), cells)
             }
-            _ => (condition, key, Self::cells_of(place, place.row, place.row)),
+            _ => (
+                condition,
+                key,
+                Self::cells_of(address, address.row, address.row),
+            ),
         };
-        let text = format!("{} WHERE {condition}", select_from(place.table));
-        let order = place.table.clustered && rng.chance(0.2);
+        let text = format!("{} WHERE {condition}", select_from(address.table));
+        let order = address.table.clustered && rng.chance(0.2);
         let order = if order && condition.starts_with("pk") {
             if rng.chance(0.5) {
                 " ORDER BY ck ASC"
@@ -295,7 +299,7 @@ impl<'a> Statements<'a> {
             text: text + order,
             values,
             cells,
-            table: place.number,
+            table: address.number,
         })
     }
 
@@ -303,13 +307,13 @@ impl<'a> Statements<'a> {
     pub(crate) fn select_all(self, number: usize) -> Option<Selection> {
         let table = self.plan.tables.get(number)?;
         let cells = (0..self.plan.partitions).flat_map(|partition| {
-            let place = RowAddress {
+            let address = RowAddress {
                 table,
                 number,
                 partition,
                 row: 0,
             };
-            Self::cells_of(place, 0, self.plan.rows - 1)
+            Self::cells_of(address, 0, self.plan.rows - 1)
         });
         Some(Selection {
             text: select_from(table),

@@ -64,13 +64,13 @@ impl Client {
             executor.sleep(Duration::from_micros(pause)).await;
             let view_share = self.cluster.plan().view_share;
             if view_share > 0.0 && self.rng.chance(view_share) {
-                self.view().await;
+                self.run_view_request().await;
             } else if self.rng.chance(self.cluster.plan().conditional_share) {
-                self.decide().await;
+                self.run_lwt().await;
             } else if self.cluster.plan().truncations && self.rng.chance(0.25) {
                 self.fill().await;
             } else if self.rng.chance(self.cluster.plan().counter_share) {
-                self.count().await;
+                self.run_counter_request().await;
             } else if self.rng.chance(self.cluster.plan().write_share) {
                 self.write().await;
             } else if self.rng.chance(0.25) {

@@ -39,15 +39,15 @@ fn run_seeds(seeds: Range<u64>, injected: Option<InjectedBug>, stop_at_first: bo
             let work = || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let found = || lock(&failures);
-                    if seed >= seeds.end || (stop_at_first && !found().is_empty()) {
+                    let locked_failures = || lock(&failures);
+                    if seed >= seeds.end || (stop_at_first && !locked_failures().is_empty()) {
                         return;
                     }
                     let ran = panic::catch_unwind(|| run_seed(seed, injected, None));
                     match ran {
                         Ok(report) if report.violations.is_empty() => {}
-                        Ok(report) => found().push(report.to_string()),
-                        Err(_) => found().push(format!(
+                        Ok(report) => locked_failures().push(report.to_string()),
+                        Err(_) => locked_failures().push(format!(
                             "seed {seed}: a task panicked\n  cargo run -p quorate-sim -- --seed {seed}"
                         )),
                     }
@@ -131,17 +131,17 @@ fn runs_exercise_errors_hints_and_read_repair() {
 /// Returns the seed that is tried first for an injected bug, because it was the first to catch it.
 ///
 /// A change to the nodes or the simulator can change what a seed does. The test then searches the other
-/// seeds, which takes longer. `quorate-sim --plant BUG --seeds 0..200` shows the current ones.
+/// seeds, which takes longer. `quorate-sim --inject BUG --seeds 0..200` shows the current ones.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::ForgetOperations => 4,
+        InjectedBug::DropIdempotencyKeys => 4,
         InjectedBug::TakeOldPlans | InjectedBug::KeepRanges => 5,
-        InjectedBug::CleanPointersNow => 6,
-        InjectedBug::SkipGather | InjectedBug::HideCorruptFile => 8,
+        InjectedBug::DeleteViewEntriesNow => 6,
+        InjectedBug::SkipIndexCandidates | InjectedBug::HideCorruptFile => 8,
         InjectedBug::DropHints => 28,
         InjectedBug::SkipReadRepair => 31,
         InjectedBug::OverlookWrites => 49,
-        InjectedBug::ForgetPromises => 79,
+        InjectedBug::LosePromises => 79,
         _ => 0,
     }
 }

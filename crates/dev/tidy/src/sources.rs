@@ -6,7 +6,7 @@ use crate::{Finding, is_whole_word};
 
 /// Words that must not reach the main branch, and what to do instead.
 const LEFTOVERS: &[(&str, &str)] = &[
-    (concat!("FIX", "ME"), "mend it or file an issue"),
+    (concat!("FIX", "ME"), "fix it or file an issue"),
     (concat!("dbg", "!("), "left from debugging"),
     (
         concat!("to", "do!("),

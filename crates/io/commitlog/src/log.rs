@@ -221,7 +221,7 @@ impl CommitLog {
     }
 
     /// Returns whether `bytes` of frames fit in the active segment.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         let end = self.active.end as usize + bytes + RESERVE_BYTES as usize;
         end <= self.config.segment_bytes as usize
     }

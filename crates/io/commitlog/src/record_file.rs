@@ -290,12 +290,12 @@ impl RecordFileReader {
         for candidate in offset + 1..file_bytes {
             if self.record_at(candidate)?.is_some() {
                 self.at = candidate;
-                let damage = RecordFileError::Corrupt {
+                let corruption = RecordFileError::Corrupt {
                     path: self.path.clone(),
                     offset,
                     resumes_at: candidate,
                 };
-                return Ok(Some(Err(damage)));
+                return Ok(Some(Err(corruption)));
             }
         }
         self.torn_tail = (offset < file_bytes).then_some(offset);

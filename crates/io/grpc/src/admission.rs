@@ -315,7 +315,7 @@ async fn admit<F: Frontend>(
             "this node cannot serve requests yet: {what}"
         )));
     } else {
-        let password_check = peer.permit.proves();
+        let password_check = peer.permit.begin_password_check();
         let login = login::login_of(frontend, call.headers(), peer.address).await;
         drop(password_check);
         let login = login.map_err(|error| errors::status(&error))?;

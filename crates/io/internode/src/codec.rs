@@ -9,7 +9,7 @@ use proto::metadata_prepared::Reply as PreparedKind;
 use proto::metadata_proposed::Reply as ProposedKind;
 use proto::metadata_reply::Reply as MetadataReplyKind;
 use proto::metadata_request::Request as MetadataRequestKind;
-use proto::range_request::Errand as ErrandKind;
+use proto::range_request::Command as CommandKind;
 use proto::reply::Body as ReplyBody;
 use proto::request::Body as RequestBody;
 use quorate_data::RowDigest;
@@ -44,7 +44,7 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             created_millis,
             epoch: epoch.0,
         }),
-        PeerRequest::Lwt(message) => RequestBody::Register(message),
+        PeerRequest::Lwt(message) => RequestBody::Lwt(message),
         PeerRequest::Repair { mutation, read_at } => RequestBody::Repair(proto::Repair {
             mutation,
             read_at: read_at.0,
@@ -59,10 +59,12 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             epoch: epoch.0,
             start: range.start(),
             end: range.end().value(),
-            errand: Some(match command {
-                RangeCommand::Look => ErrandKind::Look(proto::Nothing {}),
-                RangeCommand::Keep => ErrandKind::Keep(proto::Nothing {}),
-                RangeCommand::Note(watermark) => ErrandKind::Note(watermark_to_proto(watermark)),
+            command: Some(match command {
+                RangeCommand::GetState => CommandKind::GetState(proto::Nothing {}),
+                RangeCommand::Flush => CommandKind::Flush(proto::Nothing {}),
+                RangeCommand::SetWatermark(watermark) => {
+                    CommandKind::SetWatermark(watermark_to_proto(watermark))
+                }
             }),
         }),
         PeerRequest::Compare(command) => RequestBody::Compare(command),
@@ -109,7 +111,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             created_millis: hint.created_millis,
             epoch: Epoch(hint.epoch),
         },
-        RequestBody::Register(message) => PeerRequest::Lwt(message),
+        RequestBody::Lwt(message) => PeerRequest::Lwt(message),
         RequestBody::Repair(repair) => PeerRequest::Repair {
             mutation: repair.mutation,
             read_at: NowInSeconds(repair.read_at),
@@ -119,10 +121,12 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             epoch: Epoch(request.epoch),
             range: TokenRange::new(request.start, Token::new(request.end))
                 .ok_or(Malformed("a range"))?,
-            command: match request.errand.ok_or(Malformed("the range command"))? {
-                ErrandKind::Look(_) => RangeCommand::Look,
-                ErrandKind::Keep(_) => RangeCommand::Keep,
-                ErrandKind::Note(watermark) => RangeCommand::Note(watermark_from_proto(watermark)),
+            command: match request.command.ok_or(Malformed("the range command"))? {
+                CommandKind::GetState(_) => RangeCommand::GetState,
+                CommandKind::Flush(_) => RangeCommand::Flush,
+                CommandKind::SetWatermark(watermark) => {
+                    RangeCommand::SetWatermark(watermark_from_proto(watermark))
+                }
             },
         },
         RequestBody::Compare(command) => PeerRequest::Compare(command),
@@ -175,7 +179,7 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
         PeerReply::Counted => ReplyBody::Counted(proto::Nothing {}),
         PeerReply::NotCounted => ReplyBody::NotCounted(proto::Nothing {}),
         PeerReply::Stale => ReplyBody::Stale(proto::Nothing {}),
-        PeerReply::Lwt(reply) => ReplyBody::Register(reply),
+        PeerReply::Lwt(reply) => ReplyBody::Lwt(reply),
         PeerReply::Data(rows) => ReplyBody::Data(rows),
         PeerReply::Digest(RowDigest(digest)) => {
             ReplyBody::Digest(Bytes::copy_from_slice(&digest.to_be_bytes()))
@@ -187,8 +191,8 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
             })
         }
         PeerReply::Range(RangeState { watermark, mark }) => ReplyBody::Range(proto::RangeReply {
-            proof: Some(watermark_to_proto(watermark)),
-            life: mark.incarnation,
+            watermark: Some(watermark_to_proto(watermark)),
+            incarnation: mark.incarnation,
             write: mark.write,
         }),
         PeerReply::Metadata(reply) => ReplyBody::Metadata(proto::MetadataReply {
@@ -210,16 +214,16 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::Counted(_) => PeerReply::Counted,
         ReplyBody::NotCounted(_) => PeerReply::NotCounted,
         ReplyBody::Stale(_) => PeerReply::Stale,
-        ReplyBody::Register(reply) => PeerReply::Lwt(reply),
+        ReplyBody::Lwt(reply) => PeerReply::Lwt(reply),
         ReplyBody::Data(rows) => PeerReply::Data(rows),
         ReplyBody::Digest(digest) => PeerReply::Digest(digest_from_bytes(&digest)?),
         ReplyBody::Compared(page) => {
             PeerReply::Compared(digest_from_bytes(&page.digest)?, page.stopped_at)
         }
         ReplyBody::Range(reply) => PeerReply::Range(RangeState {
-            watermark: watermark_from_proto(reply.proof.unwrap_or_default()),
+            watermark: watermark_from_proto(reply.watermark.unwrap_or_default()),
             mark: WriteMark {
-                incarnation: reply.life,
+                incarnation: reply.incarnation,
                 write: reply.write,
             },
         }),
@@ -235,15 +239,15 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
     })
 }
 
-const fn watermark_to_proto(watermark: WatermarkReport) -> proto::RangeProof {
-    proto::RangeProof {
+const fn watermark_to_proto(watermark: WatermarkReport) -> proto::RepairWatermark {
+    proto::RepairWatermark {
         purge_before_secs: watermark.purge_before_secs,
         age_secs: watermark.age_secs,
         clock_secs: watermark.clock_secs,
     }
 }
 
-const fn watermark_from_proto(watermark: proto::RangeProof) -> WatermarkReport {
+const fn watermark_from_proto(watermark: proto::RepairWatermark) -> WatermarkReport {
     WatermarkReport {
         purge_before_secs: watermark.purge_before_secs,
         age_secs: watermark.age_secs,

@@ -110,7 +110,7 @@ mod tests {
             metadata.insert(WANTED_KEY, MetadataValue::from_static("anybody"));
             assert!(
                 read(&metadata).is_err(),
-                "a wish that cannot be read is no wish for anybody"
+                "an invalid target id must not mean any node"
             );
         }
     }

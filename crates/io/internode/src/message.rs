@@ -131,11 +131,11 @@ pub enum PeerRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RangeCommand {
     /// Only reports the state.
-    Look,
+    GetState,
     /// Flushes the range's data to files, so that commit log corruption cannot lose it.
-    Keep,
+    Flush,
     /// Records a repair watermark.
-    Note(WatermarkReport),
+    SetWatermark(WatermarkReport),
 }
 
 /// A replica's repair state for a range.

@@ -372,9 +372,9 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, C
         ));
     }
     if let Some(secret) = &config.secret {
-        let proof = authenticate(secret, &introduction, client_nonce, answer.metadata())?;
+        let auth_tag = authenticate(secret, &introduction, client_nonce, answer.metadata())?;
         let first = proto::RequestBatch {
-            proof: proof.into(),
+            auth_tag: auth_tag.into(),
             ..proto::RequestBatch::default()
         };
         // An error means that the stream broke already.
@@ -400,11 +400,11 @@ fn authenticate(
         client_nonce,
         server_nonce: secret::nonce_of(answered).ok_or_else(secret_mismatch)?,
     };
-    let proof = secret::proof_of(answered).unwrap_or_default();
-    if !secret.verify(Side::Server, &stream, &proof) {
+    let auth_tag = secret::auth_tag_of(answered).unwrap_or_default();
+    if !secret.verify(Side::Server, &stream, &auth_tag) {
         return Err(secret_mismatch());
     }
-    Ok(secret.proof(Side::Client, &stream))
+    Ok(secret.sign(Side::Client, &stream))
 }
 
 /// Sends queued requests in batches. The longer a send takes, the more requests the next batch

@@ -2,9 +2,9 @@
 //! opens; the secret itself is never sent.
 //!
 //! ```text
-//!   caller   ── nonce ───────────────────────────▶ answerer
-//!   caller   ◀── nonce, proof of both nonces ───── answerer
-//!   caller   ── proof of both nonces ────────────▶ answerer      requests follow
+//!   caller   ── nonce ───────────────────────────▶ server
+//!   caller   ◀── nonce, HMAC of both nonces ────── server
+//!   caller   ── HMAC of both nonces ─────────────▶ server      requests follow
 //! ```
 //!
 //! Both nonces are fresh, so a MAC from an earlier connection cannot be replayed. Later traffic is
@@ -18,7 +18,7 @@ use std::fmt;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 const NONCE_KEY: &str = "quorate-nonce-bin";
-const PROOF_KEY: &str = "quorate-proof-bin";
+const AUTH_TAG_KEY: &str = "quorate-proof-bin";
 
 /// The cluster's shared secret. Its `Debug` output omits the value.
 #[derive(Clone)]
@@ -41,14 +41,14 @@ impl Secret {
         Self(hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()))
     }
 
-    pub(crate) fn proof(&self, side: Side, transcript: &Transcript<'_>) -> Vec<u8> {
+    pub(crate) fn sign(&self, side: Side, transcript: &Transcript<'_>) -> Vec<u8> {
         hmac::sign(&self.0, &transcript.mac_input(side))
             .as_ref()
             .to_vec()
     }
 
-    pub(crate) fn verify(&self, side: Side, transcript: &Transcript<'_>, proof: &[u8]) -> bool {
-        hmac::verify(&self.0, &transcript.mac_input(side), proof).is_ok()
+    pub(crate) fn verify(&self, side: Side, transcript: &Transcript<'_>, auth_tag: &[u8]) -> bool {
+        hmac::verify(&self.0, &transcript.mac_input(side), auth_tag).is_ok()
     }
 }
 
@@ -97,13 +97,13 @@ pub(crate) fn nonce_of(metadata: &MetadataMap) -> Option<Nonce> {
     Nonce::try_from(&nonce[..]).ok()
 }
 
-pub(crate) fn put_proof(metadata: &mut MetadataMap, proof: &[u8]) {
-    metadata.insert_bin(PROOF_KEY, MetadataValue::from_bytes(proof));
+pub(crate) fn put_auth_tag(metadata: &mut MetadataMap, auth_tag: &[u8]) {
+    metadata.insert_bin(AUTH_TAG_KEY, MetadataValue::from_bytes(auth_tag));
 }
 
-pub(crate) fn proof_of(metadata: &MetadataMap) -> Option<Vec<u8>> {
-    let proof = metadata.get_bin(PROOF_KEY)?.to_bytes().ok()?;
-    Some(proof.to_vec())
+pub(crate) fn auth_tag_of(metadata: &MetadataMap) -> Option<Vec<u8>> {
+    let auth_tag = metadata.get_bin(AUTH_TAG_KEY)?.to_bytes().ok()?;
+    Some(auth_tag.to_vec())
 }
 
 #[cfg(test)]
@@ -130,12 +130,12 @@ mod tests {
             server_nonce: [server_nonce; 32],
         };
         let secret = Secret::new("open sesame");
-        let proof = secret.proof(Side::Client, &transcript(1, 2));
-        assert!(secret.verify(Side::Client, &transcript(1, 2), &proof));
-        assert!(!secret.verify(Side::Server, &transcript(1, 2), &proof));
-        assert!(!secret.verify(Side::Client, &transcript(2, 1), &proof));
-        assert!(!secret.verify(Side::Client, &transcript(1, 3), &proof));
-        assert!(!Secret::new("open barley").verify(Side::Client, &transcript(1, 2), &proof));
+        let auth_tag = secret.sign(Side::Client, &transcript(1, 2));
+        assert!(secret.verify(Side::Client, &transcript(1, 2), &auth_tag));
+        assert!(!secret.verify(Side::Server, &transcript(1, 2), &auth_tag));
+        assert!(!secret.verify(Side::Client, &transcript(2, 1), &auth_tag));
+        assert!(!secret.verify(Side::Client, &transcript(1, 3), &auth_tag));
+        assert!(!Secret::new("open barley").verify(Side::Client, &transcript(1, 2), &auth_tag));
         assert!(!secret.verify(Side::Client, &transcript(1, 2), &[]));
         assert_eq!(format!("{secret:?}"), "Secret");
     }

@@ -180,9 +180,9 @@ impl<H: Handler> Internode for Service<H> {
             // nothing.
             Some(secret) => {
                 let both = exchange_nonces(request.metadata())?;
-                let proof = secret.proof(Side::Server, &caller.transcript(both));
+                let auth_tag = secret.sign(Side::Server, &caller.transcript(both));
                 secret::put_nonce(response.metadata_mut(), &both.1);
-                secret::put_proof(response.metadata_mut(), &proof);
+                secret::put_auth_tag(response.metadata_mut(), &auth_tag);
                 nonces = Some((secret.clone(), both));
             }
             None => caller
@@ -232,7 +232,7 @@ async fn authenticate(
     requests: &mut Streaming<proto::RequestBatch>,
 ) -> Result<(), Status> {
     let first = requests.message().await?.unwrap_or_default();
-    if secret.verify(Side::Client, stream, &first.proof) {
+    if secret.verify(Side::Client, stream, &first.auth_tag) {
         return Ok(());
     }
     let message = "the connecting node does not have the same internode_secret";

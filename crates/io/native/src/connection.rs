@@ -485,7 +485,7 @@ impl<F: Frontend> Connection<F> {
             }
             (Phase::Authenticating, Request::AuthResponse(_)) => {
                 self.phase = Phase::LoggingIn;
-                self.password_check = Some(self.permit.proves());
+                self.password_check = Some(self.permit.begin_password_check());
                 return self.begin(version, frame, received, held);
             }
             (Phase::Authenticating | Phase::LoggingIn, other) => {

@@ -83,7 +83,7 @@ struct PermitInner {
     assignment: WorkerAssignment,
 }
 
-/// Marks a password check as in progress until dropped. See [`ConnectionPermit::proves`].
+/// Marks a password check as in progress until dropped. See [`ConnectionPermit::begin_password_check`].
 #[derive(Debug)]
 pub struct PasswordCheck(Arc<ConnectionState>);
 
@@ -274,7 +274,7 @@ impl ConnectionPermit {
     }
 
     /// Marks a password check as in progress until the returned guard is dropped.
-    pub fn proves(&self) -> PasswordCheck {
+    pub fn begin_password_check(&self) -> PasswordCheck {
         let state = Arc::clone(&self.0.state);
         state.password_checks.fetch_add(1, Ordering::Relaxed);
         PasswordCheck(state)
@@ -395,7 +395,7 @@ mod tests {
         let limiter = ConnectionLimiter::new("test", 16, Cores::here());
         let alone = limiter.register(address(1));
         let logging_in = limiter.register(address(2));
-        let _check = logging_in.proves();
+        let _check = logging_in.begin_password_check();
         let many: Vec<ConnectionPermit> = (0..100).map(|_| limiter.register(address(2))).collect();
         assert!(!is_evicted(&alone) && !is_evicted(&logging_in));
         assert_eq!(many.iter().filter(|one| !is_evicted(one)).count(), 2);

@@ -98,7 +98,10 @@ mod tests {
     #[test]
     fn refused_connection_marks_the_peer_down_briefly() {
         let (liveness, peer) = (Liveness::default(), HostId(Uuid::from_u128(1)));
-        assert!(!liveness.is_up(peer, Monotonic(0)), "a stranger is not up");
+        assert!(
+            !liveness.is_up(peer, Monotonic(0)),
+            "an unknown node is not up"
+        );
         assert!(liveness.set(peer, true, Monotonic(0)));
         liveness.refused(peer, Monotonic(10));
         assert!(!liveness.is_up(peer, Monotonic(20)));

@@ -676,7 +676,7 @@ impl<W: World> InFlightWrite<W> {
     pub(crate) async fn settled(&self) -> bool {
         let settled = |progress: &mut Progress| {
             let machine = &progress.machine;
-            machine.is_over().then(|| machine.is_settled())
+            machine.is_over().then(|| machine.needs_no_retry())
         };
         self.until(settled).await
     }

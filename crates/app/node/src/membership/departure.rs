@@ -101,7 +101,7 @@ impl<W: World> DepartureTracker<W> {
 
     /// Records durably that this node has left voluntarily, if `after` says so. Called before `after` is
     /// published.
-    pub(crate) async fn note_handing_over(&self, before: &Metadata, after: &Metadata) {
+    pub(crate) async fn record_handover(&self, before: &Metadata, after: &Metadata) {
         // A node that learns of its departure during startup was absent when it happened.
         let owned = before
             .nodes
@@ -111,7 +111,7 @@ impl<W: World> DepartureTracker<W> {
         if (self.is_serving() && !was_cut_off || !owned)
             && has_handed_over(self.me(), before, after)
         {
-            self.note_leaving(HANDED_OVER).await;
+            self.persist_stage(HANDED_OVER).await;
         }
     }
 
@@ -138,13 +138,13 @@ impl<W: World> DepartureTracker<W> {
 
     /// Records that the data directory may be erased, if this node left voluntarily. Called once its hints
     /// and batches are delivered.
-    pub(crate) async fn note_retired(&self) {
+    pub(crate) async fn record_retired(&self) {
         if matches!(self.world().load_blob(LEAVING_BLOB), Ok(Some(_))) {
-            self.note_leaving(RETIRED).await;
+            self.persist_stage(RETIRED).await;
         }
     }
 
-    async fn note_leaving(&self, stage: &'static [u8]) {
+    async fn persist_stage(&self, stage: &'static [u8]) {
         if let Err(why) = self
             .world()
             .persist_blob(LEAVING_BLOB, Bytes::from_static(stage))
@@ -193,7 +193,7 @@ mod tests {
                     metadata = metadata.apply(&report).unwrap().0;
                     cluster.publish(&metadata);
                 }
-                node.departure_tracker().note_retired().await;
+                node.departure_tracker().record_retired().await;
                 let erases = may_erase_data_directory(|name| node.world().load_blob(name));
                 assert_eq!(erases, may_erase, "NS1: {absence:?}");
             });

@@ -52,7 +52,7 @@ struct GossiperInner<W: World> {
     peer_progress: PeerProgress,
     listener: Box<dyn GossipListener<W>>,
     /// Whether a member of the cluster has contacted this process.
-    was_called: AtomicBool,
+    was_contacted: AtomicBool,
     /// Whether the metadata had this process's addresses when that was last checked.
     was_registered: AtomicBool,
     /// Orders concurrent publications of this node's conditions.
@@ -81,7 +81,7 @@ impl<W: World> Gossiper<W> {
             metadata_service: metadata_service.clone(),
             peer_progress,
             listener,
-            was_called: AtomicBool::new(false),
+            was_contacted: AtomicBool::new(false),
             was_registered: AtomicBool::new(false),
             publishing: Mutex::new(()),
         }))
@@ -105,8 +105,8 @@ impl<W: World> Gossiper<W> {
     }
 
     /// Returns whether a member of the cluster has contacted this process.
-    pub(crate) fn was_called(&self) -> &AtomicBool {
-        &self.0.was_called
+    pub(crate) fn was_contacted(&self) -> &AtomicBool {
+        &self.0.was_contacted
     }
 
     /// Runs a gossip round at each interval until the node stops.
@@ -188,7 +188,7 @@ impl<W: World> Gossiper<W> {
             Message::Ack { .. } | Message::Ack2 { .. } | Message::EchoReply { .. }
         );
         if is_answer && self.current_metadata().nodes.contains_key(&host) {
-            self.inner().was_called.store(true, Ordering::Relaxed);
+            self.inner().was_contacted.store(true, Ordering::Relaxed);
         }
         let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
         let effects = self.gossip().receive(now, wall, from, message);
@@ -197,8 +197,8 @@ impl<W: World> Gossiper<W> {
     }
 
     /// Reports that a connection to the node at `at` broke or was refused.
-    pub(crate) fn doubt(&self, at: &Endpoint, is_refused: bool) {
-        let effects = self.gossip().doubt(self.now(), at, is_refused);
+    pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
+        let effects = self.gossip().suspect(self.now(), at, is_refused);
         self.execute_gossip_effects(effects, None);
     }
 
@@ -279,7 +279,7 @@ impl<W: World> Gossiper<W> {
     /// Copies gossip's verdict on a peer to the liveness table. Two threads may execute effects concurrently,
     /// so the verdict is read again under the gossip lock.
     fn update_peer_liveness(&self, host: HostId) {
-        let (news, up) = {
+        let (has_changed, up) = {
             let gossip = self.gossip();
             let is_fenced = gossip
                 .endpoint(host)
@@ -287,7 +287,7 @@ impl<W: World> Gossiper<W> {
             let up = gossip.is_up(host) && !is_fenced;
             (self.liveness().set(host, up, self.now()), up)
         };
-        if !news {
+        if !has_changed {
             return;
         }
         let peer = self.named(host);
@@ -371,7 +371,7 @@ impl<W: World> Gossiper<W> {
         self.notify_change();
     }
 
-    /// Fences this node and tells its peers.
+    /// Fences this node and notifies its peers.
     pub(crate) fn raise_fence(&self, cause: Cause) {
         self.fence().raise(cause);
         self.publish_conditions();
@@ -390,8 +390,8 @@ impl<W: World> Gossiper<W> {
         let mut gossip = self.gossip();
         let mine = gossip.endpoint(self.me());
         // Omit the value until there is something to report, which keeps messages short.
-        let has_said = mine.is_some_and(|mine| mine.value(ApplicationState::Missed).is_some());
-        if has_said || !missed.is_empty() {
+        let was_published = mine.is_some_and(|mine| mine.value(ApplicationState::Missed).is_some());
+        if was_published || !missed.is_empty() {
             gossip.set(ApplicationState::Missed, missed.join(" "));
         }
     }

@@ -133,7 +133,7 @@ pub(crate) struct MetadataLog {
     /// Held while this node proposes a change. Two local proposals would only preempt each other.
     proposer_lock: Mutex<()>,
     /// The largest epoch observed. `fetching` is set while a task catches up with it.
-    heard: AtomicU64,
+    observed_epoch_max: AtomicU64,
     fetching: AtomicBool,
     /// Notified when a new epoch is published, or when fetching one has failed.
     pub(crate) moved: Notify,
@@ -142,7 +142,7 @@ pub(crate) struct MetadataLog {
 impl MetadataLog {
     /// Locks the log, so that no epoch is published meanwhile. Like every user of this lock, the caller must
     /// run on its own task.
-    pub(crate) async fn hold(&self) -> impl Sized {
+    pub(crate) async fn lock(&self) -> impl Sized {
         self.state.lock().await
     }
 }
@@ -219,7 +219,7 @@ fn read_files(
     // After a crash between the two writes of a snapshot, the state is durable but the log's floor is not.
     let jump = log.install_snapshot(metadata.epoch);
     if let Some(floor) = jump.record() {
-        records.note(floor.clone());
+        records.add(floor.clone());
     }
     while let Some(value) = log.entry(metadata.epoch.next()) {
         (metadata, _, _) = apply(&metadata, value)?;
@@ -230,7 +230,7 @@ fn read_files(
             last: log.last(),
         });
     }
-    let heard = AtomicU64::new(metadata.epoch.0);
+    let observed_epoch_max = AtomicU64::new(metadata.epoch.0);
     let state = LogState {
         log,
         records,
@@ -239,7 +239,7 @@ fn read_files(
     let log = MetadataLog {
         state: Mutex::new(state),
         proposer_lock: Mutex::new(()),
-        heard,
+        observed_epoch_max,
         fetching: AtomicBool::new(false),
         moved: Notify::new(),
     };
@@ -390,7 +390,7 @@ impl<W: World> MetadataService<W> {
             self.persist(&mut state, log, record.clone()).await?;
             if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
                 describe::log_entry(metadata.epoch, &entry, &change);
-                self.follow(&mut state, metadata, change, id).await;
+                self.publish_entry(&mut state, metadata, change, id).await;
             }
         }
         Ok(answer.once_durable())
@@ -404,7 +404,7 @@ impl<W: World> MetadataService<W> {
         record: Record,
     ) -> Result<(), CommitError> {
         let mut records = state.records.clone();
-        records.note(record);
+        records.add(record);
         let written = self.world().persist_blob(LOG_BLOB, records.encode()).await;
         written.map_err(|error| {
             tracing::error!(error = error.to_string(), "failed to write the metadata log; this node cannot apply schema or topology changes");
@@ -415,7 +415,13 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Publishes the state after an entry that was just learned (**ML2**).
-    async fn follow(&self, state: &mut LogState, metadata: Metadata, change: Change, id: Uuid) {
+    async fn publish_entry(
+        &self,
+        state: &mut LogState,
+        metadata: Metadata,
+        change: Change,
+        id: Uuid,
+    ) {
         assert!(
             metadata.epoch == state.log.last(),
             "ML2: the state is at the log's last entry"
@@ -430,7 +436,7 @@ impl<W: World> MetadataService<W> {
             oldest.and_then(|id| state.applied.remove(&id));
         }
         if state.log.last().0 - state.log.floor().0 > 2 * ENTRIES_MAX
-            && let Err(error) = self.fold(state, &metadata).await
+            && let Err(error) = self.compact_log(state, &metadata).await
         {
             tracing::warn!(%error, "failed to trim the metadata log; old entries are kept until the next attempt");
         }
@@ -438,7 +444,11 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Writes a snapshot and removes old entries.
-    async fn fold(&self, state: &mut LogState, metadata: &Metadata) -> Result<(), CommitError> {
+    async fn compact_log(
+        &self,
+        state: &mut LogState,
+        metadata: &Metadata,
+    ) -> Result<(), CommitError> {
         self.persist_state(metadata.encode()).await?;
         let mut log = state.log.clone();
         let cut = log.truncate_below(Epoch(metadata.epoch.0.saturating_sub(ENTRIES_MAX)));
@@ -522,7 +532,7 @@ impl<W: World> MetadataService<W> {
         if epoch <= self.epoch() || from == self.me() {
             return;
         }
-        log.heard.fetch_max(epoch.0, Ordering::Relaxed);
+        log.observed_epoch_max.fetch_max(epoch.0, Ordering::Relaxed);
         if log.fetching.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -546,11 +556,11 @@ impl<W: World> MetadataService<W> {
     /// Waits, for a limited time, until this node has caught up with the `epoch` of the peer `from`. Returns
     /// whether it has.
     pub(crate) async fn catch_up_to(&self, from: HostId, epoch: Epoch) -> bool {
-        self.follow_within(from, epoch, Duration::ZERO).await
+        self.catch_up_within(from, epoch, Duration::ZERO).await
     }
 
     /// Like [`Self::catch_up_to`], but waits for `timeout` if that is longer.
-    async fn follow_within(&self, from: HostId, epoch: Epoch, timeout: Duration) -> bool {
+    async fn catch_up_within(&self, from: HostId, epoch: Epoch, timeout: Duration) -> bool {
         let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(timeout)));
         loop {
             let moved = pin!(self.inner().log.moved.notified());
@@ -646,7 +656,7 @@ impl<W: World> MetadataService<W> {
             self.world().sleep(ENGINE_RETRY_PAUSE).await;
         }
         self.departure_tracker()
-            .note_handing_over(&known, &metadata)
+            .record_handover(&known, &metadata)
             .await;
         self.gossip()
             .set(ApplicationState::Epoch, metadata.epoch.to_string());
@@ -676,7 +686,7 @@ impl<W: World> MetadataService<W> {
         }
         // This delays no client: the coordinator gives up at its own deadline.
         let timeout = self.config().request_timeout() / 2;
-        if Box::pin(self.follow_within(from, epoch, timeout)).await {
+        if Box::pin(self.catch_up_within(from, epoch, timeout)).await {
             return Ok(());
         }
         let message = format!(
@@ -780,7 +790,7 @@ mod tests {
         records
             .into_iter()
             .take(2)
-            .for_each(|record| file.note(record));
+            .for_each(|record| file.add(record));
         let newest = states.last().unwrap();
         let load = |name: &str| {
             Ok(match name {
@@ -820,9 +830,9 @@ mod tests {
     fn renewed_log_takes_the_newest_state_and_does_not_vote_on_possibly_lost_slots() {
         let (states, _) = states(3);
         let mut renewal = Renewal::new(ME, "test");
-        assert_eq!(renewal.missing(), None, "nobody has told who must answer");
+        assert_eq!(renewal.missing(), None, "no reply has named the replicas");
         for state in states.iter().rev() {
-            renewal.heard(None, &state.encode()).unwrap();
+            renewal.record_reply(None, &state.encode()).unwrap();
         }
         assert_eq!(renewal.missing(), Some(Vec::new()));
         let files: BTreeMap<&str, Bytes> = renewal.files(0).into_iter().collect();

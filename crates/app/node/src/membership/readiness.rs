@@ -19,7 +19,7 @@ const READINESS_TIMEOUT: Duration = Duration::from_mins(1);
 /// the next node to be restarted.
 const ISOLATION_TIMEOUT: Duration = Duration::from_mins(10);
 /// The number of gossip rounds within which every peer has learned of a start and has published its view.
-const ROUNDS_HEARD: u32 = 4;
+const PROPAGATION_ROUNDS: u32 = 4;
 
 /// The reason why a node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,7 +71,7 @@ pub(crate) struct Readiness {
 }
 
 impl Readiness {
-    pub(crate) fn serves(&self, now: Monotonic) {
+    pub(crate) fn record_serving(&self, now: Monotonic) {
         let _ = self.serves_since.set(now);
     }
 }
@@ -113,7 +113,7 @@ impl<W: World> ReadinessProbe<W> {
 
     /// Records that the node has started to accept client requests.
     pub(crate) fn record_serving(&self) {
-        self.inner().readiness.serves(self.now());
+        self.inner().readiness.record_serving(self.now());
     }
 
     /// Checks whether this node is ready, so that another node may be stopped.
@@ -138,7 +138,7 @@ impl<W: World> ReadinessProbe<W> {
         let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
             return Err(NotReady::NotServing);
         };
-        if self.is_ending() {
+        if self.is_draining() {
             return Err(NotReady::ShuttingDown);
         }
         // If every node has a problem, sending clients away from all of them would only make it worse.
@@ -152,7 +152,7 @@ impl<W: World> ReadinessProbe<W> {
         if readiness.was_ready.load(Ordering::Relaxed) {
             return Ok(());
         }
-        if let Some(reason) = self.is_early(self.now().since(*since)) {
+        if let Some(reason) = self.reason_to_wait(self.now().since(*since)) {
             return Err(reason);
         }
         readiness.was_ready.store(true, Ordering::Relaxed);
@@ -183,13 +183,13 @@ impl<W: World> ReadinessProbe<W> {
     }
 
     /// Returns whether this node has announced that it is about to stop.
-    pub(crate) fn is_ending(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.inner().readiness.ends.load(Ordering::Relaxed)
     }
 
     /// Returns the reason why a node that has served for `served` is not ready yet. Peers that are down are
     /// no such reason, because load balancers then need this node all the more.
-    fn is_early(&self, served: Duration) -> Option<NotReady> {
+    fn reason_to_wait(&self, served: Duration) -> Option<NotReady> {
         let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
         let others = metadata.present_nodes();
         let mut others = others.filter(|node| node.host_id != self.me()).peekable();
@@ -200,7 +200,7 @@ impl<W: World> ReadinessProbe<W> {
         if served >= READINESS_TIMEOUT {
             return None;
         }
-        if served < self.config().gossip_interval * ROUNDS_HEARD {
+        if served < self.config().gossip_interval * PROPAGATION_ROUNDS {
             return Some(NotReady::JustStarted);
         }
         let peer = self.missed_by()?;

@@ -5,29 +5,29 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetricTopic {
     /// Is the cluster healthy?
-    Healthy,
+    Health,
     /// Are the replicas equal, and do requests get what they ask for?
-    Consistent,
+    Consistency,
     /// How much capacity is left?
-    Full,
+    Capacity,
     /// What are the request rate and the latency?
-    Slow,
+    Requests,
     /// Why is it slow?
-    Why,
+    LatencyCauses,
     /// Which background operations are in progress?
-    UnderWay,
+    Movements,
 }
 
 impl MetricTopic {
     /// Returns the question as text.
     pub const fn text(self) -> &'static str {
         match self {
-            Self::Healthy => "Health",
-            Self::Consistent => "Consistency",
-            Self::Full => "Disk and memory",
-            Self::Slow => "Requests and latency",
-            Self::Why => "Causes of latency",
-            Self::UnderWay => "Range movements",
+            Self::Health => "Health",
+            Self::Consistency => "Consistency",
+            Self::Capacity => "Disk and memory",
+            Self::Requests => "Requests and latency",
+            Self::LatencyCauses => "Causes of latency",
+            Self::Movements => "Range movements",
         }
     }
 }
@@ -88,7 +88,7 @@ macro_rules! catalogue {
 }
 
 catalogue! {
-    Healthy {
+    Health {
         BUILD_INFO: Gauge "quorate_build_info" ["version"] "Always 1. The label gives the version of the running build.";
         LEVEL: Gauge "quorate_level" ["of"] "Format level (version of the disk and wire formats) of the cluster and of this build. They differ until an upgrade is finalized.";
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for this node's membership state: Joining, Normal, Leaving or Left.";
@@ -109,7 +109,7 @@ catalogue! {
         PROCESS_FILES_MAX: Gauge "process_max_fds" [] "Maximum number of open file descriptors.";
         PROCESS_STARTED: Gauge "process_start_time_seconds" [] "Start time of the process, as a Unix timestamp.";
     }
-    Consistent {
+    Consistency {
         RECEIPTS: Counter "quorate_receipts_total" ["operation", "answered"] "Successful partition reads, range reads and partition writes, by how many replicas had responded at completion: all, majority or fewer.";
         DIGESTS: Counter "quorate_digests_total" ["verdict"] "Successful reads by the result of comparing replicas: agreed, repaired, differed (read repair is off for the table) or single (one replica was read).";
         REPAIR_AGE: Gauge "quorate_repair_age_seconds" ["keyspace", "table"] "Time since the last full repair of this node's least recently repaired range. Ranges that were never repaired are excluded.";
@@ -120,7 +120,7 @@ catalogue! {
         HINTS_OLDEST: Gauge "quorate_hints_oldest_seconds" [] "Age of the oldest undelivered hint on this node.";
         HINTS: Counter "quorate_hints_total" ["outcome"] "Hints by outcome: stored, delivered, expired (before delivery) or refused (the target was down for too long, too many hints were pending, or the disk was full).";
     }
-    Full {
+    Capacity {
         DISK_FREE: Gauge "quorate_disk_free_bytes" [] "Free space on the file system that holds the data directory.";
         DISK_SIZE: Gauge "quorate_disk_size_bytes" [] "Size of the file system that holds the data directory.";
         DISK_REFUSES: Gauge "quorate_disk_writes_refused" [] "1 while this node rejects writes because it is low on disk space.";
@@ -130,14 +130,14 @@ catalogue! {
         MEMORY: Gauge "quorate_memory_bytes" ["use"] "Memory used for the block cache, memtables and client requests.";
         MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "The node's memory limit: the smallest of the machine's memory, the cgroup limit and the memory_bytes setting.";
     }
-    Slow {
+    Requests {
         REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated, by consistency level and result. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Requests rejected before they are read are not counted.";
         REQUEST_DURATION: Histogram "quorate_request_duration_seconds" ["operation"] "Coordinator latency, from receiving the complete request to producing the response.";
         TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs. A batch is attributed to its first table.";
         IN_FLIGHT: Gauge "quorate_requests_in_flight" [] "Client requests in progress on this node.";
         CONNECTIONS: Gauge "quorate_connections" ["protocol"] "Open CQL driver connections and gRPC client sessions.";
     }
-    Why {
+    LatencyCauses {
         REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Latency of reads and writes in this node's storage engine, whichever node coordinates them. One in 31 operations is sampled.";
         LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "Time taken to sync the commit log to disk.";
         PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "Latency of reads that this node sent to other replicas. One in 31 responses is sampled.";
@@ -151,7 +151,7 @@ catalogue! {
         LEVEL0_FILES: Gauge "quorate_level0_files_max" [] "Largest number of level 0 files in any table. A read may have to check each of them.";
         COMPACTION_PENDING: Gauge "quorate_compaction_pending_bytes" [] "Estimated size of the compaction backlog.";
     }
-    UnderWay {
+    Movements {
         MOVEMENT_STEP: Gauge "quorate_movement_step" ["step"] "1 for the current step of a range movement: copying (streaming) or settling (post-streaming repair).";
         MOVEMENT_WAITS: Gauge "quorate_movement_waits_for" [] "Nodes that have not finished the current step of a range movement.";
         MOVEMENT_BYTES: Gauge "quorate_movement_bytes" ["state"] "Bytes that this node has streamed or repaired in the current step of a range movement (done), and bytes remaining (left).";

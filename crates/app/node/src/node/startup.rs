@@ -567,7 +567,7 @@ impl<W: World> Startup<W> {
     async fn wait_to_be_called(&self) {
         // Do not log a short wait.
         let mut last_logged = Some(self.now());
-        while !self.gossiper().was_called().load(Ordering::Relaxed) {
+        while !self.gossiper().was_contacted().load(Ordering::Relaxed) {
             self.gossiper().gossip_round();
             self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
             let me = &self.identity().internode;
@@ -815,10 +815,10 @@ impl<W: World> Startup<W> {
             return None;
         }
         let metadata = self.current_metadata();
-        let namesakes = metadata
+        let same_name_nodes = metadata
             .present_nodes()
             .filter(|node| node.internode == *me);
-        let first = namesakes.min_by_key(|node| node.state.owns_ranges())?;
+        let first = same_name_nodes.min_by_key(|node| node.state.owns_ranges())?;
         Some((first.host_id, first.state))
     }
 

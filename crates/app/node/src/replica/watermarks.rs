@@ -190,9 +190,9 @@ impl<W: World> LocalReplica<W> {
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
         let now = self.now_in_seconds();
         match command {
-            RangeCommand::Look => {}
-            RangeCommand::Keep => self.engine().flush(Some(table)).await?,
-            RangeCommand::Note(message) => {
+            RangeCommand::GetState => {}
+            RangeCommand::Flush => self.engine().flush(Some(table)).await?,
+            RangeCommand::SetWatermark(message) => {
                 let watermark = message.accept(now)?;
                 self.repair_state()
                     .change(|watermarks| watermarks.record(table, range, watermark, now));

@@ -266,7 +266,7 @@ impl<W: World> MovementService<W> {
             self.hint_store().hints().dispatch_soon();
             self.world().sleep(RETRY_PAUSE).await;
         }
-        self.departure_tracker().note_retired().await;
+        self.departure_tracker().record_retired().await;
         tracing::info!(
             "this node has left the cluster: it can be stopped, and its data directory deleted"
         );
@@ -519,7 +519,7 @@ impl<W: World> MovementService<W> {
         let service = self.clone();
         let done = self.on_own_task(async move {
             // Holding the log delays any movement in which this node regains a range.
-            let _state = service.metadata_service().log().hold().await;
+            let _state = service.metadata_service().log().lock().await;
             let metadata = service.current_metadata();
             if metadata.movement.is_some() {
                 return Ok(());

@@ -124,7 +124,7 @@ impl PreparedStatements {
             used: AtomicU64::new(used),
         };
         if let Some(before) = pinned.insert(id, kept) {
-            self.forget(before);
+            self.release(before);
         }
         Ok(statement)
     }
@@ -138,12 +138,12 @@ impl PreparedStatements {
         all.sort_unstable();
         for (_, id) in all.iter().take(count) {
             if let Some(gone) = pinned.remove(id) {
-                self.forget(gone);
+                self.release(gone);
             }
         }
     }
 
-    fn forget(&self, gone: &CacheEntry) {
+    fn release(&self, gone: &CacheEntry) {
         gone.statement.store(None);
         self.bytes.fetch_sub(gone.bytes, Ordering::Relaxed);
     }

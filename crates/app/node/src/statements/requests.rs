@@ -408,7 +408,7 @@ impl<W: World> Frontend for Executor<W> {
     fn is_ready(&self, host: HostId) -> bool {
         if host == self.me() {
             return self.is_serving()
-                && !self.readiness_probe().is_ending()
+                && !self.readiness_probe().is_draining()
                 && !self.is_fenced(host);
         }
         let gossip = self.gossip();

@@ -210,7 +210,7 @@ fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
     if !replica.asked && replica.answer.is_none() {
         return None;
     }
-    let said = match replica.answer {
+    let outcome = match replica.answer {
         None => "had not responded yet",
         Some(Answer::Acknowledged) => "the write is durable",
         Some(Answer::Data) => "sent rows",
@@ -219,7 +219,7 @@ fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
         Some(Answer::Hinted) => "is down; a hint was stored",
         Some(Answer::Repaired) => "was out of sync and was repaired",
     };
-    Some(format!("replica {}: {said}", replica.replica.address))
+    Some(format!("replica {}: {outcome}", replica.replica.address))
 }
 
 /// Returns whether a node may hold the requested traces. `NodeContext::time_uuid` ends each id in the last

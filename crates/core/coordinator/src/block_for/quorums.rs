@@ -289,11 +289,11 @@ proptest! {
                 for (other, reader) in states.iter().enumerate() {
                     // These cases are covered by post-streaming repair (`Settling`) and by replicas that reject
                     // stale reads.
-                    let is_settled = |state: &Metadata| {
+                    let is_stable = |state: &Metadata| {
                         state.movement.as_ref().is_some_and(|one| one.step == MovementStep::Settling)
                     };
                     let is_excepted = at == 0 && other == last
-                        || at == last && !is_settled(reader) && other < last;
+                        || at == last && !is_stable(reader) && other < last;
                     prop_assert!(
                         is_excepted || check(state, reader),
                         "{:?}: {write_level} in state {at}, {read_level} in state {other}",

@@ -174,17 +174,17 @@ fn every_replica_ends_acknowledged_or_hinted() {
 
 #[test]
 fn write_needs_no_retry_once_each_replica_has_it_or_a_hint() {
-    let settled = |down, script| {
+    let needs_no_retry = |down, script| {
         run_script(ConsistencyLevel::One, down, script)
             .1
-            .is_settled()
+            .needs_no_retry()
     };
-    assert!(settled("", "a+ b+ c+"));
-    assert!(!settled("", "a+ b+"), "c may still fail");
-    assert!(!settled("c", "a+ b+"), "the hint is being stored");
-    assert!(settled("c", "a+ b+ c~"));
-    assert!(!settled("c", "a+ b+ c/"), "c would miss it");
-    assert!(settled("c", "a+ b+ c-"), "c must be repaired anyway");
+    assert!(needs_no_retry("", "a+ b+ c+"));
+    assert!(!needs_no_retry("", "a+ b+"), "c may still fail");
+    assert!(!needs_no_retry("c", "a+ b+"), "the hint is being stored");
+    assert!(needs_no_retry("c", "a+ b+ c~"));
+    assert!(!needs_no_retry("c", "a+ b+ c/"), "c would miss it");
+    assert!(needs_no_retry("c", "a+ b+ c-"), "c must be repaired anyway");
     let nowhere = run_script(ConsistencyLevel::Any, "abc", "a- b- c-").1;
-    assert!(nowhere.is_over() && !nowhere.is_settled());
+    assert!(nowhere.is_over() && !nowhere.needs_no_retry());
 }

@@ -310,7 +310,7 @@ fn removed_node_does_not_return_through_gossip() {
     let names: Vec<Endpoint> = cluster.nodes.keys().cloned().collect();
     for name in names {
         // The nodes remove it one by one, while the others still gossip about it.
-        cluster.nodes.get_mut(&name).unwrap().forget(host(7));
+        cluster.nodes.get_mut(&name).unwrap().remove_peer(host(7));
         cluster.rounds(20);
     }
     cluster.rounds(700);

@@ -70,20 +70,20 @@ impl Node {
             };
             self.deliver(who.chars().next().unwrap(), message);
         } else if let Some(who) = word.strip_prefix("broken:") {
-            self.doubt(who, false);
+            self.suspect(who, false);
         } else if let Some(who) = word.strip_prefix("refused:") {
-            self.doubt(who, true);
+            self.suspect(who, true);
         } else if let Some(who) = word.strip_prefix("forget:") {
-            self.gossip.forget(host(who.chars().next().unwrap()));
+            self.gossip.remove_peer(host(who.chars().next().unwrap()));
         } else {
             let deltas = vec![delta(word)];
             self.deliver('z', Message::Ack2 { deltas });
         }
     }
 
-    fn doubt(&mut self, who: &str, is_refused: bool) {
+    fn suspect(&mut self, who: &str, is_refused: bool) {
         let at = address(who.chars().next().unwrap());
-        let effects = self.gossip.doubt(self.now, &at, is_refused);
+        let effects = self.gossip.suspect(self.now, &at, is_refused);
         self.note(effects);
     }
 
@@ -103,12 +103,12 @@ fn delta(word: &str) -> Delta {
         Some((word, newer_than)) => (word, newer_than.parse().unwrap()),
         None => (word, 0),
     };
-    let (life, app_state) = match word.split_once(':') {
-        Some((life, app_state)) => (life, Some(app_state)),
+    let (version, app_state) = match word.split_once(':') {
+        Some((version, app_state)) => (version, Some(app_state)),
         None => (word, None),
     };
-    let who = life.chars().next().unwrap();
-    let (generation, heartbeat) = life[1..].split_once('.').unwrap();
+    let who = version.chars().next().unwrap();
+    let (generation, heartbeat) = version[1..].split_once('.').unwrap();
     let mut state = EndpointState::new(Generation(generation.parse().unwrap()));
     state.heartbeat = HeartbeatVersion(heartbeat.parse().unwrap());
     let mut insert = |name, value: &str, version| {
@@ -168,8 +168,8 @@ fn show_message(message: Message) -> String {
         let one = |d: &Delta| {
             let app_states = d.state.states.len();
             let (host, state) = (name(d.host), &d.state);
-            let life = format!("{host}{}.{}", state.generation, state.heartbeat);
-            format!("{life}+{app_states}>{}", d.newer_than)
+            let version = format!("{host}{}.{}", state.generation, state.heartbeat);
+            format!("{version}+{app_states}>{}", d.newer_than)
         };
         deltas.iter().map(one).collect::<Vec<_>>().join(",")
     };
@@ -325,7 +325,11 @@ fn a_restart_is_down_first_and_up_after_the_answer() {
         last("b5.9 echo:b5 b6.1"),
         "Down(b) Restarted(b) b.InternodeAddress b<-Echo"
     );
-    assert_eq!(last("b5.9 echo:b5 b6.1 echo:b5"), "", "the old life's");
+    assert_eq!(
+        last("b5.9 echo:b5 b6.1 echo:b5"),
+        "",
+        "the old generation's"
+    );
     assert_eq!(last("b5.9 echo:b5 b6.1 echo:b6"), "Up(b)");
 }
 
@@ -347,7 +351,7 @@ fn address_of_newest_generation_is_used() {
     assert_eq!(
         last("b6.1:Address=x:7000@2 b5.9"),
         "",
-        "an older life changes nothing"
+        "an older generation changes nothing"
     );
 }
 
@@ -374,7 +378,7 @@ fn shut_down_peer_stays_down_until_next_generation() {
     assert_eq!(
         last(&format!("{down} b6.1 echo:b6")),
         "Up(b)",
-        "its next life"
+        "its next generation"
     );
 }
 
@@ -485,7 +489,7 @@ fn generation_advances_past_earlier_run_known_to_peers() {
 }
 
 #[test]
-fn a_syn_is_answered_with_what_each_lacks() {
+fn syn_is_answered_with_the_state_that_each_side_lacks() {
     assert_eq!(answer("", "b5.9 a100.2"), "b<-Ack(b0.0;)");
     assert_eq!(answer("b5.9", "b5.12 a100.2"), "b<-Ack(b5.9;b5.9+1>0)");
     assert_eq!(answer("c5.9", "b5.1 c5.7 a100.2"), "b<-Ack(b0.0;c5.9+0>7)");
@@ -512,7 +516,7 @@ fn a_repeated_digest_is_answered_once() {
 }
 
 #[test]
-fn an_ack_is_answered_with_what_is_wanted_and_no_more() {
+fn ack_is_answered_with_only_the_requested_state() {
     let mut node = Node::new();
     let Message::Syn { digests, .. } = syn("a100.1 a100.1 b5.1 c5.1") else {
         unreachable!();

@@ -20,7 +20,7 @@ type Numbers = u8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InjectedBug {
     /// An acceptor forgets its promise, as after a restart without a promise bound.
-    ForgetsPromise,
+    LosesPromise,
     /// A repeated accept is taken although a larger ballot is promised.
     AcceptsAgain,
     /// The others are asked before the proposer's own accept is durable.
@@ -173,7 +173,7 @@ impl World {
                 .prepare(accepted, ballot_of(request))
                 .is_ok()
             {
-                if has_bug(InjectedBug::ForgetsPromise) {
+                if has_bug(InjectedBug::LosesPromise) {
                     replica.promised = self.replicas[at].promised;
                 }
                 all.push(self.after(at, request, |changed, own| {
@@ -215,7 +215,7 @@ impl World {
             // A delayed prepare arrives.
             let mut late = *replica;
             let has_promised = late.promised.prepare(late.accepted(), own_ballot).is_ok();
-            if has_promised && !has(accepts, at) && !has_bug(InjectedBug::ForgetsPromise) {
+            if has_promised && !has(accepts, at) && !has_bug(InjectedBug::LosesPromise) {
                 all.push(self.after(at, request, |changed, _| *changed = late));
             }
             let may_ask =
@@ -392,7 +392,7 @@ fn partition_never_loses_or_invents_changes() {
 #[test]
 fn model_check_detects_each_injected_bug() {
     for bug in [
-        InjectedBug::ForgetsPromise,
+        InjectedBug::LosesPromise,
         InjectedBug::AcceptsAgain,
         InjectedBug::ProposesEarly,
         InjectedBug::IgnoresUndecided,

@@ -279,10 +279,10 @@ fn corrupt_paging_state_is_refused() {
     let state = db.page(&plan, &one, None).unwrap().paging_state.unwrap();
     assert!(db.page(&plan, &one, Some(&state)).is_ok());
     for at in 0..state.len() {
-        let mut damaged = state.to_vec();
-        damaged[at] ^= 1;
+        let mut corrupt = state.to_vec();
+        corrupt[at] ^= 1;
         assert_eq!(
-            db.page(&plan, &one, Some(&damaged)),
+            db.page(&plan, &one, Some(&corrupt)),
             Err(refusal.clone()),
             "{at}"
         );

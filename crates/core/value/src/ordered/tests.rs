@@ -528,11 +528,11 @@ proptest! {
             .prop_flat_map(|cql_type| (Just(cql_type), strategies::wire(cql_type))),
         descending: bool,
         at: proptest::sample::Index,
-        damage in 1_u8..,
+        flipped_bits in 1_u8..,
     ) {
         let mut out = encoded(cql_type, &a, descending);
         let at = at.index(out.len());
-        out[at] ^= damage;
+        out[at] ^= flipped_bits;
         let mut input = out.as_slice();
         if let Ok(wire) = decode_component(cql_type, descending, &mut input) {
             let read = out.len() - input.len();

@@ -13,7 +13,7 @@ const STATES_MAX: usize = 1_000_000;
 
 /// The result of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Found {
+enum SearchResult {
     Order,
     None,
     /// There are too many requests or states to search.
@@ -25,9 +25,9 @@ pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (partition, decisions) in &history.decisions {
         let what = match search(*partition, decisions) {
-            Found::Order => continue,
-            Found::None => "can have happened in no order",
-            Found::Undecided => "have too many orders to judge",
+            SearchResult::Order => continue,
+            SearchResult::None => "can have happened in no order",
+            SearchResult::Undecided => "have too many orders to check",
         };
         let decisions: Vec<String> = decisions
             .iter()
@@ -44,11 +44,11 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-fn search(partition: i64, decisions: &[Decision]) -> Found {
+fn search(partition: i64, decisions: &[Decision]) -> SearchResult {
     let happened = |one: &&Decision| one.verdict != Verdict::Never;
     let decisions: Vec<&Decision> = decisions.iter().filter(happened).collect();
     if decisions.len() > 64 {
-        return Found::Undecided;
+        return SearchResult::Undecided;
     }
     let answered = decisions.iter().enumerate();
     let answered = answered.filter(|(_, one)| one.completed.is_some());
@@ -57,13 +57,13 @@ fn search(partition: i64, decisions: &[Decision]) -> Found {
     let mut left = vec![(0_u64, Partition::default())];
     while let Some((done, state)) = left.pop() {
         if done & answered == answered {
-            return Found::Order;
+            return SearchResult::Order;
         }
         if !tried.insert((done, state.clone())) {
             continue;
         }
         if tried.len() > STATES_MAX {
-            return Found::Undecided;
+            return SearchResult::Undecided;
         }
         let open = || {
             let all = decisions.iter().enumerate();
@@ -75,7 +75,10 @@ fn search(partition: i64, decisions: &[Decision]) -> Found {
             if first_answer.is_some_and(|at| decision.invoked > at) {
                 continue;
             }
-            let next = match (decision.deed.act(partition, &state), &decision.verdict) {
+            let next = match (
+                decision.operation.apply(partition, &state),
+                &decision.verdict,
+            ) {
                 (Ok(next), Verdict::Applied | Verdict::Unknown) => next,
                 (Err(shown), Verdict::Shown(values)) if shown == *values => state.clone(),
                 _ => continue,
@@ -83,7 +86,7 @@ fn search(partition: i64, decisions: &[Decision]) -> Found {
             left.push((done | 1 << index, next));
         }
     }
-    Found::None
+    SearchResult::None
 }
 
 #[cfg(test)]
@@ -91,11 +94,16 @@ mod tests {
     use super::*;
     use crate::history::LwtOperation;
 
-    fn decision(deed: LwtOperation, invoked: u64, completed: u64, verdict: Verdict) -> Decision {
+    fn decision(
+        operation: LwtOperation,
+        invoked: u64,
+        completed: u64,
+        verdict: Verdict,
+    ) -> Decision {
         Decision {
             invoked,
             completed: (verdict != Verdict::Unknown).then_some(completed),
-            deed,
+            operation,
             verdict,
             ticket: None,
         }
@@ -120,10 +128,10 @@ mod tests {
             decision(insert(7), 0, 10, Verdict::Applied),
             decision(insert(9), 5, 8, Verdict::Shown(vec![1, 0, 7])),
             decision(replace, 20, 0, Verdict::Unknown),
-            decision(LwtOperation::Look, 30, 40, sees(7)),
-            decision(LwtOperation::Look, 50, 60, sees(8)),
+            decision(LwtOperation::Read, 30, 40, sees(7)),
+            decision(LwtOperation::Read, 50, 60, sees(8)),
         ];
-        assert_eq!(search(1, &history), Found::Order);
+        assert_eq!(search(1, &history), SearchResult::Order);
     }
 
     #[test]
@@ -134,16 +142,16 @@ mod tests {
         ];
         let stale = [
             decision(insert(7), 0, 10, Verdict::Applied),
-            decision(LwtOperation::Look, 11, 12, Verdict::Shown(Vec::new())),
+            decision(LwtOperation::Read, 11, 12, Verdict::Shown(Vec::new())),
         ];
         let backwards = [
             decision(insert(7), 0, 0, Verdict::Unknown),
-            decision(LwtOperation::Look, 1, 2, sees(7)),
-            decision(LwtOperation::Look, 3, 4, Verdict::Shown(Vec::new())),
+            decision(LwtOperation::Read, 1, 2, sees(7)),
+            decision(LwtOperation::Read, 3, 4, Verdict::Shown(Vec::new())),
         ];
         let settled = [
             decision(insert(7), 0, 5, Verdict::Never),
-            decision(LwtOperation::Look, 1, 2, sees(7)),
+            decision(LwtOperation::Read, 1, 2, sees(7)),
         ];
         let torn = [
             decision(insert(7), 0, 1, Verdict::Applied),
@@ -158,10 +166,10 @@ mod tests {
                 0,
                 Verdict::Unknown,
             ),
-            decision(LwtOperation::Look, 3, 4, sees(8)),
+            decision(LwtOperation::Read, 3, 4, sees(8)),
         ];
         for history in [&two_winners[..], &stale, &backwards, &settled, &torn] {
-            assert_eq!(search(1, history), Found::None, "{history:?}");
+            assert_eq!(search(1, history), SearchResult::None, "{history:?}");
         }
     }
 }

@@ -39,20 +39,20 @@ impl<'a> Timeline<'a> {
     pub fn of(history: &'a History) -> Self {
         let mut cells: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for write in &history.writes {
-            for (register, value) in &write.cells {
-                cells.entry(*register).or_default().push((write, *value));
+            for (cell, value) in &write.cells {
+                cells.entry(*cell).or_default().push((write, *value));
             }
         }
         Self { history, cells }
     }
 
-    fn writes(&self, register: Register) -> impl Iterator<Item = (&'a Write, Option<i64>)> {
-        self.cells.get(&register).into_iter().flatten().copied()
+    fn writes(&self, cell: Register) -> impl Iterator<Item = (&'a Write, Option<i64>)> {
+        self.cells.get(&cell).into_iter().flatten().copied()
     }
 
     /// Returns the write of `value`, unless there is none or it was rejected.
-    pub(super) fn writer_of(&self, register: Register, value: i64) -> Option<&'a Write> {
-        self.writes(register)
+    pub(super) fn writer_of(&self, cell: Register, value: i64) -> Option<&'a Write> {
+        self.writes(cell)
             .filter(|(write, _)| write.outcome != WriteOutcome::Refused)
             .find(|(_, written)| *written == Some(value))
             .map(|(write, _)| write)
@@ -60,8 +60,8 @@ impl<'a> Timeline<'a> {
 
     /// Returns the minimum version that `read` must see: the greatest one that was acknowledged before the
     /// read began, by enough replicas to overlap with the read's.
-    pub(super) fn floor(&self, register: Register, read: &Read) -> Option<Version> {
-        self.writes(register)
+    pub(super) fn floor(&self, cell: Register, read: &Read) -> Option<Version> {
+        self.writes(cell)
             .filter(|(write, _)| {
                 let holders = self.history.replicas_at(write.level);
                 self.history.must_overlap(holders, write.invoked, read)
@@ -75,20 +75,20 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns the [`floor`](Self::floor), unless it is a deletion.
-    pub(super) fn value_floor(&self, register: Register, read: &Read) -> Option<Version> {
-        let floor = self.floor(register, read)?;
+    pub(super) fn value_floor(&self, cell: Register, read: &Read) -> Option<Version> {
+        let floor = self.floor(cell, read)?;
         (floor.state != State::Deleted).then_some(floor)
     }
 
     /// Returns true if a read must find a value in a cell, and every value that may have won lies in `range`.
     pub(super) fn must_lie_in(
         &self,
-        register: Register,
+        cell: Register,
         read: &Read,
         range: &RangeInclusive<i64>,
     ) -> bool {
-        self.floor(register, read).is_some_and(|floor| {
-            self.writes(register).all(|(write, value)| {
+        self.floor(cell, read).is_some_and(|floor| {
+            self.writes(cell).all(|(write, value)| {
                 write.outcome == WriteOutcome::Refused
                     || write.invoked > read.completed
                     || write.stamp.high < floor.timestamp
@@ -98,9 +98,9 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns true if `version` is a deletion, or a deletion that began by `before` may supersede it.
-    pub(super) fn may_be_deleted(&self, register: Register, version: Version, before: u64) -> bool {
+    pub(super) fn may_be_deleted(&self, cell: Register, version: Version, before: u64) -> bool {
         version.state == State::Deleted
-            || self.writes(register).any(|(write, value)| {
+            || self.writes(cell).any(|(write, value)| {
                 value.is_none()
                     && write.outcome != WriteOutcome::Refused
                     && write.invoked <= before

@@ -4,7 +4,7 @@
 
 use super::Violation;
 use super::lww::{State, Timeline, Version};
-use super::no_stale_quorum_read::shows_less;
+use super::no_stale_quorum_read::stale_cells;
 use crate::history::{History, Read, Register};
 use std::collections::BTreeMap;
 
@@ -27,18 +27,18 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for read in reads {
         while let Some(earlier) = ended.next_if(|earlier| earlier.completed < read.invoked) {
-            for (register, version) in versions_shown(earlier, timeline) {
-                let place = (is_after_loss(earlier), register);
+            for (cell, version) in versions_shown(earlier, timeline) {
+                let place = (is_after_loss(earlier), cell);
                 let greatest = shown.entry(place).or_insert(version);
                 *greatest = version.max(*greatest);
             }
         }
         let meets_all = history.must_overlap(quorum, 0, read);
-        let floor = |register| {
-            let before = shown.get(&(false, register)).filter(|_| meets_all);
-            before.max(shown.get(&(true, register))).copied()
+        let floor = |cell| {
+            let before = shown.get(&(false, cell)).filter(|_| meets_all);
+            before.max(shown.get(&(true, cell))).copied()
         };
-        let found = shows_less(read, timeline, floor).into_iter();
+        let found = stale_cells(read, timeline, floor).into_iter();
         violations.extend(found.map(|what| Violation {
             guarantee: "monotonic quorum reads",
             what,
@@ -50,16 +50,16 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
 /// Returns the version that a read certainly observed in each cell. An empty cell that must have had a value
 /// counts as an observed deletion.
 fn versions_shown(read: &Read, timeline: &Timeline<'_>) -> Vec<(Register, Version)> {
-    let version = |register: Register, seen: Option<_>| match seen {
+    let version = |cell: Register, seen: Option<_>| match seen {
         Some(seen) => Some(Version::from(seen)),
-        None => timeline.floor(register, read).map(|floor| Version {
+        None => timeline.floor(cell, read).map(|floor| Version {
             timestamp: floor.timestamp,
             state: State::Deleted,
         }),
     };
     read.cells
         .iter()
-        .filter_map(|(register, seen)| Some((*register, version(*register, *seen)?)))
+        .filter_map(|(cell, seen)| Some((*cell, version(*cell, *seen)?)))
         .collect()
 }
 

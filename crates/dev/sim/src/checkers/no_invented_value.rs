@@ -9,18 +9,16 @@ use crate::history::History;
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for read in &history.reads {
-        for (register, seen) in &read.cells {
+        for (cell, seen) in &read.cells {
             let Some(seen) = seen else { continue };
-            let written = timeline
-                .writer_of(*register, seen.value)
-                .is_some_and(|write| {
-                    write.invoked <= read.completed && write.stamp.may_be(seen.timestamp)
-                });
+            let written = timeline.writer_of(*cell, seen.value).is_some_and(|write| {
+                write.invoked <= read.completed && write.stamp.may_be(seen.timestamp)
+            });
             if !written {
                 violations.push(Violation {
                     guarantee: "no invented value",
                     what: format!(
-                        "{} (at {}..{}) showed {seen:?} in {register:?}, which no accepted write put there",
+                        "{} (at {}..{}) showed {seen:?} in {cell:?}, which no accepted write put there",
                         read.text, read.invoked, read.completed
                     ),
                 });

@@ -3,7 +3,7 @@
 
 use super::Violation;
 use super::lww::Timeline;
-use super::no_stale_quorum_read::shows_less;
+use super::no_stale_quorum_read::stale_cells;
 use crate::history::History;
 
 /// Checks the final reads. `no_resurrected_delete` covers deletions.
@@ -11,8 +11,8 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let reads = history.reads.iter().filter(|read| read.is_final);
     reads
         .flat_map(|read| {
-            let floor = |register| timeline.value_floor(register, read);
-            shows_less(read, timeline, floor)
+            let floor = |cell| timeline.value_floor(cell, read);
+            stale_cells(read, timeline, floor)
         })
         .map(|what| Violation {
             guarantee: "no lost acknowledged write",

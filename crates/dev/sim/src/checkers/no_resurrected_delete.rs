@@ -4,7 +4,7 @@
 
 use super::Violation;
 use super::lww::{State, Timeline};
-use super::no_stale_quorum_read::shows_less;
+use super::no_stale_quorum_read::stale_cells;
 use crate::history::History;
 
 /// Checks every read of cells whose newest acknowledged version is a deletion. `no_stale_quorum_read` and
@@ -13,11 +13,11 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let reads = history.reads.iter();
     reads
         .flat_map(|read| {
-            let floor = |register| {
-                let floor = timeline.floor(register, read)?;
+            let floor = |cell| {
+                let floor = timeline.floor(cell, read)?;
                 (floor.state == State::Deleted).then_some(floor)
             };
-            shows_less(read, timeline, floor)
+            stale_cells(read, timeline, floor)
         })
         .map(|what| Violation {
             guarantee: "no resurrected delete",

@@ -10,8 +10,8 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let reads = history.reads.iter().filter(|read| !read.is_final);
     reads
         .flat_map(|read| {
-            let floor = |register| timeline.value_floor(register, read);
-            shows_less(read, timeline, floor)
+            let floor = |cell| timeline.value_floor(cell, read);
+            stale_cells(read, timeline, floor)
         })
         .map(|what| Violation {
             guarantee: "no stale quorum read",
@@ -21,23 +21,23 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
 }
 
 /// Describes each cell in which a read returned a version older than the cell's floor.
-pub(super) fn shows_less(
+pub(super) fn stale_cells(
     read: &Read,
     timeline: &Timeline<'_>,
     floor: impl Fn(Register) -> Option<Version>,
 ) -> Vec<String> {
     let mut found = Vec::new();
-    for (register, seen) in &read.cells {
-        let Some(floor) = floor(*register) else {
+    for (cell, seen) in &read.cells {
+        let Some(floor) = floor(*cell) else {
             continue;
         };
         let is_enough = match seen {
             Some(seen) => Version::from(*seen) >= floor,
-            None => timeline.may_be_deleted(*register, floor, read.completed),
+            None => timeline.may_be_deleted(*cell, floor, read.completed),
         };
         if !is_enough {
             found.push(format!(
-                "{} (at {}..{}) showed {seen:?} in {register:?}, expected at least {floor:?}",
+                "{} (at {}..{}) showed {seen:?} in {cell:?}, expected at least {floor:?}",
                 read.text, read.invoked, read.completed
             ));
         }

@@ -39,7 +39,7 @@ pub fn check<'a>(
                 .entry((*target, mutation.table))
                 .or_default()
                 .push(mutation),
-            Err(damage) => violation(format!("a hint for {target} is damaged: {damage}")),
+            Err(corruption) => violation(format!("a hint for {target} is corrupt: {corruption}")),
         }
     }
     for ((target, id), mutations) in by_target {

@@ -116,7 +116,7 @@ mod tests {
     use crate::history::{Register, Seen};
 
     fn verdict(shown: bool, truncated: &[(u64, u64)]) -> usize {
-        let register = Register {
+        let cell = Register {
             table: 0,
             partition: 1,
             row: 7,
@@ -139,7 +139,7 @@ mod tests {
                 invoked: 50,
                 completed: 60,
                 level: ConsistencyLevel::Quorum,
-                cells: vec![(register, seen)],
+                cells: vec![(cell, seen)],
                 is_final: false,
                 text: "a read".to_owned(),
             }],

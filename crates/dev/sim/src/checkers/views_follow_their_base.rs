@@ -18,9 +18,11 @@ pub fn check(history: &History) -> Vec<Violation> {
         violations.push(Violation { guarantee, what });
     };
     for read in &history.view_reads {
-        let told = format!("group {} from {} on", read.group, read.invoked);
+        let description = format!("group {} from {} on", read.group, read.invoked);
         for row in read.rows.keys().filter(|row| !rows.contains_key(row)) {
-            flag(format!("{told} shows row {row:x}, which nobody wrote"));
+            flag(format!(
+                "{description} shows row {row:x}, which nobody wrote"
+            ));
         }
         for (row, moves) in &rows {
             let mut winners = may_win(history, moves, read);
@@ -34,7 +36,9 @@ pub fn check(history: &History) -> Vec<Violation> {
             };
             if !is_right {
                 let shown = read.rows.get(row);
-                flag(format!("{told} has {shown:x?} for row {row:x}: {moves:?}"));
+                flag(format!(
+                    "{description} has {shown:x?} for row {row:x}: {moves:?}"
+                ));
             }
         }
     }

@@ -115,9 +115,9 @@ impl WatermarkChecker {
                 let (has, lacks) = (seen(&held.entries), seen(&both));
                 if has != lacks {
                     self.violations.push(Violation {
-                        guarantee: "proofs hold",
+                        guarantee: "watermarks hold",
                         what: format!(
-                            "{} was told that {range:?} is equal, and lacks what {} holds: it has {has:02x?}, with that {lacks:02x?}", host.0, other.0
+                            "{} has a repair watermark for {range:?}, but lacks what {} holds: it has {has:02x?}, with that {lacks:02x?}", host.0, other.0
                         ),
                     });
                 }
@@ -215,7 +215,11 @@ mod tests {
     fn replica_that_lacks_unchanged_data_after_repair_is_flagged() {
         assert_eq!(checked(&["a", "b"], &["a", "b", "c"], true), 0);
         assert_eq!(checked(&["a", "b"], &["b"], true), 1);
-        assert_eq!(checked(&["a", "b"], &["b"], false), 0, "nobody said so");
+        assert_eq!(
+            checked(&["a", "b"], &["b"], false),
+            0,
+            "no watermark was set"
+        );
         assert_eq!(checked(&["b"], &["b"], true), 0, "it was deleted meanwhile");
     }
 }

@@ -39,7 +39,7 @@ pub(super) enum Effect {
         target: HostId,
         hint: Hint,
     },
-    ForgetHints {
+    DeleteHints {
         target: HostId,
         up_to: u64,
     },
@@ -104,7 +104,7 @@ impl Effect {
             | Self::Clear(..)
             | Self::Discard(_)
             | Self::Sweep { .. }
-            | Self::ForgetHints { .. }
+            | Self::DeleteHints { .. }
             | Self::Flush(_) => false,
         }
     }
@@ -131,14 +131,14 @@ impl Effect {
                 let table = disk.tables.get_mut(&id);
                 let table = table.ok_or(EngineError::UnknownTable(id))?;
                 let swept = table.sweep(range, policy.now, policy.purge_before_secs);
-                let swept = swept.map_err(|damage| EngineError::Io(damage.to_string()))?;
+                let swept = swept.map_err(|corruption| EngineError::Io(corruption.to_string()))?;
                 let mut report = lock(&report);
                 report.entries_read = swept.read;
                 report.entries_dropped = swept.purged;
                 disk.flush(Some(id));
             }
             Self::StoreHint { target, hint } => disk.store_hint(target, hint),
-            Self::ForgetHints { target, up_to } => disk.delete_hints(target, up_to),
+            Self::DeleteHints { target, up_to } => disk.delete_hints(target, up_to),
             Self::Blob(name, bytes) => drop(disk.blobs.insert(name, bytes)),
             Self::Flush(table) => disk.flush(table),
         }

@@ -25,7 +25,9 @@ pub(super) fn tamper(
     let now_millis = asked.world().unix_micros() as u64 / 1_000;
     let (now_secs, grace_secs) = ((now_millis / 1_000) as u32, gc_grace.as_secs() as u32);
     match (bug, request) {
-        (InjectedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
+        (InjectedBug::DropIdempotencyKeys, PeerRequest::Increment { attempt, .. }) => {
+            *attempt = None;
+        }
         (_, PeerRequest::Gossip { progress, .. }) if InjectedBug::hides_losses(Some(bug)) => {
             *progress = None;
         }
@@ -89,21 +91,21 @@ pub(super) fn tamper(
             InjectedBug::KeepMetadataReplicas,
             PeerRequest::Metadata(Request::Propose { value, .. }),
         ) if replaces_live_replica(value, asked) => value.clear(),
-        (InjectedBug::CleanPointersNow, PeerRequest::Mutate(bytes)) => {
+        (InjectedBug::DeleteViewEntriesNow, PeerRequest::Mutate(bytes)) => {
             delete_view_entries_now(bytes, asked);
         }
         (_, PeerRequest::Range { command, .. }) => match (bug, command) {
-            (InjectedBug::ProveWithoutAll, command @ RangeCommand::Look) => {
-                *command = RangeCommand::Note(WatermarkReport {
+            (InjectedBug::WatermarkWithoutAll, command @ RangeCommand::GetState) => {
+                *command = RangeCommand::SetWatermark(WatermarkReport {
                     purge_before_secs: now_secs - grace_secs,
                     age_secs: 0,
                     clock_secs: now_secs,
                 });
             }
-            (InjectedBug::ProveWithoutGrace, RangeCommand::Note(watermark)) => {
+            (InjectedBug::WatermarkWithoutGrace, RangeCommand::SetWatermark(watermark)) => {
                 watermark.purge_before_secs += grace_secs;
             }
-            (InjectedBug::ProveAtOnce, RangeCommand::Note(watermark)) => {
+            (InjectedBug::WatermarkWithoutDelay, RangeCommand::SetWatermark(watermark)) => {
                 watermark.age_secs += asked.config().purge_delay.as_secs() as u32;
             }
             _ => {}

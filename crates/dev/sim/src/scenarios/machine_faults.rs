@@ -13,9 +13,9 @@ use std::time::Duration;
 
 impl ScenarioRunner {
     pub(super) async fn quorum_outlasts_log(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         self.0.crash(LAGGING_NODE);
-        self.each(0, INSERT, Quorum).await?;
+        self.query_each_key(0, INSERT, Quorum).await?;
         // At once, because tombstone GC would flush the rows.
         self.0.crash(1);
         self.0.lose_log(1);
@@ -24,50 +24,50 @@ impl ScenarioRunner {
         // The two replicas are now the only quorum of some rows.
         self.0.crash(2);
         self.sleep(REQUEST_TIMEOUT).await;
-        Ok(ROWS - self.each(0, SELECT, Quorum).await?)
+        Ok(ROWS - self.query_each_key(0, SELECT, Quorum).await?)
     }
 
     pub(super) async fn copy_outlasts_deletion(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.each(0, INSERT, All).await?;
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
         let copy = self.0.copy_disk(LAGGING_NODE).await?;
-        self.each(0, DELETE, All).await?;
+        self.query_each_key(0, DELETE, All).await?;
         self.purge_tombstones().await?;
         self.0.restore_disk(copy);
         self.start(LAGGING_NODE).await?;
-        self.each(0, SELECT, All).await
+        self.query_each_key(0, SELECT, All).await
     }
 
     pub(super) async fn writes_precede_detection(&self) -> Result<usize, String> {
-        self.found(NODES as u64).await?;
+        self.create_cluster(NODES as u64).await?;
         let copy = self.0.copy_disk(LAGGING_NODE).await?;
         self.purge_tombstones().await?;
         (0..LAGGING_NODE).for_each(|node| self.0.crash(node));
         self.0.restore_disk(copy);
         self.sleep(GRACE).await;
-        self.each(LAGGING_NODE, INSERT, One).await?;
+        self.query_each_key(LAGGING_NODE, INSERT, One).await?;
         (1..LAGGING_NODE).for_each(|node| self.0.start(node, false));
         self.start(0).await?;
-        Ok(ROWS - self.each(0, SELECT, All).await?)
+        Ok(ROWS - self.query_each_key(0, SELECT, All).await?)
     }
 
     /// Returns the number of reads that succeed without their row. A fenced node may refuse them.
     pub(super) async fn clone_takes_writes(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         let copy = self.0.copy_disk(LAGGING_NODE).await?;
         let requests = async {
             // The clone is fenced for more than one request timeout.
             self.sleep(4 * REQUEST_TIMEOUT).await;
             self.0.crash(1);
             self.sleep(MOMENT).await;
-            self.each(0, INSERT, Quorum).await?;
+            self.query_each_key(0, INSERT, Quorum).await?;
             // For some rows, only node 2 and the clone have the write.
             self.0.start(1, false);
             self.sleep(REQUEST_TIMEOUT).await;
             self.0.crash(2);
             self.sleep(REQUEST_TIMEOUT).await;
             let reads = (0..ROWS)
-                .map(|key| self.ask(LAGGING_NODE, SELECT.replace('?', &key.to_string()), Quorum));
+                .map(|key| self.query(LAGGING_NODE, SELECT.replace('?', &key.to_string()), Quorum));
             Ok(join_all(reads)
                 .await
                 .into_iter()
@@ -80,10 +80,10 @@ impl ScenarioRunner {
     }
 
     pub(super) async fn clock_jumps_ahead(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
+        self.create_cluster(3).await?;
+        self.query(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
             .await?;
-        self.each(0, "UPDATE ks.t USING TTL 7200 SET v = 1 WHERE k = ?", All)
+        self.query_each_key(0, "UPDATE ks.t USING TTL 7200 SET v = 1 WHERE k = ?", All)
             .await?;
         self.0.set_clock_ahead(LAGGING_NODE, 3);
         self.sleep(GRACE).await;
@@ -98,40 +98,41 @@ impl ScenarioRunner {
             .await
             .map_err(|error| format!("compaction ended as {error:?}"))?;
         self.0.set_clock_ahead(LAGGING_NODE, 0);
-        self.compare(0).await?;
-        Ok(ROWS - self.each(0, SELECT, All).await?)
+        self.repair(0).await?;
+        Ok(ROWS - self.query_each_key(0, SELECT, All).await?)
     }
 
     pub(super) async fn leader_misses_deletion(&self) -> Result<usize, String> {
         const INCREMENT: &str = "UPDATE ks.n SET c = c + 1 WHERE k = ?";
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         let create = "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)";
-        self.ask(0, create.to_owned(), One).await?;
-        self.each(LAGGING_NODE, INCREMENT, All).await?;
+        self.query(0, create.to_owned(), One).await?;
+        self.query_each_key(LAGGING_NODE, INCREMENT, All).await?;
         // Only a clean stop keeps the leader's shard id.
         self.0.stop(LAGGING_NODE).await;
         self.sleep(MOMENT).await;
-        self.each(0, "DELETE FROM ks.n WHERE k = ?", Quorum).await?;
+        self.query_each_key(0, "DELETE FROM ks.n WHERE k = ?", Quorum)
+            .await?;
         self.start(LAGGING_NODE).await?;
-        self.each(LAGGING_NODE, INCREMENT, All).await?;
+        self.query_each_key(LAGGING_NODE, INCREMENT, All).await?;
         Ok(ROWS
             - self
-                .each(0, "SELECT k, c FROM ks.n WHERE k = ?", All)
+                .query_each_key(0, "SELECT k, c FROM ks.n WHERE k = ?", All)
                 .await?)
     }
 
     /// Returns the number of requests that fail.
     pub(super) async fn disk_stalls(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         // Every read then asks the stalled replica too, and read repair must not wait for it.
         let speculate = "ALTER TABLE ks.t WITH speculative_retry = 'ALWAYS'";
-        self.ask(0, speculate.to_owned(), One).await?;
+        self.query(0, speculate.to_owned(), One).await?;
         let stalled = DiskProfile {
             is_stalled: true,
             ..DiskProfile::HEALTHY
         };
         self.0.set_disk_profile(LAGGING_NODE, stalled);
-        self.each(0, INSERT, Quorum).await?;
+        self.query_each_key(0, INSERT, Quorum).await?;
         self.sleep(2 * REQUEST_TIMEOUT).await;
         let requests = (ROWS..2 * ROWS).flat_map(|key| {
             let insert = |key: usize| INSERT.replace('?', &key.to_string());
@@ -145,46 +146,46 @@ impl ScenarioRunner {
                 ),
             ]
         });
-        let outcomes = join_all(requests.map(|text| self.ask(0, text, Quorum))).await;
+        let outcomes = join_all(requests.map(|text| self.query(0, text, Quorum))).await;
         Ok(outcomes.iter().filter(|outcome| outcome.is_err()).count())
     }
 
     /// Returns the number of lost rows. All rows count as lost if the join does not finish.
     pub(super) async fn join_beside_full_disk(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         self.without_lagging_node(INSERT).await?;
         let full = DiskProfile {
             is_at_reserve: true,
             ..DiskProfile::HEALTHY
         };
         self.0.set_disk_profile(LAGGING_NODE, full);
-        if self.grow().await.is_err() {
+        if self.add_node().await.is_err() {
             return Ok(ROWS);
         }
         self.0.set_disk_profile(LAGGING_NODE, DiskProfile::HEALTHY);
-        Ok(ROWS - self.each(LAGGING_NODE, SELECT, Quorum).await?)
+        Ok(ROWS - self.query_each_key(LAGGING_NODE, SELECT, Quorum).await?)
     }
 
     /// Returns the number of entries that the replica lacks after its hints have arrived.
     pub(super) async fn view_replica_is_away(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
+        self.create_cluster(3).await?;
+        self.query(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
             .await?;
         let view = "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t WHERE v IS NOT NULL AND k IS NOT NULL \
                     PRIMARY KEY (v, k) WITH gc_grace_seconds = 10";
-        self.ask(0, view.to_owned(), One).await?;
+        self.query(0, view.to_owned(), One).await?;
         self.sleep(2 * GRACE).await;
         self.0.crash(LAGGING_NODE);
         self.sleep(MOMENT).await;
-        self.each(0, "INSERT INTO ks.t (k, v) VALUES (?, ?)", Quorum)
+        self.query_each_key(0, "INSERT INTO ks.t (k, v) VALUES (?, ?)", Quorum)
             .await?;
         self.sleep(2 * GRACE).await;
         self.start(LAGGING_NODE).await?;
         self.sleep(REQUEST_TIMEOUT).await;
         // The hints for the rows have expired, and a read of the view needs the rows too.
-        self.each(0, SELECT, All).await?;
+        self.query_each_key(0, SELECT, All).await?;
         let select = "SELECT k FROM ks.by_v WHERE v = ?";
-        Ok(ROWS - self.each(LAGGING_NODE, select, One).await?)
+        Ok(ROWS - self.query_each_key(LAGGING_NODE, select, One).await?)
     }
 
     /// Returns 1 if the datacenter does not get a metadata replica again.
@@ -202,7 +203,7 @@ impl ScenarioRunner {
                 }
             }
         };
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         until(
             &self.0,
             LIMIT,
@@ -231,7 +232,7 @@ impl ScenarioRunner {
     /// Returns the number of acknowledged writes that are lost.
     pub(super) async fn datacenter_misses_truncate(&self) -> Result<usize, String> {
         const REMOTE: usize = 1;
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         let network = self.0.network();
         let cut_off = async {
             // Odd seeds let the preparation through.
@@ -244,27 +245,27 @@ impl ScenarioRunner {
                 network.cut(other, REMOTE);
             }
         };
-        let (truncated, ()) = join(self.ask(0, "TRUNCATE ks.t".to_owned(), One), cut_off).await;
+        let (truncated, ()) = join(self.query(0, "TRUNCATE ks.t".to_owned(), One), cut_off).await;
         if truncated.is_ok() {
             return Err("the TRUNCATE succeeded".to_owned());
         }
         let acknowledged = self
-            .each(REMOTE, INSERT, LocalQuorum)
+            .query_each_key(REMOTE, INSERT, LocalQuorum)
             .await
             .map_or(0, |_| ROWS);
         network.heal();
         self.start(REMOTE).await?;
-        Ok(acknowledged.saturating_sub(self.each(0, SELECT, All).await?))
+        Ok(acknowledged.saturating_sub(self.query_each_key(0, SELECT, All).await?))
     }
 
     /// Returns the number of writes that fail one timeout after the coordinator of a TRUNCATE has died.
     pub(super) async fn truncate_is_abandoned(&self) -> Result<usize, String> {
-        self.found(3).await?;
+        self.create_cluster(3).await?;
         let kill = async {
             while self.0.network().next_proposer().await.is_ok() && self.is_before_preparation() {}
             self.0.crash(0);
         };
-        let (truncated, ()) = join(self.ask(0, "TRUNCATE ks.t".to_owned(), One), kill).await;
+        let (truncated, ()) = join(self.query(0, "TRUNCATE ks.t".to_owned(), One), kill).await;
         if truncated.is_ok() {
             return Err("the TRUNCATE succeeded".to_owned());
         }
@@ -273,7 +274,9 @@ impl ScenarioRunner {
         Ok(if is_paused {
             ROWS
         } else {
-            self.each(1, INSERT, Quorum).await.map_or(ROWS, |_| 0)
+            self.query_each_key(1, INSERT, Quorum)
+                .await
+                .map_or(ROWS, |_| 0)
         })
     }
 

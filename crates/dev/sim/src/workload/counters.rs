@@ -20,7 +20,7 @@ const COUNTERS: i64 = 3;
 const ATTEMPTS: u32 = 4;
 const SELECT: &str = "SELECT pk, n FROM ks.counts";
 
-const fn register(counter: i64) -> Register {
+const fn cell_address(counter: i64) -> Register {
     Register {
         table: usize::MAX,
         partition: counter,
@@ -31,7 +31,7 @@ const fn register(counter: i64) -> Register {
 
 impl Client {
     /// Increments or reads a random counter.
-    pub(super) async fn count(&mut self) {
+    pub(super) async fn run_counter_request(&mut self) {
         let counter = self.rng.below(COUNTERS as u64) as i64;
         if self.rng.chance(0.7) {
             self.add_to(counter).await;
@@ -63,7 +63,7 @@ impl Client {
                 level,
                 // The timestamp is unused, because a counter shard keeps the one from its creation.
                 stamp: Stamp::exactly(0),
-                cells: vec![(register(counter), Some(delta))],
+                cells: vec![(cell_address(counter), Some(delta))],
                 text: text.clone(),
             });
             history.increments.len() - 1
@@ -164,7 +164,7 @@ async fn read(
             value: *value,
             timestamp: 0,
         });
-        (register(counter), seen)
+        (cell_address(counter), seen)
     });
     lock(cluster.history()).counted.push(Read {
         invoked,

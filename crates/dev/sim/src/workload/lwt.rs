@@ -72,25 +72,25 @@ impl LwtOperation {
                 let old = old.map_or("null".to_owned(), |old| old.to_string());
                 format!("UPDATE ks.decided SET s = {value} WHERE pk = {partition} IF s = {old}")
             }
-            Self::Look => format!("SELECT ck, v, s FROM ks.decided WHERE pk = {partition}"),
+            Self::Read => format!("SELECT ck, v, s FROM ks.decided WHERE pk = {partition}"),
         }
     }
 }
 
 impl Client {
     /// Runs a random LWT or serial read, and records its outcome.
-    pub(super) async fn decide(&mut self) {
+    pub(super) async fn run_lwt(&mut self) {
         let cluster = self.cluster.clone();
         let (partition, state) = self.partition();
-        let deed = self.deed(&state);
-        let text = deed.text(partition);
+        let operation = self.random_operation(&state);
+        let text = operation.text(partition);
         let index = {
             let mut history = lock(cluster.history());
             let decisions = history.decisions.entry(partition).or_default();
             decisions.push(Decision {
                 invoked: self.now(),
                 completed: None,
-                deed,
+                operation,
                 verdict: Verdict::Unknown,
                 ticket: None,
             });
@@ -100,7 +100,7 @@ impl Client {
         let commit = self.rng.pick(&cluster.plan().write_levels).copied();
         let commit = commit.unwrap_or(ConsistencyLevel::Quorum);
         let mut options = Options {
-            consistency: Some(if deed == LwtOperation::Look {
+            consistency: Some(if operation == LwtOperation::Read {
                 serial
             } else {
                 commit
@@ -108,7 +108,7 @@ impl Client {
             serial_consistency: Some(serial),
             ..Options::default()
         };
-        if deed != LwtOperation::Look && self.rng.chance(0.5) {
+        if operation != LwtOperation::Read && self.rng.chance(0.5) {
             options.operation = Some(Operation {
                 id: self.new_idempotency_key(),
                 is_repeated: false,
@@ -128,7 +128,7 @@ impl Client {
             let is_again = options
                 .operation
                 .is_some_and(|operation| operation.is_repeated);
-            let mut verdict = verdict_of(&answer, deed);
+            let mut verdict = verdict_of(&answer, operation);
             if is_again && verdict == Verdict::Never && !is_final(&answer) {
                 // A rejected retry does not determine the outcome of earlier attempts.
                 verdict = Verdict::Unknown;
@@ -174,7 +174,7 @@ impl Client {
                         .iter()
                         .filter(|one| one.verdict == Verdict::Applied);
                     let state = applied.fold(Partition::default(), |state, one| {
-                        one.deed.act(partition, &state).unwrap_or(state)
+                        one.operation.apply(partition, &state).unwrap_or(state)
                     });
                     return (partition, state);
                 }
@@ -183,7 +183,7 @@ impl Client {
         }
     }
 
-    fn deed(&mut self, state: &Partition) -> LwtOperation {
+    fn random_operation(&mut self, state: &Partition) -> LwtOperation {
         self.values += 1;
         let value = (self.values << 8 | self.number) as i64;
         let row = self.rng.index(ROWS);
@@ -193,7 +193,7 @@ impl Client {
         let other = ((row + 1) % ROWS) as i64;
         let row = row as i64;
         match self.rng.below(10) {
-            0 | 1 => LwtOperation::Look,
+            0 | 1 => LwtOperation::Read,
             2 => LwtOperation::Remove { row },
             3 => LwtOperation::Share {
                 old: state.shared,
@@ -227,7 +227,7 @@ const fn is_final(answer: &Answer) -> bool {
     matches!(answer, Ok(Err(RequestError::ConditionalTimeout { .. })))
 }
 
-fn verdict_of(answer: &Answer, deed: LwtOperation) -> Verdict {
+fn verdict_of(answer: &Answer, operation: LwtOperation) -> Verdict {
     match answer {
         Err(NoAnswer::NotConnected) => return Verdict::Never,
         Ok(Err(RequestError::ConditionalTimeout { is_applied, .. })) => {
@@ -246,7 +246,7 @@ fn verdict_of(answer: &Answer, deed: LwtOperation) -> Verdict {
     match values_of(answer) {
         Ok((Some(true), _)) => Verdict::Applied,
         Ok((_, values)) => Verdict::Shown(values),
-        Err(_) if deed == LwtOperation::Look => Verdict::Never,
+        Err(_) if operation == LwtOperation::Read => Verdict::Never,
         Err(_) => Verdict::Unknown,
     }
 }
@@ -323,7 +323,7 @@ pub(crate) async fn settle_finally(
             };
             let (invoked, text) = (
                 cluster.executor().now_micros(),
-                LwtOperation::Look.text(partition),
+                LwtOperation::Read.text(partition),
             );
             let asked = |node| execute(node, false, text, Vec::new(), options);
             let (_, values) =
@@ -333,7 +333,7 @@ pub(crate) async fn settle_finally(
             decisions.push(Decision {
                 invoked,
                 completed: Some(cluster.executor().now_micros()),
-                deed: LwtOperation::Look,
+                operation: LwtOperation::Read,
                 verdict: Verdict::Shown(values),
                 ticket: None,
             });

@@ -42,7 +42,7 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
                 let executor = cluster.executor();
                 executor.spawn(
                     Group::WORLD,
-                    make(cluster.clone(), asked, table, made.clone()),
+                    create_table(cluster.clone(), asked, table, made.clone()),
                 );
             }
             2 => {
@@ -97,7 +97,7 @@ fn draw_timeout(rng: &mut Rng, hang_up_share: f64) -> Duration {
 
 /// Creates a table through several nodes at once. The table becomes a candidate for DROP only if no attempt
 /// has an unknown outcome.
-async fn make(
+async fn create_table(
     cluster: Cluster,
     asked: Vec<(NodeIndex, Duration)>,
     table: String,

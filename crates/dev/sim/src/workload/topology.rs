@@ -26,7 +26,7 @@ const DETECTION_DELAY: Duration = Duration::from_secs(5);
 pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     let plan = cluster.plan();
     let mut rng = Rng::stream(plan.seed, "topology", 0);
-    let mut late = plan.founders()..plan.nodes;
+    let mut late = plan.initial_nodes()..plan.nodes;
     let mut dead = None;
     let mut has_left = false;
     let executor = cluster.executor();

@@ -19,7 +19,7 @@ const PARTITIONS: u64 = 2;
 /// The mean time between truncations.
 const PAUSE_MICROS: f64 = 1_500_000.0;
 
-const fn register(partition: i64, row: i64) -> Register {
+const fn cell_address(partition: i64, row: i64) -> Register {
     Register {
         table: usize::MAX,
         partition,
@@ -99,9 +99,9 @@ async fn read(
     };
     let cells = rows
         .into_iter()
-        .map(|row| (register(partition, row), Some(seen(row))));
+        .map(|row| (cell_address(partition, row), Some(seen(row))));
     // This extra cell identifies the partition even if the result is empty.
-    let cells = cells.chain([(register(partition, 0), None)]);
+    let cells = cells.chain([(cell_address(partition, 0), None)]);
     lock(cluster.history()).refilled.push(Read {
         invoked,
         completed: executor.now_micros(),
@@ -122,7 +122,7 @@ pub(crate) async fn read_rows_finally(cluster: &Cluster, node: NodeIndex) -> Res
 }
 
 /// Truncates the table until `stopped`.
-pub(crate) async fn empty(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
+pub(crate) async fn truncate_repeatedly(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     let mut rng = Rng::stream(cluster.plan().seed, "emptying", 0);
     let executor = cluster.executor();
     loop {

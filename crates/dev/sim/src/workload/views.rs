@@ -25,7 +25,7 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Client {
     /// Moves a row, deletes it, inserts a row that is never overwritten, or reads a partition of the view.
-    pub(super) async fn view(&mut self) {
+    pub(super) async fn run_view_request(&mut self) {
         let (node, group) = (self.random_node(), self.rng.below(GROUPS) as i64);
         if self.rng.chance(0.4) {
             return read_group(&self.cluster, node, group).await;

@@ -93,7 +93,12 @@ fn three_segments() -> (SimulatedDisk, Records) {
     (disk.killed(), records)
 }
 
-fn damage(segment: u64, offset: u32, kind: CorruptionKind, records_after: u64) -> LogCorruption {
+fn corruption_at(
+    segment: u64,
+    offset: u32,
+    kind: CorruptionKind,
+    records_after: u64,
+) -> LogCorruption {
     LogCorruption {
         position: LogPosition { segment, offset },
         kind,
@@ -361,7 +366,7 @@ fn missing_segment_is_corruption() {
         disk.remove_file(&segment_name(id));
         assert_eq!(
             refused(&disk),
-            damage(id, offset, CorruptionKind::Missing, 0)
+            corruption_at(id, offset, CorruptionKind::Missing, 0)
         );
     }
     let (disk, records) = three_segments();
@@ -393,7 +398,7 @@ fn truncated_closed_segment_is_corruption() {
     disk.set_content(&segment_name(2), &bytes[..end]);
     assert_eq!(
         refused(&disk),
-        damage(2, end as u32, CorruptionKind::Unclosed, 0)
+        corruption_at(2, end as u32, CorruptionKind::Unclosed, 0)
     );
 }
 
@@ -405,7 +410,7 @@ fn zeroed_synced_record_is_corruption() {
     disk.set_content(&segment_name(1), &bytes);
     assert_eq!(
         refused(&disk),
-        damage(1, records[1].0.offset, CorruptionKind::Record, 3)
+        corruption_at(1, records[1].0.offset, CorruptionKind::Record, 3)
     );
 }
 
@@ -670,7 +675,7 @@ fn segment_id_mismatch_is_corruption() {
     disk.set_content(&segment_name(1), &bytes);
     assert_eq!(
         refused(&disk),
-        damage(1, 0, CorruptionKind::Header, records.len() as u64)
+        corruption_at(1, 0, CorruptionKind::Header, records.len() as u64)
     );
 }
 

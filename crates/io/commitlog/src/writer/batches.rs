@@ -72,7 +72,7 @@ impl<S: Sink> Batches<S> {
         let bytes: usize = payloads
             .map(|payload| payload.len() + RECORD_OVERHEAD as usize)
             .sum();
-        if self.log.has_room(bytes + SYNCED_BYTES as usize) {
+        if self.log.has_capacity(bytes + SYNCED_BYTES as usize) {
             self.sink_has_deferred = self.commit(items, false, shared) == Applied::Later;
         } else {
             self.deferred = items;

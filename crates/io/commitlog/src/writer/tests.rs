@@ -366,7 +366,7 @@ fn failed_sync_fails_all_items_and_rejects_new_ones() {
     let answers: Vec<_> = rig.answers.try_iter().collect();
     assert_eq!(answers.len(), 3);
     assert!(answers.iter().all(|answer| answer.2.is_err()));
-    assert!(!taken.recv().unwrap(), "refused before anyone is told");
+    assert!(!taken.recv().unwrap(), "refused before any callback runs");
     assert!(
         answers[2]
             .2
@@ -514,12 +514,12 @@ fn inline_commit_drains_queue_and_acknowledges_after_sync() {
     assert_eq!(rig.writer.queued().0, 3, "nobody else takes them");
     rig.disk.hold_syncs(true);
     thread::scope(|scope| {
-        let turn = scope.spawn(|| rig.writer.try_commit_inline());
+        let commit = scope.spawn(|| rig.writer.try_commit_inline());
         rig.disk.wait_for_held_sync();
         assert!(rig.answers.try_recv().is_err(), "L7");
-        assert!(!rig.writer.try_commit_inline(), "the turn is taken");
+        assert!(!rig.writer.try_commit_inline(), "a commit is in progress");
         rig.disk.hold_syncs(false);
-        assert!(!turn.join().unwrap(), "nothing is left");
+        assert!(!commit.join().unwrap(), "nothing is left");
     });
     assert_eq!(rig.names(), ["a", "b", "c"]);
     assert_eq!(rig.syncs(), 1);
@@ -534,12 +534,12 @@ fn inline_commit_reports_items_queued_meanwhile() {
     rig.submit("a");
     rig.disk.hold_syncs(true);
     thread::scope(|scope| {
-        let turn = scope.spawn(|| rig.writer.try_commit_inline());
+        let commit = scope.spawn(|| rig.writer.try_commit_inline());
         rig.disk.wait_for_held_sync();
         rig.submit("b");
         assert!(!rig.writer.try_commit_inline());
         rig.disk.hold_syncs(false);
-        assert!(turn.join().unwrap(), "an item is left");
+        assert!(commit.join().unwrap(), "an item is left");
         rig.writer.try_commit_inline();
     });
     assert_eq!(rig.answers.recv().unwrap().0, "a");
@@ -576,11 +576,11 @@ fn slow_syncs_disable_inline_commits() {
         rig.disk.hold_syncs(true);
         rig.submit("slow");
         thread::scope(|scope| {
-            let turn = scope.spawn(|| rig.writer.try_commit_inline());
+            let commit = scope.spawn(|| rig.writer.try_commit_inline());
             rig.disk.wait_for_held_sync();
             rig.advance(2 * SLOW_SYNC);
             rig.disk.hold_syncs(false);
-            turn.join().unwrap();
+            commit.join().unwrap();
         });
         assert_eq!(answer(), "slow");
     }

@@ -122,9 +122,9 @@ fn requests() -> Vec<PeerRequest> {
             mutation: value.clone(),
             read_at: NowInSeconds(7),
         },
-        about_range(RangeCommand::Look),
-        about_range(RangeCommand::Keep),
-        about_range(RangeCommand::Note(WATERMARK)),
+        about_range(RangeCommand::GetState),
+        about_range(RangeCommand::Flush),
+        about_range(RangeCommand::SetWatermark(WATERMARK)),
         PeerRequest::Compare(value.clone()),
         PeerRequest::Hint {
             mutation: value.clone(),

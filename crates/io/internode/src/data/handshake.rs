@@ -2,10 +2,10 @@
 //! configured, both sides authenticate by challenge and response.
 //!
 //! ```text
-//!   caller   ── first byte, hello with a nonce ──▶ answerer
-//!   caller   ◀── challenge: nonce, proof ───────── answerer
-//!   caller   ── answer: proof ───────────────────▶ answerer
-//!   caller   ◀── verdict: a refusal, or none ───── answerer      requests follow
+//!   caller   ── first byte, hello with a nonce ──▶ server
+//!   caller   ◀── challenge: nonce, HMAC ────────── server
+//!   caller   ── answer: HMAC ────────────────────▶ server
+//!   caller   ◀── verdict: a refusal, or none ───── server      requests follow
 //! ```
 
 use super::FIRST_BYTE;
@@ -45,7 +45,7 @@ pub(super) async fn initiate(
         ),
         _ => error.into(),
     })?;
-    let mut proof = Vec::new();
+    let mut auth_tag = Vec::new();
     if let Some(secret) = &config.secret {
         let secret_mismatch = || {
             ConnectError::rejected("the peer does not have the same internode_secret as this node")
@@ -55,13 +55,13 @@ pub(super) async fn initiate(
             client_nonce,
             server_nonce: Nonce::try_from(&challenge.nonce[..]).map_err(|_| secret_mismatch())?,
         };
-        if !secret.verify(Side::Server, &transcript, &challenge.proof) {
+        if !secret.verify(Side::Server, &transcript, &challenge.auth_tag) {
             return Err(secret_mismatch());
         }
-        proof = secret.proof(Side::Client, &transcript);
+        auth_tag = secret.sign(Side::Client, &transcript);
     }
-    let proof = proof.into();
-    send(connection, &proto::DataAnswer { proof }).await?;
+    let auth_tag = auth_tag.into();
+    send(connection, &proto::DataAnswer { auth_tag }).await?;
     let verdict: proto::DataVerdict = receive(connection).await?;
     match verdict.refusal {
         None => Ok(()),
@@ -92,15 +92,15 @@ pub(super) async fn accept(
         client_nonce,
         server_nonce,
     };
-    let proof = secret.map(|secret| secret.proof(Side::Server, &transcript));
+    let auth_tag = secret.map(|secret| secret.sign(Side::Server, &transcript));
     let challenge = proto::DataChallenge {
         nonce: server_nonce.to_vec().into(),
-        proof: proof.unwrap_or_default().into(),
+        auth_tag: auth_tag.unwrap_or_default().into(),
     };
     send(connection, &challenge).await?;
     let answer: proto::DataAnswer = receive(connection).await?;
     let is_known =
-        secret.is_none_or(|secret| secret.verify(Side::Client, &transcript, &answer.proof));
+        secret.is_none_or(|secret| secret.verify(Side::Client, &transcript, &answer.auth_tag));
     let admitted = if is_known {
         admit(&introduction)
     } else {

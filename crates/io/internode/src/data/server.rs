@@ -30,8 +30,8 @@ pub(crate) async fn answer<H: Handler>(
     let certificate = peer.certificate.as_ref();
     let opened = handshake::accept(&mut connection, secret.as_ref(), |caller| {
         handler.admit(caller, certificate)?;
-        let has_room = peer.permit.establish();
-        has_room
+        let has_capacity = peer.permit.establish();
+        has_capacity
             .then_some(())
             .ok_or(AdmissionError::TooManyConnections)
     });

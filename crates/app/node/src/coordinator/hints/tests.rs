@@ -22,7 +22,7 @@ async fn miss(cluster: &TestCluster, key: u32) {
 }
 
 /// Stores a corrupt hint for node 3, which can never accept it.
-async fn keep_damaged(node: &Node<TestWorld>) {
+async fn store_corrupt_hint(node: &Node<TestWorld>) {
     let hint = Hint {
         created_millis: node.context().unix_millis(),
         gc_grace_secs: WEEK,
@@ -36,7 +36,7 @@ fn rejected_hint_is_kept_and_does_not_block_other_hints() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, WEEK);
         let holder = cluster.node(1);
-        keep_damaged(&holder).await;
+        store_corrupt_hint(&holder).await;
         for key in 0..100 {
             miss(cluster, key).await;
         }
@@ -56,7 +56,7 @@ fn rejected_hint_expires_after_gc_grace() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, WEEK);
         let holder = cluster.node(1);
-        keep_damaged(&holder).await;
+        store_corrupt_hint(&holder).await;
         cluster
             .sleep(Duration::from_secs(u64::from(WEEK - 60)))
             .await;
@@ -75,7 +75,7 @@ fn undeliverable_old_hint_does_not_close_the_hint_window() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, WEEK);
         let holder = cluster.node(1);
-        keep_damaged(&holder).await;
+        store_corrupt_hint(&holder).await;
         holder
             .world()
             .spawn(holder.hint_dispatcher().clone().dispatch_hints());

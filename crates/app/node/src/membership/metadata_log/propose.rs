@@ -267,13 +267,14 @@ impl<W: World> MetadataService<W> {
     ) -> Vec<HostId> {
         let up = hosts.filter(|host| self.is_peer_up(*host));
         let notified = up.map(async |host| {
-            let is_known = host == self.me() || self.until_peer_knows(host, epoch, deadline).await;
+            let is_known =
+                host == self.me() || self.wait_for_peer_epoch(host, epoch, deadline).await;
             is_known.then_some(host)
         });
         join_all(notified).await.into_iter().flatten().collect()
     }
 
-    async fn until_peer_knows(&self, host: HostId, epoch: Epoch, deadline: Deadline) -> bool {
+    async fn wait_for_peer_epoch(&self, host: HostId, epoch: Epoch, deadline: Deadline) -> bool {
         while !deadline.has_passed(self.now()) {
             let state = self
                 .inner()

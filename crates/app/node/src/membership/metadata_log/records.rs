@@ -89,7 +89,7 @@ impl LogFile {
     }
 
     /// Adds a record and removes those that it supersedes.
-    pub(super) fn note(&mut self, record: Record) {
+    pub(super) fn add(&mut self, record: Record) {
         let floor = match &record {
             Record::Floor { slot } => Some(*slot),
             Record::Acceptor { .. } | Record::Entry { .. } => None,
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn log_file_round_trips_and_a_truncated_one_is_rejected() {
         let mut file = LogFile::renewed(Epoch(3), Epoch(5));
-        file.note(Record::Entry {
+        file.add(Record::Entry {
             slot: Epoch(4),
             value: Bytes::from_static(b"four"),
         });

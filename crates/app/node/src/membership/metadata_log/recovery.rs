@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The minimum distance by which the recovered epoch is ahead.
-const LEAP_MIN: u64 = 10_000;
+const EPOCH_JUMP_MIN: u64 = 10_000;
 /// The range of a random offset, so that two simultaneous recoveries are unlikely to get the same epoch.
-const LEAP_SPREAD: u64 = 1_000;
+const EPOCH_JUMP_JITTER: u64 = 1_000;
 /// The interval at which the peers' epochs are checked.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<W: World> MetadataService<W> {
     /// Removes permanently lost nodes from the metadata replicas. Entries that only they know are lost.
@@ -61,8 +61,8 @@ impl<W: World> MetadataService<W> {
             ));
         }
         // The clock gives a later recovery a larger epoch, whatever became of earlier ones.
-        let least = (metadata.epoch.0 + LEAP_MIN).max(self.unix_millis());
-        let epoch = Epoch(least + self.world().random() % LEAP_SPREAD);
+        let least = (metadata.epoch.0 + EPOCH_JUMP_MIN).max(self.unix_millis());
+        let epoch = Epoch(least + self.world().random() % EPOCH_JUMP_JITTER);
         let recovered = metadata.recovered(lost, epoch);
         let deciders = recovered.metadata_replicas.clone();
         self.check_can_decide(&deciders)?;
@@ -82,7 +82,7 @@ impl<W: World> MetadataService<W> {
             if followed.count() > deciders.len() / 2 {
                 return Ok(());
             }
-            self.world().sleep(LOOK_INTERVAL).await;
+            self.world().sleep(POLL_INTERVAL).await;
         }
         let message = "the metadata was recovered on this node, but a majority of the new metadata replicas \
              has not confirmed it yet; check `quorate admin describecluster`";

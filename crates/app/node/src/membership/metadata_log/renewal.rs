@@ -57,7 +57,7 @@ impl Renewal {
     ///
     /// # Errors
     /// If the state is corrupt or belongs to another cluster.
-    pub fn heard(&mut self, from: Option<HostId>, state: &[u8]) -> Result<(), RenewalError> {
+    pub fn record_reply(&mut self, from: Option<HostId>, state: &[u8]) -> Result<(), RenewalError> {
         let state = Metadata::decode(state)?;
         let others = self.newest.as_ref().map(|newest| newest.cluster_id);
         if state.cluster_name != self.cluster_name

@@ -23,7 +23,7 @@ pub(super) async fn adopt<W: World>(
     range: TokenRange,
 ) -> Result<(), RecoveryError> {
     let comparer = session.comparer;
-    let states = session.ask_about(range, RangeCommand::Look).await?;
+    let states = session.ask_about(range, RangeCommand::GetState).await?;
     let watermarks = session
         .hosts
         .iter()
@@ -96,7 +96,10 @@ async fn send_recent_writes<W: World>(
         }
     }
     // The keeper's commit log may be in periodic mode.
-    session.ask_about(range, RangeCommand::Look).await.map(drop)
+    session
+        .ask_about(range, RangeCommand::GetState)
+        .await
+        .map(drop)
 }
 
 /// Returns the part of an entry whose write timestamps are in or after a second.
@@ -137,7 +140,7 @@ async fn clear<W: World>(
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
     let now = node.now_in_seconds().0;
     let ahead_secs = now.saturating_sub(node.expiry_time().0);
-    let note = RangeCommand::Note(WatermarkReport {
+    let note = RangeCommand::SetWatermark(WatermarkReport {
         age_secs: newest.age_secs.saturating_add(ahead_secs),
         clock_secs: now,
         ..newest

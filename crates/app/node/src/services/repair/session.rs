@@ -89,7 +89,7 @@ impl<W: World> RepairSession<'_, W> {
             self.compare(left).await
         };
         if self.trigger == RepairTrigger::PostStreaming
-            && let Err(failure) = self.confirm(&baseline, range, RangeCommand::Look).await
+            && let Err(failure) = self.confirm(&baseline, range, RangeCommand::GetState).await
         {
             // CM2
             *left = Some(range);

@@ -117,10 +117,11 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
                 clock_secs: other.context().now_in_seconds().0,
             };
             let plan = (table.id, other.context().epoch());
-            let noted =
-                other
-                    .replica()
-                    .state_of_range(plan, TokenRange::FULL, RangeCommand::Note(message));
+            let noted = other.replica().state_of_range(
+                plan,
+                TokenRange::FULL,
+                RangeCommand::SetWatermark(message),
+            );
             noted.await.unwrap();
         }
         let (from, created_millis) = (cluster.node(1).me(), node.context().unix_millis() - 60_000);
@@ -154,9 +155,11 @@ fn watermark_from_a_skewed_clock_is_rejected() {
             clock_secs: now + 9_000,
         };
         let plan = (table.id, node.context().epoch());
-        let noted =
-            node.replica()
-                .state_of_range(plan, TokenRange::FULL, RangeCommand::Note(message));
+        let noted = node.replica().state_of_range(
+            plan,
+            TokenRange::FULL,
+            RangeCommand::SetWatermark(message),
+        );
         noted.await.unwrap_err();
         assert_eq!(
             node.replica().newest_watermark(table.id, TokenRange::FULL),

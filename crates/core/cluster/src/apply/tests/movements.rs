@@ -136,8 +136,8 @@ fn rack_change_alone_changes_replicas() {
     let replicas = |metadata: &Metadata| metadata.replica_ranges(metadata.keyspace("k").unwrap());
     assert_ne!(replicas(&before), replicas(&after));
     for state in [before, copying, settling, after] {
-        let anew = Metadata::decode(&state.encode()).unwrap();
-        assert_eq!(replicas(&state), replicas(&anew));
+        let decoded = Metadata::decode(&state.encode()).unwrap();
+        assert_eq!(replicas(&state), replicas(&decoded));
     }
 }
 

@@ -89,10 +89,10 @@ fn a_join_may_be_retried_and_conflicts_are_refused() {
         testing::node(2, "dc1", "r2"),
         "node 00000000-0000-0000-0000-000000000002 is already a member of this cluster with different attributes and cannot join again",
     );
-    let mut stranger = testing::node(3, "dc1", "r1");
-    stranger.internode = metadata.nodes[&host(1)].internode.clone();
+    let mut unknown_node = testing::node(3, "dc1", "r1");
+    unknown_node.internode = metadata.nodes[&host(1)].internode.clone();
     check(
-        stranger,
+        unknown_node,
         "the address 10.0.0.1:7000 belongs to node 00000000-0000-0000-0000-000000000001, but this is node 00000000-0000-0000-0000-000000000003: start it with the data directory of that node or, if that is lost, with --replace 00000000-0000-0000-0000-000000000001",
     );
     let (token, owner) = metadata.ring().entries()[0];

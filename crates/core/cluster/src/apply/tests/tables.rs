@@ -34,7 +34,7 @@ fn set(entries: &[(&str, &str)]) -> TableChange {
 }
 
 #[test]
-fn columns_stand_in_select_star_order_with_ids_in_that_order() {
+fn columns_and_their_ids_are_in_select_star_order() {
     let metadata = testing::with_tables();
     let table = testing::table(&metadata, "t");
     assert_eq!(
@@ -423,7 +423,7 @@ fn a_counter_table_stays_one_when_its_counters_are_dropped() {
 }
 
 #[test]
-fn if_exists_and_if_not_exists_skip_what_they_name() {
+fn if_exists_and_if_not_exists_skip_the_named_objects() {
     let metadata = testing::with_tables();
     let quiet = [
         TableChange::AddColumns {
@@ -515,12 +515,15 @@ fn recreated_table_gets_new_id() {
     assert_eq!(change(&metadata, &drop), Ok(expected));
     let dropped = applied(&metadata, &drop).unwrap();
     assert_eq!(refusal(&dropped, &drop), "0x2200 Table 'k.t' doesn't exist");
-    let anew = TableDefinition {
+    let recreated = TableDefinition {
         id: TableId(Uuid::from_u128(99)),
         ..definition("t", "a int", "a", "")
     };
-    let anew = applied(&dropped, &create_table(anew)).unwrap();
-    assert_eq!(testing::table(&anew, "t").id, TableId(Uuid::from_u128(99)));
+    let recreated = applied(&dropped, &create_table(recreated)).unwrap();
+    assert_eq!(
+        testing::table(&recreated, "t").id,
+        TableId(Uuid::from_u128(99))
+    );
 }
 
 #[test]

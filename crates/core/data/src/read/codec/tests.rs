@@ -146,10 +146,10 @@ proptest! {
                 let _ = crate::read::merge_replies(&command, std::slice::from_ref(&reply));
             }
         }
-        if let Ok(damaged) = DataReply::decode(changed(reply.encode())) {
-            let _ = damaged.digest(&command);
-            let _ = crate::read::merge_replies(&command, &[damaged.clone(), reply]);
-            for partition in &damaged.partitions {
+        if let Ok(corrupt) = DataReply::decode(changed(reply.encode())) {
+            let _ = corrupt.digest(&command);
+            let _ = crate::read::merge_replies(&command, &[corrupt.clone(), reply]);
+            for partition in &corrupt.partitions {
                 let _ = crate::read::live_rows(partition, command.now);
             }
         }

@@ -55,10 +55,11 @@ impl<W: World> RepairSession<'_, W> {
         range: TokenRange,
     ) -> Result<Baseline, PeerFailure> {
         let (begun, begun_secs) = (self.comparer.now(), self.comparer.now_in_seconds());
-        let states = self.ask_about(range, RangeCommand::Look).await?;
+        let states = self.ask_about(range, RangeCommand::GetState).await?;
         let now = self.comparer.now_in_seconds();
         if let Some(newest) = watermark_to_distribute(&states, begun_secs, now) {
-            self.ask_about(range, RangeCommand::Note(newest)).await?;
+            self.ask_about(range, RangeCommand::SetWatermark(newest))
+                .await?;
         }
         let layout = self.comparer.peek().layout.changed;
         Ok(Baseline::new(
@@ -107,7 +108,7 @@ impl<W: World> RepairSession<'_, W> {
     ) -> Result<(), PeerFailure> {
         baseline.check_clocks()?;
         let flushed = self
-            .confirm(&baseline, repaired, RangeCommand::Keep)
+            .confirm(&baseline, repaired, RangeCommand::Flush)
             .await?;
         let (delay, now) = (
             self.comparer.config().purge_delay,
@@ -116,7 +117,7 @@ impl<W: World> RepairSession<'_, W> {
         let Some(watermark) = baseline.next_watermark(&flushed, gc_grace_secs, delay, now) else {
             return Ok(());
         };
-        self.ask_about(repaired, RangeCommand::Note(watermark))
+        self.ask_about(repaired, RangeCommand::SetWatermark(watermark))
             .await?;
         if was_read && self.trigger == RepairTrigger::Background {
             let mut history = self.comparer.replica().repair_state().history();
