@@ -28,7 +28,9 @@ mod truncate;
 mod types;
 mod views;
 
-use crate::{Change, Metadata, NodeChange, Refused, SchemaChange, TableSchema, Transformation};
+use crate::{
+    Change, Metadata, NodeChange, Refused, Routine, SchemaChange, TableSchema, Transformation,
+};
 use nodes::NodeUpdate;
 use std::sync::Arc;
 
@@ -217,6 +219,11 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, Refused> {
 /// Lists the first few table names for an error message. Returns `None` if there are no tables.
 fn first_names<'a>(tables: impl Iterator<Item = &'a Arc<TableSchema>>) -> Option<String> {
     first_few(tables.map(|table| table.full_name()))
+}
+
+/// Lists the first few routine names for an error message. Returns `None` if there are no routines.
+fn first_routines<'a>(routines: impl Iterator<Item = &'a Arc<Routine>>) -> Option<String> {
+    first_few(routines.map(|routine| routine.full_name().to_string()))
 }
 
 fn first_few(names: impl Iterator<Item = String>) -> Option<String> {

@@ -8,7 +8,7 @@
 
 use super::keyspaces::check_modifiable;
 use super::types::unknown;
-use super::{invalid, is_plain_name};
+use super::{first_routines, invalid, is_plain_name};
 use crate::{
     Change, Level, Metadata, Refused, Resource, Routine, RoutineBody, RoutineKind, RoutineName,
 };
@@ -172,13 +172,6 @@ impl Metadata {
         }
         Ok(())
     }
-}
-
-/// Lists the first few routine names for an error message. Returns `None` if there are no routines.
-pub(super) fn first_routines<'a>(
-    routines: impl Iterator<Item = &'a Arc<Routine>>,
-) -> Option<String> {
-    super::first_few(routines.map(|routine| routine.full_name().to_string()))
 }
 
 fn check_declaration(routine: &Routine, level: Level) -> Result<(), Refused> {

@@ -4,8 +4,7 @@
 //! changes, every type, table and routine that uses it, at any depth, is therefore rebuilt.
 
 use super::keyspaces::check_modifiable;
-use super::routines::first_routines;
-use super::{first_names, invalid};
+use super::{first_names, first_routines, invalid};
 use crate::user_types::resolve;
 use crate::{
     Change, ColumnDefinition, Keyspace, Level, Metadata, Refused, TableSchema, TypeChange,
