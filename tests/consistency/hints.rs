@@ -99,12 +99,12 @@ fn hints_deliver_every_write_that_a_node_missed() -> anyhow::Result<()> {
         let table = "CREATE TABLE shop.carts (user int PRIMARY KEY, count int)";
         client.execute(table, ()).await?;
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         write_all(&client).await?;
         wait_for_stored_hints(cluster, &[1, 2], u64::try_from(WRITES)?).await?;
 
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         wait_for_hint_delivery(cluster, &[1, 2]).await?;
         cluster.kill(1)?;
         cluster.kill(2)?;
@@ -121,7 +121,7 @@ fn hints_survive_a_coordinator_crash() -> anyhow::Result<()> {
         let table = "CREATE TABLE shop.carts (user int PRIMARY KEY, count int)";
         client.execute(table, ()).await?;
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let coordinator = cluster.direct(1)?;
         for user in 0..50 {
             let cql = "INSERT INTO shop.carts (user, count) VALUES (?, 1)";
@@ -133,7 +133,7 @@ fn hints_survive_a_coordinator_crash() -> anyhow::Result<()> {
         cluster.kill(1)?;
         cluster.start(1)?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         wait_for_hint_delivery(cluster, &[1, 2]).await?;
         cluster.kill(1)?;
         cluster.kill(2)?;
@@ -156,7 +156,7 @@ fn oversized_write_does_not_block_later_hints() -> anyhow::Result<()> {
         ensure!(refused.is_err(), "20 MiB were written");
 
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         for user in 0..50 {
             let cql = "INSERT INTO shop.carts (user, count) VALUES (?, 1)";
             coordinator
@@ -164,7 +164,7 @@ fn oversized_write_does_not_block_later_hints() -> anyhow::Result<()> {
                 .await?;
         }
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         wait_for_hint_delivery(cluster, &[1, 2]).await?;
         cluster.kill(1)?;
         cluster.kill(2)?;

@@ -92,7 +92,7 @@ fn driver_returns_typed_unavailable_error_with_replica_counts() -> anyhow::Resul
     with_cluster(Setup::nodes(3), async |cluster| {
         set_up(cluster).await?;
         cluster.kill(2)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let client = cluster.client().await?;
         let options = RequestOptions {
             consistency: Some(ConsistencyLevel::All),
@@ -121,7 +121,7 @@ mod real_time {
         with_cluster(Setup::nodes(3), async |cluster| {
             set_up(cluster).await?;
             cluster.kill(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             for number in [1, 2] {
                 let node = cluster.direct(number)?;
                 write_and_read(&node, Consistency::Quorum, i32::from(number)).await?;
@@ -133,7 +133,7 @@ mod real_time {
                 );
             }
             cluster.kill(2)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let node = cluster.direct(1)?;
             write_and_read(&node, Consistency::One, 7).await?;
             let quorum = refusals(&node, Consistency::Quorum).await?;

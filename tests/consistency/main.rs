@@ -35,7 +35,7 @@ async fn inject_faults(
             tokio::time::sleep(Duration::from_millis(300)).await;
             cluster.resume(number)?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         tokio::time::sleep(Duration::from_millis(400)).await;
     }
     Ok(watching.await?)

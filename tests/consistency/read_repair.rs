@@ -36,7 +36,7 @@ fn quorum_scan_repairs_only_the_rows_that_it_read() -> anyhow::Result<()> {
             let insert = "INSERT INTO shop.carts (user, item, count) VALUES (?, ?, ?)";
             let insert = client.prepare(insert).await?;
             cluster.stop(3).await?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             for (user, item) in (0..USERS).flat_map(|user| (0..ITEMS).map(move |item| (user, item)))
             {
                 let values = (user, item, user * 10 + item);
@@ -46,7 +46,7 @@ fn quorum_scan_repairs_only_the_rows_that_it_read() -> anyhow::Result<()> {
             }
 
             cluster.start(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             assert_eq!(
                 sorted(cluster, 3, EVERYTHING).await?.len(),
                 0,
@@ -55,7 +55,7 @@ fn quorum_scan_repairs_only_the_rows_that_it_read() -> anyhow::Result<()> {
 
             // Without node 1, every quorum consists of the up-to-date node 2 and the empty node 3.
             cluster.kill(1)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let options = Options {
                 consistency: Consistency::Quorum.into(),
                 receipt: true,
@@ -95,7 +95,7 @@ fn a_quorum_read_of_a_page_repairs_the_page_and_not_the_partition() -> anyhow::R
                 "CREATE TABLE shop.carts (user int, item int, count int, PRIMARY KEY (user, item))";
             client.execute(table, ()).await?;
             cluster.stop(3).await?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let node = cluster.direct(2)?;
             for item in 0..20 {
                 let cql =
@@ -103,9 +103,9 @@ fn a_quorum_read_of_a_page_repairs_the_page_and_not_the_partition() -> anyhow::R
                 node.execute(&cql, Vec::new(), Consistency::Quorum).await?;
             }
             cluster.start(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             cluster.kill(1)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let options = Options {
                 consistency: Consistency::Quorum.into(),
                 page_size: 5,

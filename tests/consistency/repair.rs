@@ -31,7 +31,7 @@ fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
                     .await?;
             }
             cluster.start(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let output = cluster
                 .admin(2, &["repair", "shop", "--output", "json"])
                 .await?;
@@ -121,7 +121,7 @@ fn deleted_rows_stay_deleted(deleted: i32) -> anyhow::Result<()> {
         let why = cluster.admin(1, &["repair", "shop", "--why"]).await?;
         ensure!(why.contains("is down"), "{why}");
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let select = "SELECT user FROM shop.carts";
         let back = async |level| {
             let node = cluster.direct(3)?;

@@ -42,7 +42,7 @@ fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Re
         set(&node, "open", 0..300).await?;
         // Write rows that node 3 misses. Their hints predate the view, so they contain no view entries.
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         set(&node, "open", 300..320).await?;
         run(&node, VIEW).await?;
         set(&node, "paid", 0..50).await?;
@@ -53,7 +53,7 @@ fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Re
         for number in 1..=3 {
             cluster.start(number)?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         for number in 1..=3 {
             let node = cluster.direct(number)?;
             let open = async || count(&node, "WHERE status = 'open'", Consistency::Quorum).await;

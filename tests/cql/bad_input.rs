@@ -221,7 +221,7 @@ async fn execute(
 
 /// Checks that the node has neither exited nor panicked, and still returns its rows.
 async fn check_still_serving(cluster: &mut Cluster) -> anyhow::Result<()> {
-    cluster.settle().await?;
+    cluster.wait_until_ready().await?;
     let log = cluster.log(1)?;
     let panic = log.lines().find(|line| line.contains("panicked at"));
     ensure!(panic.is_none(), "the node panicked: {panic:?}");
@@ -323,7 +323,7 @@ fn deeply_nested_and_huge_statements_are_rejected() -> anyhow::Result<()> {
                 Err(refusal) => problems.push(format!("{shown}… got {refusal}")),
             }
             cluster
-                .settle()
+                .wait_until_ready()
                 .await
                 .with_context(|| format!("after {shown}…"))?;
         }

@@ -82,7 +82,7 @@ fn functions_run_on_the_coordinator_and_survive_a_restart() -> anyhow::Result<()
         cluster.set(2, "user_functions=false")?;
         cluster.start(1)?;
         cluster.start(2)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let ask = async |number, text: &str| {
             let direct = cluster.direct(number)?;
             anyhow::Ok(direct.execute(text, Vec::new(), Consistency::One).await?)

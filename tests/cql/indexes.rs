@@ -252,7 +252,7 @@ fn indexed_results_match_unindexed_on_one_node_across_crashes() -> anyhow::Resul
         let found = tables.compare(&[cluster.direct(1)?]).await?;
         cluster.kill(1)?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         Ok(found + tables.compare(&[cluster.direct(1)?]).await?)
     })
 }
@@ -304,7 +304,7 @@ fn ann_search_at_quorum_finds_nearest_rows_with_diverged_replicas() -> anyhow::R
                 run(&cluster.direct(3)?, &cql, level).await?;
             }
             cluster.start(absent)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
         }
         let stats = cluster.admin(1, &["tablestats", "ks.t"]).await?;
         ensure!(stats.contains("nearness"), "{stats}");

@@ -43,7 +43,7 @@ pub(crate) async fn restore(cluster: &mut Cluster, outage: Outage) -> anyhow::Re
         Outage::Paused(number) => cluster.resume(number)?,
         Outage::Killed(number) => cluster.start(number)?,
     }
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 /// Returns clients for the reachable nodes.

@@ -200,7 +200,7 @@ async fn execute_command(cluster: &mut Cluster, request: &str) -> anyhow::Result
         ("kill", None) => cluster.kill(number),
         ("start", None) => {
             cluster.start(number)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             wait_for_native_port(cluster, number).await
         }
         ("reissue", Some("none")) => cluster.reissue(number, CertificateDefect::None),

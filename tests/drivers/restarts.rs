@@ -60,7 +60,7 @@ async fn operate(
     none_has_failed(all, "while a node was drained").await?;
     cluster.stop(3).await?;
     cluster.start(3)?;
-    cluster.settle().await?;
+    cluster.wait_until_ready().await?;
 
     // Node 1 is the drivers' only contact point.
     cluster.stop(1).await?;
@@ -84,7 +84,7 @@ async fn restart_all(cluster: &mut Cluster) -> anyhow::Result<()> {
     }
     let output = restarting.await??;
     ensure!(started == 3, "{started} were started: {output}");
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 async fn none_has_failed(
@@ -128,7 +128,7 @@ mod real_time {
             for statement in SCHEMA {
                 client.execute(statement, ()).await?;
             }
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let mut all = Vec::new();
             for (driver, mut command) in programs {
                 command.arg(host(cluster, 1)?);

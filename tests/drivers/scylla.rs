@@ -491,7 +491,7 @@ fn the_rust_driver_sees_no_errors_during_restarts() -> anyhow::Result<()> {
                 .await
                 .with_context(|| format!("without node {number}"))?;
             cluster.start(number)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             wait_for_native_port(cluster, number).await?;
             connected(&session).await?;
         }

@@ -84,7 +84,7 @@ fn drivers_of_three_languages_see_no_errors_while_nodes_join_and_leave() -> anyh
         .await?;
         eprintln!("a node has joined within {:?}", begun.elapsed());
         let meanwhile = ask(&mut all, "while a node joined").await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         until_used(cluster, new, all.len()).await?;
         cluster.admin(2, &["leave"]).await?;
         cluster.stop(2).await?;

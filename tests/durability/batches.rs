@@ -90,7 +90,7 @@ fn logged_batches_are_atomic_after_a_coordinator_crash() -> anyhow::Result<()> {
         for (round, kill_after) in (0..).zip(KILL_AFTER) {
             acknowledged.extend(send_and_kill(cluster, round, kill_after).await?);
             cluster.start(1)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
         }
         // Batch log holders look for abandoned batches every ten seconds.
         until(

@@ -54,7 +54,7 @@ fn a_node_that_was_killed_replays_its_log() -> anyhow::Result<()> {
         fill(&client).await?;
         cluster.kill(1)?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let replayed = logged(cluster, "replayed")?;
         ensure!(
             replayed >= u64::try_from(ROWS)?,
@@ -86,7 +86,7 @@ fn clean_shutdown_stores_hints_for_slow_replicas() -> anyhow::Result<()> {
         cluster.kill(3)?;
         cluster.start(1)?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let within = Duration::from_secs(30);
         until("the hints are delivered", within, async || {
             let pending = cluster.direct(1)?.pending_hints().await?;
@@ -120,7 +120,7 @@ mod real_time {
             cluster.stop(1).await?;
             let stopped_in = stopping.elapsed();
             cluster.start(1)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             assert_eq!(logged(cluster, "replayed")?, 0);
             let took = Duration::from_millis(logged(cluster, "after_ms")?);
             ensure!(took < Duration::from_secs(4), "it served after {took:?}");

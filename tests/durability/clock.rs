@@ -62,7 +62,7 @@ fn a_clock_that_is_ahead_gives_no_future_timestamps_to_lwts_and_counters() -> an
         cluster.stop(3).await?;
         cluster.install(3, Some(program))?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
 
         fs::write(&ahead, "")?;
         until("node 3 is reported", Duration::from_mins(1), async || {
@@ -85,13 +85,13 @@ fn a_clock_that_is_ahead_gives_no_future_timestamps_to_lwts_and_counters() -> an
         ensure!(rejected.is_err(), "an LWT from the future was applied");
         // Every quorum now includes node 3, which therefore stores a bound on its promises.
         cluster.stop(2).await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         expect_current_timestamps(cluster, 0..20).await?;
 
         cluster.kill(3)?;
         fs::remove_file(&ahead)?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         expect_current_timestamps(cluster, 20..40).await
     })
 }

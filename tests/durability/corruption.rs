@@ -70,7 +70,7 @@ fn commit_log_corruption_prevents_startup_and_reports_its_offset() -> anyhow::Re
 
         cluster.set(1, "commit_log_damage=skip")?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let left = count(cluster).await?;
         ensure!((1..rows).contains(&left), "{left} of {rows} rows are left");
         let log = cluster.log(1)?;

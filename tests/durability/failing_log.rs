@@ -73,7 +73,7 @@ fn node_exits_after_commit_log_failure_and_cluster_continues() -> anyhow::Result
 
         // The node's acknowledged writes are in its table files, and the writes that it missed are hints.
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         until("hints are delivered", Duration::from_secs(20), async || {
             for coordinator in [1, 2] {
                 let pending = cluster.direct(coordinator)?.pending_hints().await?;
@@ -112,7 +112,7 @@ fn writes_resume_after_file_descriptor_exhaustion() -> anyhow::Result<()> {
         assert_eq!(count(&client).await?, acknowledged + 1);
         cluster.kill(1)?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let client = cluster.client().await?;
         assert_eq!(count(&client).await?, acknowledged + 1);
         Ok(())

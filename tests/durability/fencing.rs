@@ -26,7 +26,7 @@ async fn create_table(cluster: &mut Cluster) -> anyhow::Result<()> {
     ] {
         client.execute(statement, ()).await?;
     }
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 /// Takes every lock through node 1. With node 2 stopped, only nodes 1 and 3 have the result.
@@ -97,10 +97,10 @@ async fn expect_no_quorum(cluster: &Cluster) -> anyhow::Result<()> {
 /// Waits until node 3 has recovered, and checks that it has every row itself.
 async fn expect_recovery(cluster: &mut Cluster) -> anyhow::Result<()> {
     until_logged(cluster, 3, "no longer fenced").await?;
-    cluster.settle().await?;
+    cluster.wait_until_ready().await?;
     cluster.kill(1)?;
     cluster.kill(2)?;
-    cluster.settle().await?;
+    cluster.wait_until_ready().await?;
     assert_eq!(count(cluster, 3, Consistency::One).await?, ROWS);
     Ok(())
 }
@@ -114,7 +114,7 @@ fn a_restored_copy_is_fenced_until_it_has_repaired_itself() -> anyhow::Result<()
         cluster.stop(3).await?;
         copy_directory(&data, &copy)?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         cluster.stop(2).await?;
         take_locks(cluster).await?;
         let (node, create) = (
@@ -202,7 +202,7 @@ fn accept_data_loss_lifts_the_fence_without_the_missing_replica() -> anyhow::Res
         until_logged(cluster, 3, &format!("waiting for {lost}")).await?;
         cluster.kill(3)?;
         cluster.start_with(3, &["--accept-data-loss", &lost])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         assert_eq!(count(cluster, 3, Consistency::Quorum).await?, 0);
         Ok(())
     })
@@ -221,7 +221,7 @@ fn a_cluster_starts_from_copies_of_different_ages() -> anyhow::Result<()> {
             cluster.stop(number).await?;
             copy_directory(&data, &data.with_extension("copy"))?;
             cluster.start(number)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
         }
         cluster.kill_all()?;
         for number in 1..=3 {
@@ -232,9 +232,9 @@ fn a_cluster_starts_from_copies_of_different_ages() -> anyhow::Result<()> {
         }
         until_logged(cluster, 2, "no longer fenced").await?;
         until_logged(cluster, 3, "no longer fenced").await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         cluster.kill(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         assert_eq!(count(cluster, 3, Consistency::Quorum).await?, ROWS);
         let client = cluster.client().await?;
         client
@@ -253,7 +253,7 @@ fn a_clone_does_not_serve_beside_its_original() -> anyhow::Result<()> {
         cluster.stop(3).await?;
         copy_directory(&data, &copy)?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let directory = format!("data_directory={}", copy.display());
         let as_node_3 = ["--set", &directory, "--set", "rack=rack3"];
         let clone = cluster.add_with(&as_node_3)?;
@@ -309,7 +309,7 @@ fn a_table_with_a_corrupt_file_is_rebuilt_from_the_other_replicas() -> anyhow::R
         create_table(cluster).await?;
         corrupt_table_file(cluster, 3).await?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
 
         ensure!(count(cluster, 1, Consistency::All).await.is_err());
         expect_recovery(cluster).await?;
@@ -346,9 +346,9 @@ fn a_lost_node_can_be_replaced_while_another_has_a_corrupt_file() -> anyhow::Res
         cluster.kill(2)?;
         cluster.start(3)?;
         let replacement = cluster.add_with(&["--replace", &lost, "--set", "rack=rack2"])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         until_logged(cluster, 3, "no longer fenced").await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         assert_eq!(count(cluster, replacement, Consistency::All).await?, ROWS);
         Ok(())
     })
@@ -390,7 +390,7 @@ fn a_batch_log_with_a_corrupt_file_is_rebuilt() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         node.execute(&batch(ROWS), Vec::new(), Consistency::All)
             .await?;
         assert_eq!(count(cluster, 3, Consistency::All).await?, 2 * ROWS);

@@ -139,7 +139,7 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once_twenty_times(
                     cluster.start(node)?;
                 }
                 cluster
-                    .settle()
+                    .wait_until_ready()
                     .await
                     .with_context(|| format!("after round {number}"))?;
             }

@@ -48,7 +48,7 @@ fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result
         cluster.stop(3).await?;
         cluster.install(3, Some(program))?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let node = cluster.direct(1)?;
 
         fs::write(&stall, "")?;
@@ -111,7 +111,7 @@ fn a_fenced_node_recovers_although_a_promise_takes_over_a_second() -> anyhow::Re
             cluster.stop(number).await?;
             cluster.install(number, Some(program.clone()))?;
             cluster.start(number)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
         }
         cluster.stop(3).await?;
         fs::remove_dir_all(&data)?;
@@ -144,7 +144,7 @@ mod real_time {
                 cluster.stop(1).await?;
                 cluster.install(1, Some(program))?;
                 cluster.start(1)?;
-                cluster.settle().await?;
+                cluster.wait_until_ready().await?;
                 let client = cluster.client().await?;
                 fs::write(&stall, "")?;
                 let create = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";

@@ -31,7 +31,7 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
         cluster.pause(3)?;
         write(cluster, 100..120).await?;
         cluster.resume(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let node = cluster.direct(2)?;
         node.execute("TRUNCATE shop.log", Vec::new(), Consistency::One)
             .await?;
@@ -40,7 +40,7 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
         for number in 1..=3 {
             cluster.start(number)?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         for number in 1..=3 {
             let rows = cluster
                 .direct(number)?
@@ -51,20 +51,20 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
 
         // A node that was down applies the truncation before it serves requests.
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let node = cluster.direct(1)?;
         node.execute("TRUNCATE shop.log", Vec::new(), Consistency::One)
             .await?;
         write(cluster, 600..605).await?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let rows = cluster.direct(3)?;
         let rows = rows.read_all_pages(SELECT, Consistency::All, 1_000).await?;
         ensure!(rows.len() == 5, "node 3 counts {} rows", rows.len());
 
         cluster.kill(2)?;
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let refused = cluster
             .direct(1)?
             .execute("TRUNCATE shop.log", Vec::new(), Consistency::One)

@@ -97,7 +97,7 @@ fn on_small_disk(
         )?;
         cluster.set(1, "disk_free_bytes_min=0")?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         test(cluster, &disk).await
     })
 }
@@ -217,7 +217,7 @@ fn node_recovers_from_a_full_disk_without_restart_or_data_loss() -> anyhow::Resu
             cluster.kill(1)?;
             disk.fill()?;
             cluster.start(1)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let rows = Rows::of(cluster, "log", VALUE_BYTES / 16).await?;
             rows.expect(0..=refused).await
         },
@@ -325,7 +325,7 @@ fn requests_and_joins_succeed_while_one_node_is_full() -> anyhow::Result<()> {
         let restarted = cluster.admin(2, &["restart", "--rolling"]).await;
         ensure!(restarted.is_err_and(|why| why.to_string().contains("out of disk space")));
         cluster.add()?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         rows.expect(1..=30).await?;
         assert_eq!(
             client
@@ -363,7 +363,7 @@ fn a_full_node_is_not_ready_and_full_replicas_do_not_block_a_join() -> anyhow::R
             cluster.stop(number).await?;
             cluster.set(number, FULL)?;
             cluster.start(number)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             if number == 3 {
                 let (status, reason) = cluster.page(3, "/ready").await?;
                 ensure!(
@@ -379,7 +379,7 @@ fn a_full_node_is_not_ready_and_full_replicas_do_not_block_a_join() -> anyhow::R
             }
         }
         cluster.add()?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let client = cluster.client().await?;
         let counted = client.execute("SELECT count(*) FROM shop.t", ()).await?;
         assert_eq!(counted.single::<i64>()?, 50);

@@ -159,7 +159,7 @@ mod real_time {
                 answered > 30 * lasts.as_secs(),
                 "refusing everything is no way to stay small"
             );
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             for (rows, done) in done {
                 let ends = [done.written.first(), done.written.last()]
                     .into_iter()

@@ -35,7 +35,7 @@ fn a_node_restarts_on_a_processor_without_pclmul() -> anyhow::Result<()> {
         }
         cluster.stop(1).await?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let client = cluster.client().await?;
         let counted = client.execute("SELECT count(*) FROM shop.t", ()).await?;
         assert_eq!(counted.single::<i64>()?, 6);

@@ -37,7 +37,7 @@ fn node_keeps_its_host_id_after_an_address_change() -> anyhow::Result<()> {
         cluster.stop(3).await?;
         cluster.move_to_another_address(3)?;
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         for observer in 1..=3 {
             let address = cluster.internode_address(3)?;
             assert_eq!(host_id_at(cluster, observer, &address).await?, before);
@@ -86,7 +86,7 @@ fn cluster_reconnects_after_all_addresses_change() -> anyhow::Result<()> {
             cluster.set(number, &format!("seeds={seed}"))?;
             cluster.start(number)?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let status = cluster.direct(2)?.status().await?;
         assert_eq!(status.nodes.len(), 3);
         Ok(())

@@ -88,10 +88,10 @@ fn found_cluster_flag_creates_a_cluster_without_the_other_seeds() -> anyhow::Res
             std::fs::remove_dir_all(cluster.data_directory(number)?)?;
         }
         cluster.start_with(2, &["--found-cluster"])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         // The flag has no effect if an existing cluster is found.
         cluster.start_with(1, &["--found-cluster"])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         assert_eq!(cluster.direct(1)?.status().await?.nodes.len(), 2);
         Ok(())
     })
@@ -114,7 +114,7 @@ fn seeds_with_alias_addresses_create_one_cluster() -> anyhow::Result<()> {
         for number in 1..=3 {
             cluster.start(number)?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         assert_eq!(cluster.direct(3)?.status().await?.nodes.len(), 3);
         Ok(())
     })
@@ -146,7 +146,7 @@ async fn corrupt_and_renew(cluster: &mut Cluster, number: u8) -> anyhow::Result<
     ensure!(!status.success(), "it ended with {status}");
     wait_for_log(cluster, number, "--renew-metadata").await?;
     cluster.start_with(number, &["--renew-metadata"])?;
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn renew_metadata_replaces_a_corrupt_log_and_keeps_the_rows() -> anyhow::Result<
         // The flag has no further effect if it stays on the command line.
         cluster.stop(3).await?;
         cluster.start_with(3, &["--renew-metadata"])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         cluster.kill(1)?;
         cluster.kill(2)?;
         assert_eq!(count(cluster, 3, Consistency::One).await?, ROWS as usize);

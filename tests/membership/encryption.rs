@@ -55,7 +55,7 @@ fn node_with_an_invalid_certificate_is_rejected() -> anyhow::Result<()> {
             // A valid certificate takes effect without a restart.
             cluster.reissue(2, CertificateDefect::None)?;
             cluster
-                .settle()
+                .wait_until_ready()
                 .await
                 .with_context(|| format!("after {flaw:?}"))?;
         }
@@ -109,7 +109,7 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
         // New connections use the new certificates.
         cluster.kill(2)?;
         cluster.start(2)?;
-        cluster.settle().await
+        cluster.wait_until_ready().await
     })
 }
 
@@ -120,7 +120,7 @@ fn sighup_reloads_certificates_and_does_not_stop_the_node() -> anyhow::Result<()
         cluster.hang_up(1)?;
         logged(cluster, 1, &["received SIGHUP"]).await?;
         logged(cluster, 1, &["reloaded the TLS certificates"]).await?;
-        cluster.settle().await
+        cluster.wait_until_ready().await
     })
 }
 

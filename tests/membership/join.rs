@@ -9,7 +9,7 @@ use std::time::Duration;
 fn a_node_joins_while_there_are_no_tables() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let number = cluster.add()?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let status = cluster.direct(number)?.status().await?;
         assert_eq!(status.nodes.len(), 4);
         let owned: f64 = status.nodes.iter().map(|node| node.owns).sum();
@@ -55,7 +55,7 @@ fn a_node_joins_although_a_row_exceeds_64_mib() -> anyhow::Result<()> {
             node.execute(&update, vec![value], Consistency::One).await?;
         }
         let second = cluster.add()?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         cluster.stop(1).await?;
         let select = "SELECT m[0], m[9] FROM shop.t WHERE k = 7";
         let second = cluster.direct(second)?;

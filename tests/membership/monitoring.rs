@@ -247,7 +247,7 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             )
             .await?;
             cluster.admin(2, &["movement", "resume"]).await?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             load.end().await?;
             // Use the expired certificate only on the internode port. Otherwise Prometheus would reject the
             // node.
@@ -305,7 +305,7 @@ fn read_repair_metric_counts_rows_sent_to_a_stale_replica() -> anyhow::Result<()
             cluster.stop(3).await?;
             let written = Load::begin(cluster).await?.end().await?;
             cluster.start(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let series = "quorate_repair_rows_sent_total{keyspace=\"shop\",table=\"log\"}";
             until(series, MINUTE, async || {
                 cluster
@@ -377,7 +377,7 @@ mod real_time {
             for number in [2, 3] {
                 cluster.start(number)?;
             }
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             for number in 1..=3 {
                 until("it is ready", MINUTE, async || {
                     let (status, text) = cluster.page(number, "/ready").await?;
@@ -390,7 +390,7 @@ mod real_time {
             seen.until(cluster, 1, "quorate_repair_age_seconds{")
                 .await?;
             exercise_slow_replica(cluster).await?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             Load::fill(cluster).await?;
             let new = cluster.add()?;
             until("it is paused", MINUTE, async || {
@@ -408,7 +408,7 @@ mod real_time {
             cluster.admin(2, &["movement", "resume"]).await?;
             seen.until(cluster, new, "quorate_node_state{state=\"Normal\"}")
                 .await?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let text = seen.scrape(cluster, new).await?;
             seen.scrape(cluster, 1).await?;
             for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {

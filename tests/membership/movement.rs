@@ -31,17 +31,17 @@ fn join_leave_and_replace_fail_no_request() -> anyhow::Result<()> {
         let load = Load::begin(cluster).await?;
         let fourth = cluster.add()?;
         let fifth = cluster.add()?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         load.wait_for_requests(200).await?;
         let output = cluster.admin(2, &["leave"]).await?;
         ensure!(output.contains("can be stopped"), "{output}");
         cluster.stop(2).await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         load.wait_for_requests(200).await?;
         let dead = host_id(cluster, 3).await?;
         cluster.kill(3)?;
         let sixth = cluster.add_with(&["--replace", &dead, "--set", "rack=rack3"])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         load.wait_for_requests(200).await?;
         let written = usize::try_from(load.end().await?)?;
         for number in [1, fourth, fifth, sixth] {
@@ -166,11 +166,11 @@ fn movement_survives_crashes_in_every_step() -> anyhow::Result<()> {
         kill_and_start(cluster, &load, new).await?;
         kill_and_start(cluster, &load, 1).await?;
         cluster.admin(2, &["movement", "resume"]).await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         start_leave_and_disconnect(cluster, "copying").await?;
         cluster.admin(2, &["movement", "abort"]).await?;
         // After the abort, all four nodes remain members.
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         start_leave_and_disconnect(cluster, "settling").await?;
         wait_for_output(cluster, "No range movement is in progress").await?;
         let status = cluster.admin(2, &["status"]).await?;
@@ -197,7 +197,7 @@ fn streaming_resumes_after_node_crashes() -> anyhow::Result<()> {
             load.wait_for_requests(30).await?;
             start_again(cluster, number).await?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let written = usize::try_from(load.end().await?)?;
         for number in 1..=new {
             ensure!(count(cluster, number).await? == written, "node {number}");
@@ -227,7 +227,7 @@ fn row_larger_than_the_mutation_limit_is_streamed() -> anyhow::Result<()> {
                 .await?;
         }
         let new = cluster.add()?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let output = cluster.admin(new, &["repair"]).await?;
         ensure!(output.contains(" 0 partitions"), "{output}");
         Ok(())
@@ -242,7 +242,7 @@ fn adding_and_removing_a_datacenter_keeps_every_row() -> anyhow::Result<()> {
         load.wait_for_requests(300).await?;
         let there = ["--set", "datacenter=east"];
         let far = [cluster.add_with(&there)?, cluster.add_with(&there)?];
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let replicate = async |factors: &str| -> anyhow::Result<()> {
             let alter = format!(
                 "ALTER KEYSPACE shop WITH replication = {{'class': 'NetworkTopologyStrategy', {factors}}}"
@@ -283,7 +283,7 @@ fn movement_can_be_paused_and_resumed() -> anyhow::Result<()> {
         let output = cluster.admin(2, &["movement"]).await?;
         ensure!(output.contains("paused"), "{output}");
         cluster.admin(2, &["movement", "resume"]).await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let plan = cluster.admin(new, &["plan", "leave"]).await?;
         ensure!(plan.contains("would change replicas"), "{plan}");
         let written = usize::try_from(load.end().await?)?;
@@ -300,7 +300,7 @@ fn rebalance_and_rack_change_succeed_under_load() -> anyhow::Result<()> {
         // below.
         for _ in 2..=5 {
             cluster.add()?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
         }
         let load = Load::begin(cluster).await?;
         load.wait_for_requests(300).await?;
@@ -308,7 +308,7 @@ fn rebalance_and_rack_change_succeed_under_load() -> anyhow::Result<()> {
             cluster.admin(number, &["leave"]).await?;
             cluster.stop(number).await?;
         }
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let plan = cluster.admin(1, &["plan", "rebalance"]).await?;
         let begin = plan.split("quorate admin ").nth(1);
         let begin: Vec<&str> = begin.context("it says how")?.split_whitespace().collect();
@@ -318,7 +318,7 @@ fn rebalance_and_rack_change_succeed_under_load() -> anyhow::Result<()> {
         let even = cluster.admin(3, &["plan", "rebalance"]).await;
         ensure!(even.is_err(), "it is even now");
         cluster.admin(3, &["apply", "rack", "cellar"]).await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let status = cluster.admin(1, &["status"]).await?;
         ensure!(status.contains("cellar"), "{status}");
         cluster.stop(3).await?;
@@ -366,7 +366,7 @@ fn dead_metadata_replica_is_replaced_and_removal_restores_replication() -> anyho
         })
         .await?;
         cluster.admin(1, &["remove", &id]).await?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let output = cluster.admin(1, &["repair"]).await?;
         ensure!(output.contains(" 0 partitions"), "{output}");
         let node = cluster.direct(1)?;
@@ -415,6 +415,6 @@ fn recover_restores_metadata_after_losing_a_majority() -> anyhow::Result<()> {
             cluster.admin(left, &["remove", &ids[0], &ids[1]]).await
         })
         .await?;
-        cluster.settle().await
+        cluster.wait_until_ready().await
     })
 }

@@ -15,7 +15,7 @@ async fn restart_each_under_load(
         leave(cluster, number).await?;
         load.wait_for_requests(100).await?;
         cluster.start(number)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         load.wait_for_requests(100).await?;
     }
     load.end().await?;
@@ -70,7 +70,7 @@ fn admin_rolling_restart_restarts_every_node() -> anyhow::Result<()> {
         }
         let output = restarting.await??;
         ensure!(started == 3 && output.starts_with("Restarted "), "{output}");
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         // A drained node still responds to admin commands and exits cleanly.
         cluster.admin(3, &["drain"]).await?;
         let refused = cluster.admin(1, &["restart", "--rolling"]).await;

@@ -51,7 +51,7 @@ fn replace_same_name_erases_a_node_that_left_but_not_one_removed_as_dead() -> an
 
             cluster.stop(4).await?;
             cluster.start(4)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let second = host_id(cluster, 4).await?;
             assert_ne!(first, second);
 

@@ -62,7 +62,7 @@ fn one_of_twenty_concurrent_creates_succeeds_and_the_rest_get_already_exists() -
         }
         assert_eq!(winners.len(), 1, "winners: {winners:?}");
 
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let known = tables(cluster, 1).await?;
         assert_eq!(known.len(), 1);
         let column = format!("by_{}", winners[0]);
@@ -92,7 +92,7 @@ fn a_node_that_was_down_has_the_schema_after_its_return() -> anyhow::Result<()> 
             .execute("CREATE TABLE shop.gone (k int PRIMARY KEY)", ())
             .await?;
         cluster.kill(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let node = cluster.direct(1)?;
         for cql in [
             "CREATE TABLE shop.carts (user int PRIMARY KEY, count int)",
@@ -102,7 +102,7 @@ fn a_node_that_was_down_has_the_schema_after_its_return() -> anyhow::Result<()> 
             node.execute(cql, Vec::new(), Consistency::Quorum).await?;
         }
         cluster.start(3)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let known = tables(cluster, 1).await?;
         let names: Vec<&str> = known.iter().map(|table| table.name.as_str()).collect();
         assert_eq!(names, ["carts", "old"]);
@@ -128,12 +128,12 @@ fn schema_change_requires_a_metadata_majority() -> anyhow::Result<()> {
         Setup::nodes(3).set("metadata_timeout_ms=3000"),
         async |cluster| {
             cluster.kill(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let node = cluster.direct(1)?;
             node.execute(KEYSPACE, Vec::new(), Consistency::Quorum)
                 .await?;
             cluster.kill(2)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let cql = "CREATE TABLE shop.carts (user int PRIMARY KEY)";
             let refusal = node
                 .execute(cql, Vec::new(), Consistency::Quorum)
@@ -147,7 +147,7 @@ fn schema_change_requires_a_metadata_majority() -> anyhow::Result<()> {
             // unknown.
             cluster.start(2)?;
             cluster.start(3)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             let known = tables(cluster, 1).await?;
             for number in [2, 3] {
                 assert_eq!(tables(cluster, number).await?, known);

@@ -21,7 +21,7 @@ fn unreachable_node_does_not_join_and_reports_why() -> anyhow::Result<()> {
         let seeds = format!("seeds={},{}", cluster.host(1), cluster.host(2));
         cluster.set(1, &seeds)?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         // Nothing listens on this address.
         let wrong = format!("advertise_address={}", cluster.host(99));
         let number = cluster.add_with(&["--set", &wrong])?;
@@ -51,7 +51,7 @@ fn unreachable_node_does_not_join_and_reports_why() -> anyhow::Result<()> {
         ensure!(known == 1, "{known} nodes are members");
         cluster.kill(number)?;
         cluster.start(number)?;
-        cluster.settle().await
+        cluster.wait_until_ready().await
     })
 }
 
@@ -65,7 +65,7 @@ fn node_refuses_to_start_in_another_datacenter() -> anyhow::Result<()> {
         let log = cluster.log(1)?;
         ensure!(log.contains("joined in datacenter 'dc1'"), "{log}");
         cluster.start(1)?;
-        cluster.settle().await
+        cluster.wait_until_ready().await
     })
 }
 

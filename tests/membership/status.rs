@@ -120,7 +120,7 @@ mod real_time {
                 "{versions:?}"
             );
             cluster.start(3)?;
-            cluster.settle().await
+            cluster.wait_until_ready().await
         })
     }
 }

@@ -66,7 +66,7 @@ async fn finalize(cluster: &mut Cluster, old: PathBuf) -> anyhow::Result<()> {
     ensure!(!cluster.wait_for_exit(2, MINUTE).await?.success());
     cluster.install(2, None)?;
     cluster.start(2)?;
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 /// Upgrades three nodes of `release`, whose level is `level`. Finalizes if this build has a higher level.
@@ -99,7 +99,7 @@ fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()
             }
             cluster.install(number, program.clone())?;
             cluster.start(number)?;
-            cluster.settle().await?;
+            cluster.wait_until_ready().await?;
             write_everything(cluster, number, step).await?;
             if step == 0 {
                 let status = cluster.direct(1)?.status().await?;

@@ -183,7 +183,7 @@ pub fn with_cluster(
         .build()?;
     runtime.block_on(async {
         let mut cluster = Cluster::start_all(setup)?;
-        let outcome = match cluster.settle().await {
+        let outcome = match cluster.wait_until_ready().await {
             Ok(()) => test(&mut cluster).await,
             Err(error) => Err(error),
         };
@@ -282,7 +282,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If a node exits, or the timeout expires. The error names the last unmet condition.
-    pub async fn settle(&mut self) -> anyhow::Result<()> {
+    pub async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         let has_grown = self.nodes.len() > self.seeds.len();
         let within = if has_grown {
             JOIN_TIMEOUT

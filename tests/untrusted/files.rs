@@ -40,7 +40,7 @@ fn data_files_are_accessible_only_to_their_owner() -> anyhow::Result<()> {
             std::fs::set_permissions(path, Permissions::from_mode(0o755))?;
         }
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let open = open_to_others(&directory);
         ensure!(open.is_empty(), "{open:?}");
         Ok(())

@@ -96,7 +96,7 @@ fn client_certificate_is_rejected_on_the_internode_port() -> anyhow::Result<()> 
         cluster.stop(1).await?;
         cluster.set(1, "internode_tls_name=nodes.example")?;
         cluster.start(1)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let answer = request_metadata_snapshot(cluster, None, Some(node)).await?;
         ensure!(answer.is_err(), "{answer:?}");
         Ok(())

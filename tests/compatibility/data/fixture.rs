@@ -82,7 +82,7 @@ impl Fixture {
     /// Starts the restored nodes, and checks that they replay unflushed writes.
     pub(super) async fn open(self, cluster: &mut Cluster) -> anyhow::Result<()> {
         (1..=self.nodes).try_for_each(|number| cluster.start(number))?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         // Node 3 was down while the unflushed rows were written.
         for number in 1..=self.nodes.min(2) {
             let log = cluster.log(number)?;

@@ -53,13 +53,13 @@ fn opens_and_upgrades(fixture: Fixture) -> anyhow::Result<()> {
         // Node 3 alone must now have every row, except in the keyspace with one replica.
         cluster.kill(1)?;
         cluster.kill(2)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let is_replicated = |query: &str| !query.contains("spread.rows");
         let verified = fixture.verify_where(cluster, 3, Consistency::One, is_replicated);
         verified.await?;
         cluster.start(1)?;
         cluster.start(2)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
 
         fixture.verify(cluster).await?;
         upgrade::complete(fixture, cluster).await
@@ -84,7 +84,7 @@ fn a_batch_from_before_a_legacy_truncate_does_not_reach_a_replacement_node() -> 
         fixture.restore(cluster)?;
         cluster.start(1)?;
         cluster.start(2)?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
         let node = cluster.direct(1)?;
         // Node 3 has the only replica of some of its rows.
         node.execute("DROP KEYSPACE spread", Vec::new(), Consistency::One)
@@ -97,7 +97,7 @@ fn a_batch_from_before_a_legacy_truncate_does_not_reach_a_replacement_node() -> 
             .context("no node is down")?;
         let id = Uuid::from_slice(&dead.host_id)?.to_string();
         let new = cluster.add_with(&["--replace", &id, "--set", &format!("rack={}", dead.rack)])?;
-        cluster.settle().await?;
+        cluster.wait_until_ready().await?;
 
         until("hints and the batch are delivered", TIMEOUT, async || {
             let is_batched = |query: &str| query.ends_with("shop.batched");

@@ -78,7 +78,7 @@ async fn change_old_tables(fixture: Fixture, cluster: &Cluster) -> anyhow::Resul
 async fn restart(fixture: Fixture, cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.kill_all()?;
     (1..=fixture.nodes).try_for_each(|number| cluster.start(number))?;
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 async fn run(cluster: &Cluster, statement: &str) -> anyhow::Result<()> {

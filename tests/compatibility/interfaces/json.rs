@@ -64,7 +64,7 @@ async fn create_row(cluster: &mut Cluster) -> anyhow::Result<()> {
     ] {
         client.execute(statement, ()).await?;
     }
-    cluster.settle().await
+    cluster.wait_until_ready().await
 }
 
 /// Runs a statement in the shell and returns its output, one JSON object on each line.

@@ -76,7 +76,7 @@ pub(crate) struct Counters {
     queues: BatchQueues,
 }
 
-/// Which records of idempotent operations from earlier runs have survived.
+/// The records of idempotent operations that have survived from earlier runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Records {
     All,

@@ -313,7 +313,7 @@ fn load_mark(directory: &Path) -> HintPosition {
 
 fn failed(error: &RecordFileError) -> EngineError {
     match error {
-        RecordFileError::Io { source, .. } if crate::error::lacks_space(source) => {
+        RecordFileError::Io { source, .. } if error::lacks_space(source) => {
             EngineError::DiskFull(error.to_string())
         }
         RecordFileError::RecordBytes { bytes, bytes_max } => EngineError::TooLarge {

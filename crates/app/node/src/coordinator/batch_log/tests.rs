@@ -324,7 +324,7 @@ fn batch_replanned_after_a_truncation_is_applied_completely() {
             TestCluster::publish_on(&cluster.node(number), &emptied);
         }
         let (node, text) = (cluster.node(1), twenty_rows(""));
-        let told = async {
+        let reported = async {
             cluster.sleep(Duration::from_millis(50)).await;
             TestCluster::publish_on(&node, &emptied);
             // The coordinator's own share is left to the nodes that store the batch.
@@ -334,7 +334,7 @@ fn batch_replanned_after_a_truncation_is_applied_completely() {
             });
         };
         let written = cluster.execute(1, &text, ConsistencyLevel::One);
-        drop(futures_util::future::join(written, told).await);
+        drop(futures_util::future::join(written, reported).await);
         node.engine().set_faults(Faults::default());
         node.world()
             .spawn(cluster.node(2).batch_replayer().clone().replay_batches());

@@ -135,12 +135,12 @@ impl BatchQueues {
             // The second attempt of an operation must see the record of the first.
             let name = one.request.attempt().map(|attempt| attempt.operation);
             let is_first = name.is_none_or(|name| names.insert(name));
-            let has_room = rows < BATCH_ROWS_MAX && is_first;
+            let has_capacity = rows < BATCH_ROWS_MAX && is_first;
             rows += match &one.request {
                 IncrementRequest::Count(increments, _) => increments.suffixes().count(),
                 IncrementRequest::Promise(..) => 1,
             };
-            has_room
+            has_capacity
         };
         let count = queue.waiting.iter().take_while(fits).count();
         let waiting: Vec<QueuedRequest> = queue.waiting.drain(..count).collect();
