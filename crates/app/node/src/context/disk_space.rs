@@ -26,10 +26,12 @@ impl<W: World> NodeContext<W> {
     pub(crate) fn publish_free_space(&self) {
         let free = if self.is_full(self.me()) {
             Some(DISK_FULL.to_owned())
+        } else if let Some(free) = self.world().free_bytes() {
+            Some(free.max(1).to_string())
         } else {
-            self.world()
-                .free_bytes()
-                .map(|free| free.max(1).to_string())
+            // The file system does not report its size. Withdraw any earlier report that the disk is full.
+            self.gossiped_number(self.me(), ApplicationState::Free)
+                .map(|_| String::new())
         };
         if let Some(free) = free {
             self.gossip().set(ApplicationState::Free, free);
