@@ -179,12 +179,12 @@ pub(crate) fn guarantee(mode: SyncMode) -> String {
 }
 
 /// Returns the configured mode. With the injected bug, returns a mode that acknowledges before any sync.
-#[cfg(not(feature = "planted-ack-before-sync"))]
+#[cfg(not(feature = "injected-ack-before-sync"))]
 fn effective_sync_mode(mode: SyncMode) -> SyncMode {
     mode
 }
 
-#[cfg(feature = "planted-ack-before-sync")]
+#[cfg(feature = "injected-ack-before-sync")]
 fn effective_sync_mode(_: SyncMode) -> SyncMode {
     SyncMode::Periodic {
         interval: std::time::Duration::from_secs(3_600),

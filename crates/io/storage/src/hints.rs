@@ -217,10 +217,10 @@ impl Hints {
     }
 }
 
-#[cfg(not(feature = "planted-drop-hints"))]
+#[cfg(not(feature = "injected-drop-hints"))]
 fn delete_hints_if_bug_injected(_: &std::path::Path) {}
 
-#[cfg(feature = "planted-drop-hints")]
+#[cfg(feature = "injected-drop-hints")]
 fn delete_hints_if_bug_injected(directory: &std::path::Path) {
     drop(std::fs::remove_dir_all(directory));
 }

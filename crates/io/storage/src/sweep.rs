@@ -39,13 +39,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns the second before which this table's tombstones may be purged.
-#[cfg(not(feature = "planted-purge-early"))]
+#[cfg(not(feature = "injected-purge-early"))]
 fn purge_before(policy: &PurgePolicy, schema: &TableSchema) -> u32 {
     let allowed = policy.now.0.saturating_sub(schema.options.gc_grace_secs());
     policy.purge_before_secs.min(allowed)
 }
 
-#[cfg(feature = "planted-purge-early")]
+#[cfg(feature = "injected-purge-early")]
 fn purge_before(_: &PurgePolicy, _: &TableSchema) -> u32 {
     u32::MAX
 }

@@ -447,7 +447,7 @@ variants! {
         3 Preempted(ballot),
         4 Accepted,
     }
-    RequestKind "Wish" {
+    RequestKind "RequestKind" {
         1 Read(command),
         2 Write { now, now_millis, is_batch, statements },
         3 Settle,

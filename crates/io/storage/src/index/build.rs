@@ -275,7 +275,7 @@ impl IndexJob<'_> {
             let mut batch = WriteBatch::default();
             record.written = stored.written();
             batch.put_cf(&family, stored.generation.prefix, record.encode());
-            if cfg!(feature = "planted-progress-apart") {
+            if cfg!(feature = "injected-progress-apart") {
                 write(context, &batch)?;
                 context.state.flush(table)?;
             }

@@ -91,7 +91,7 @@ pub(super) fn delete(
     mut suspects: Vec<SuspectEntry>,
 ) -> Result<(), EngineError> {
     let pairs = pairs_of(context.state, table)?.within(STEPS_MAX);
-    if !cfg!(feature = "planted-clean-unjudged") {
+    if !cfg!(feature = "injected-clean-unchecked") {
         suspects = stale(context.state, &pairs, table, suspects.into_iter())?;
     }
     let mut batch = WriteBatch::default();

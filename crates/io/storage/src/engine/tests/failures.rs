@@ -153,13 +153,13 @@ fn commit_batch_on_a_request_thread_never_blocks_on_a_write_stall() {
         });
         if is_done.recv_timeout(HANG_LIMIT).is_err() {
             stall("100");
-            panic!("a turn waited");
+            panic!("a commit batch blocked");
         }
     });
     until("the stall is counted", || {
         engine.counts().stalled_millis.load(Relaxed) > 0
     });
-    assert_eq!(value(&engine, 1, b"k", 2), None, "there is no room yet");
+    assert_eq!(value(&engine, 1, b"k", 2), None, "the disk is still full");
     stall("100");
     block_on(first).unwrap();
     block_on(second).unwrap();
