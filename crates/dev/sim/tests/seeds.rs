@@ -72,6 +72,12 @@ fn every_guarantee_holds_under_further_seeds() {
     check_guarantees(SEEDS..RELEASE_SEEDS);
 }
 
+/// In this run, a node must receive ranges after its disk was full.
+#[test]
+fn a_node_that_was_full_does_not_block_a_removal() {
+    assert_seeds_pass(10_338..10_339, None);
+}
+
 fn assert_seeds_pass(seeds: Range<u64>, injected: Option<InjectedBug>) {
     let failures = run_seeds(seeds, injected, false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
