@@ -151,8 +151,8 @@ impl Nemesis {
                     .note(format_args!("n{node} disk is full"));
                 // Odd nodes notice the shortage in time and report it. The writes of the others just fail.
                 let profile = DiskProfile {
-                    is_full: node % 2 == 0,
-                    is_at_reserve: node % 2 == 1,
+                    is_full: node.is_multiple_of(2),
+                    is_at_reserve: !node.is_multiple_of(2),
                     ..cluster.plan().disk
                 };
                 self.degrade_disk(node, profile)
