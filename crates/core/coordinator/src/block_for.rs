@@ -154,7 +154,7 @@ impl BlockFor {
         }
     }
 
-    /// The level it was computed from.
+    /// Returns the consistency level that this requirement was computed from.
     pub const fn level(&self) -> ConsistencyLevel {
         self.level
     }
@@ -254,7 +254,7 @@ impl Scope {
     }
 }
 
-/// Replicas that answered, counted as a [`BlockFor`] counts them.
+/// The replicas that have responded, counted against a [`BlockFor`] requirement.
 #[derive(Debug, Clone)]
 pub struct Tally {
     block_for: BlockFor,

@@ -30,7 +30,7 @@ pub fn cluster_time_if_ahead(
 #[derive(Debug)]
 pub struct HybridClock {
     last: AtomicI64,
-    /// How far the wall clock that is followed is ahead of ours, microseconds.
+    /// The offset of the followed peer's wall clock from the local one, in microseconds.
     ahead: AtomicI64,
 }
 
@@ -71,7 +71,8 @@ impl HybridClock {
         WriteTimestamp::saturating(self.last.load(Ordering::Relaxed))
     }
 
-    /// From here on timestamps are not behind a wall clock that is `ahead_micros` ahead of ours.
+    /// Follows a peer's wall clock that is `ahead_micros` ahead of the local one: later timestamps are never
+    /// behind it.
     pub fn follow(&self, ahead_micros: i64) {
         self.ahead.store(ahead_micros.max(0), Ordering::Relaxed);
     }

@@ -131,7 +131,7 @@ impl LatencyTracker {
         self.means.get(&replica).copied().unwrap_or(0.0)
     }
 
-    /// The time within which this share (0 to 100) of answers came; `None` with too few samples.
+    /// Returns the latency at a percentile (0 to 100), or `None` if there are too few samples.
     pub fn percentile(&mut self, percentile: f64) -> Option<Duration> {
         let samples = self.current.len();
         if let Some(cached) = self.cached
@@ -162,7 +162,8 @@ impl StreamThrottle {
         let limit = if self.slow * 100 > self.answers {
             limit.min(rate) / 2.0
         } else {
-            // An unused allowance has not been shown to be harmless, so stay near the actual rate.
+            // A rate that was allowed but never reached may still slow down reads, so keep the limit near the
+            // actual rate.
             limit.min(2.0 * rate) * 1.25
         };
         // A few fast reads mean that clients are idle. A few slow reads may mean that streaming is starving them.

@@ -31,9 +31,10 @@ pub enum NearestStep {
     /// Send this command to nodes that satisfy the level in every range, continuing from where they stop. Pass the
     /// replies to [`NearestRead::take_keys`].
     Ask(ReadCommand),
-    /// Read these rows at the level, by partition key and suffix: [`NearestRead::take_rows`].
+    /// Read these rows, given by partition key and suffix, at the consistency level. Pass them to
+    /// [`NearestRead::take_rows`].
     Read(Vec<(Bytes, Bytes)>),
-    /// Read this at the level, to its end: [`NearestRead::take_rows`].
+    /// Read every page of this command at the consistency level. Pass the rows to [`NearestRead::take_rows`].
     Scan(ReadCommand),
     /// The search is complete: call [`NearestRead::finish`].
     Done,

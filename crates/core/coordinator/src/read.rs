@@ -119,7 +119,7 @@ pub enum Effect {
     Repair(HostId, Vec<Mutation>),
     /// Answer the client, now.
     Answer(Result<DataReply, RequestError>),
-    /// Catch up with this replica and plan the read again, in place of an answer.
+    /// Fetch newer metadata from this replica and plan the read again, instead of answering.
     PlanAgain(HostId),
 }
 
@@ -313,7 +313,7 @@ impl Read {
         matches!(self.phase, Phase::CollectingKeys | Phase::Reconciling)
     }
 
-    /// Replicas that replied, as the level counts them; `data_only` leaves digests out.
+    /// Counts the replies towards the consistency level. With `data_only`, digests do not count.
     fn tally(&self, data_only: bool) -> Tally {
         let mut tally = Tally::new(&self.block_for);
         for contact in &self.contacts {
@@ -661,7 +661,8 @@ impl Read {
     pub fn timeout(&self) -> RequestError {
         let (received, block_for) = self.numbers();
         let data_present = self.data_present();
-        // With data present, enough replies would have completed the read, so report at most one too few.
+        // With data present, enough replies would have completed the read, so always report fewer than were
+        // required.
         let received = if data_present {
             received.min(block_for - 1)
         } else {
@@ -703,7 +704,7 @@ impl Read {
             .find(|contact| contact.replica.host_id == host)
     }
 
-    /// Whether the client has its answer, or gets it by another plan.
+    /// Returns whether the client has been answered, or the read is being planned again.
     pub const fn is_done(&self) -> bool {
         matches!(self.phase, Phase::Done)
     }
@@ -723,7 +724,7 @@ impl Read {
         self.verdict
     }
 
-    /// Whether a replica is left that was not asked.
+    /// Returns whether a spare replica has not been contacted yet.
     pub fn has_spare(&self) -> bool {
         !self.spare.is_empty()
     }

@@ -67,7 +67,7 @@ pub struct ReplicaReceipt {
     pub answer: Option<Answer>,
     /// Whether it was asked.
     pub asked: bool,
-    /// From the request's start to its answer.
+    /// The time from the start of the request to this replica's response.
     pub took: Duration,
 }
 
@@ -132,7 +132,7 @@ pub enum DigestVerdict {
 pub struct Step {
     /// The step's code in ARCHITECTURE.md, followed by a short label, such as `W4 coordinate`.
     pub name: &'static str,
-    /// From the request's start to its end.
+    /// The time from the start of the request to the end of this step.
     pub done_after: Duration,
 }
 
@@ -194,7 +194,7 @@ impl Receipt {
         }
     }
 
-    /// R + W > N for W a majority of all replicas.
+    /// The read overlaps every write to a majority of all replicas (R + W > N).
     fn overlaps_quorum_writes(&self) -> bool {
         self.answered + (self.replication_factor / 2 + 1) > self.replication_factor
     }

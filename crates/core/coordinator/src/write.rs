@@ -343,7 +343,7 @@ impl Write {
             .filter(|contact| contact.progress == Progress::Pending)
     }
 
-    /// Whether the client has its answer, or gets it by another plan (**CW1**).
+    /// Returns whether the client has been answered, or the write is being planned again (**CW1**).
     pub const fn is_answered(&self) -> bool {
         self.answered
     }
@@ -373,7 +373,7 @@ impl Write {
         &self.block_for
     }
 
-    /// Replicas counted by the level that acknowledged so far.
+    /// Returns the number of acknowledgements so far that count towards the consistency level.
     pub fn received(&self) -> u32 {
         self.tally.received()
     }

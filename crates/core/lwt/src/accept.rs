@@ -35,8 +35,8 @@ impl AcceptPlan {
     }
 }
 
-/// Returns the requests whose outcomes a proposal fixes. They must be marked as proposed before it is accepted
-/// (**CD2**).
+/// Returns the requests whose outcomes a proposal determines. They must be marked as proposed before it is
+/// accepted, so that their clients are not told that nothing was written (**CD2**).
 pub fn proposed_requests(proposal: &Proposal) -> BTreeSet<RequestId> {
     let outcomes = proposal.evaluated.iter().chain(&proposal.reproposed);
     outcomes.map(|(id, _)| *id).collect()

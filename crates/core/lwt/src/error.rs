@@ -8,7 +8,7 @@ use quorate_types::{Ballot, HostId};
 pub enum RoundError {
     /// Another proposer has a higher ballot.
     Preempted(Ballot),
-    /// The partition has timestamps that the ballot does not exceed.
+    /// The partition has timestamps that are too new for the round's ballot.
     Newer(u64),
     /// The partition has a timestamp that no ballot can exceed.
     EndOfTime,

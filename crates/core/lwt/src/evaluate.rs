@@ -95,7 +95,7 @@ pub struct Snapshot<'r> {
 #[derive(Debug)]
 pub struct Evaluation<'r> {
     snapshot: Snapshot<'r>,
-    /// The time that the timestamps of the requests follow, one microsecond apart.
+    /// The base time of the round. Requests get consecutive microseconds after it as their timestamps.
     before: u64,
     /// Whether an earlier proposal is undecided and may have been chosen.
     has_undecided: bool,

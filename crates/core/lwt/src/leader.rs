@@ -22,15 +22,15 @@ const LEAD_MAX: u64 = 300_000;
 pub struct LeaderState {
     /// The time that the next ballot must exceed.
     seen: u64,
-    /// How far, in microseconds, the next ballot is ahead of rows that were written concurrently. Their
-    /// writer may continue.
+    /// The margin, in microseconds, by which the next ballot exceeds the timestamps of concurrently written
+    /// rows. Their writer may still be writing, and would otherwise overtake that ballot too.
     lead: u64,
     /// Replicas that are asked last.
     behind: BTreeSet<HostId>,
     /// For each replica that this leader has caught up, the ballot of the decided change that it was sent.
     caught_up: BTreeMap<HostId, Ballot>,
     /// The maximum number of requests in a round. It is lowered if they read or write too much together, and
-    /// is zero if even one does not fit beside a re-proposed change.
+    /// is zero if a re-proposed change leaves no space in the proposal for even one request.
     batch_max: usize,
 }
 
@@ -65,7 +65,8 @@ pub enum Reaction {
     RefuseFirst(Answer),
     /// Refuse every request, and back off.
     RefuseAll(Answer),
-    /// Count a contention with this leader, hand over to it if [`Voters::should_hand_over`], and back off.
+    /// Another leader has preempted the round. Count the contention, hand the requests over to that leader if
+    /// [`Voters::should_hand_over`], and back off.
     Contend(HostId),
     /// Log the reason, if there is one, and back off.
     BackOff(Option<String>),
@@ -106,8 +107,8 @@ impl LeaderState {
         self.batch_max
     }
 
-    /// Returns whether a round with this many requests has work. A round without requests runs only to decide a
-    /// re-proposed change beside which no request fits.
+    /// Returns whether a round with this many requests has work. A round without requests runs only to decide
+    /// a re-proposed change that is too large to share a proposal with a request.
     pub const fn needs_round(&self, requests: usize) -> bool {
         requests > 0 || self.batch_max == 0
     }
@@ -140,8 +141,8 @@ impl LeaderState {
         live.into_iter().map(|one| one.host_id).collect()
     }
 
-    /// Chooses the ballot for the requests `ids`. It is later than the clock, than every ballot and timestamp that
-    /// failed an earlier round, and than the ids.
+    /// Chooses the ballot for the requests `ids`. It is later than the clock, the times in `ids`, and every
+    /// ballot or timestamp that made an earlier round fail.
     pub fn ballot(
         &self,
         me: HostId,
@@ -177,8 +178,9 @@ impl LeaderState {
             .extend(hosts.iter().map(|host| (*host, ballot)));
     }
 
-    /// Checks the size of a proposal for `requests` requests. An oversized one is retried first with fewer requests
-    /// and then with none beside the re-proposed change. Finally, a single request is rejected.
+    /// Checks the size of a proposal that contains `requests` requests. If it is too large, the next round
+    /// takes half as many. If one request and a re-proposed change are too large together, the next round
+    /// decides that change alone. A request that is too large by itself is rejected.
     pub fn check_size(
         &mut self,
         bytes: usize,

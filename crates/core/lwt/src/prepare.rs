@@ -53,7 +53,7 @@ pub struct PreparePhase<'r> {
     electorate: &'r Electorate,
     /// The live replicas that have not been asked yet, nearest first.
     unasked: &'r [HostId],
-    /// The time that the round's writes follow.
+    /// The base time of the round: all of its writes get later timestamps.
     before: u64,
     promises: Vec<ReplicaPromise>,
     /// The highest ballot with which a replica has rejected the prepare.

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 /// The maximum number of restarts of a read that was cut short, and so would not be one snapshot.
 const CUTS_MAX: u32 = 8;
-/// How long a proposed request is pursued after its client was told that the outcome is unknown.
+/// How long the leader keeps trying to decide a proposed request after its client was told that the outcome
+/// is unknown.
 const AFTERWARDS: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -204,7 +205,7 @@ impl RequestState {
         }
     }
 
-    /// Rejects the request unless it may have been accepted, in which case later rounds pursue it.
+    /// Rejects the request unless it may have been accepted, in which case later rounds try to decide it.
     pub fn refuse_unless_proposed(&mut self, answer: Answer) -> Option<Answer> {
         (!self.was_proposed()).then(|| self.finish(|_| answer))
     }

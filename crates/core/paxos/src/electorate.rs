@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 /// and a majority of the pending replicas must agree.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Electorate {
-    /// Both sides are sorted and have no duplicates. Each LWT builds an electorate, and a tree would cost more.
+    /// The sets of acceptors, each sorted and without duplicates. Each LWT builds an electorate, and a tree
+    /// would cost more.
     side: Vec<HostId>,
     other_side: Option<Vec<HostId>>,
 }

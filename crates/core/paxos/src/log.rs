@@ -6,8 +6,8 @@
 //!
 //! ```text
 //!   1 ........ floor | floor+1 ........ last | last+1 = next | later
-//!   in a snapshot    | decided, kept here    | undecided:    | not answered: who the acceptors
-//!   only             |                       | one acceptor  | of a slot are depends on the one before
+//!   in a snapshot    | decided, kept here    | undecided:    | not answered: a slot's acceptors
+//!   only             |                       | one acceptor  | depend on the previous slot
 //! ```
 //!
 //! # Invariants

@@ -6,7 +6,8 @@
 //! module only compares ballots; the replica's store holds the rows and the [`Entry`].
 //!
 //! ```text
-//!   prepare ──▶ promise + entry + rows ──▶ outlook ──▶ the proposer's own accept ──▶ the others': with a majority, rows appear
+//!   prepare ──▶ promise + entry + rows ──▶ find unfinished changes ──▶ the proposer accepts
+//!           ──▶ the other replicas accept ──majority──▶ the rows are applied
 //! ```
 //!
 //! # Invariants

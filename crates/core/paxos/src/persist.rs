@@ -46,7 +46,7 @@ pub enum Record {
         /// The chosen value.
         value: Bytes,
     },
-    /// The slots up to and with this one are covered by a snapshot; their entries may be deleted.
+    /// The slots up to and including this one are covered by a snapshot; their entries may be deleted.
     Floor {
         /// The last one covered.
         slot: Epoch,

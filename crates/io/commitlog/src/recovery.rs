@@ -412,7 +412,7 @@ fn sync_last(written: &[ScannedSegment], config: &LogConfig) -> Result<(), LogEr
     Ok(())
 }
 
-/// Writes the used part of a segment over itself.
+/// Rewrites the used part of a segment with the same bytes, so that the next sync writes them to disk.
 fn rewrite(found: &ScannedSegment) -> io::Result<()> {
     let bytes = found.file.read()?;
     let is_used = |page: &[u8]| page.iter().any(|byte| *byte != 0);

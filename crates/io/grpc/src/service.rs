@@ -387,7 +387,7 @@ async fn serve_session<F: Frontend>(
                 }
                 None
             }
-            // An empty set would be ready at once, again and again.
+            // Polling an empty set completes at once, so without the guard this loop would spin.
             response = in_flight.next(), if !in_flight.is_empty() => response,
             // There is no notification when the client reads a response, so poll.
             () = sleep(MEMORY_POLL_INTERVAL), if open && !has_capacity => None,

@@ -23,7 +23,8 @@ pub struct PeersConfig {
     pub connect_timeout: Duration,
     /// Requests that may queue for one connection.
     pub queue_count_max: usize,
-    /// Bytes that may queue for one peer's stream; its data connections may hold as much again.
+    /// Maximum queued bytes for one peer's gRPC stream. Its data connections together have a separate limit
+    /// of the same size.
     pub queue_bytes_max: usize,
     /// The cluster's shared secret, or `None` to skip authentication by secret.
     pub secret: Option<Secret>,

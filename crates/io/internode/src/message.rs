@@ -23,7 +23,8 @@ pub struct Destination {
     pub address: Endpoint,
     /// The expected host id, or `None` to accept any node at the address.
     pub host: Option<HostId>,
-    /// The cluster of both; [`ClusterId::NONE`] for a sender that belongs to none yet.
+    /// The cluster id that sender and target must share; [`ClusterId::NONE`] if the sender has not joined a
+    /// cluster yet.
     pub cluster: ClusterId,
 }
 

@@ -75,7 +75,8 @@ pub async fn serve<H: Handler>(
     let service = InternodeServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    // Each data connection has a sender. Nothing is ever sent.
+    // Lets shutdown wait for the data connections: each holds a sender, and the channel closes with the last
+    // one. Nothing is ever sent.
     let (open, mut closed) = mpsc::channel::<()>(1);
     let server = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(10)))

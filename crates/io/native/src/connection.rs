@@ -383,7 +383,7 @@ impl<F: Frontend> Connection<F> {
         if self.phase != Phase::Ready {
             return;
         }
-        // Without an idle timeout, use a year that restarts with each request.
+        // If no idle timeout is configured, use one year. Each request restarts it.
         let idle_timeout = self.shared.config.idle_timeout;
         let idle_timeout = idle_timeout.unwrap_or(Duration::from_hours(24 * 365));
         let ends = Instant::now() + idle_timeout;

@@ -11,7 +11,7 @@ use quorate_request::{PreparedStatement, StatementId};
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
 
-/// Returns the options of the SUPPORTED response (semantics 10.10).
+/// Returns the options of the SUPPORTED response.
 pub(crate) fn supported() -> BTreeMap<String, Vec<String>> {
     let versions = Version::EVERY.map(|version| version.label().to_owned());
     let entry = |name: &str, values: Vec<String>| (name.to_owned(), values);

@@ -1,7 +1,7 @@
 //! Server events for drivers: topology, status and schema changes.
 //!
 //! Events are derived by comparing successive snapshots of the cluster. A node is reported as up
-//! only once it serves clients (semantics 10.10).
+//! only once it serves clients.
 
 use crate::convert::routine_target;
 use quorate_cluster::{Metadata, Routines, UserTypes};

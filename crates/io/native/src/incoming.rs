@@ -192,7 +192,7 @@ impl Incoming {
             };
             envelopes.push(segment.payload);
             if segment.is_self_contained && envelopes.has_partial_envelope() {
-                // The first frame must end in this segment, or the self-contained flag is false.
+                // A segment that claims to be self-contained must contain the end of its first frame.
                 return match envelopes.pop()? {
                     Some((header, body)) => Ok(Some(self.whole(header, body))),
                     None => Err(RequestError::Protocol(

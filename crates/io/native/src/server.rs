@@ -51,7 +51,8 @@ pub async fn serve<F: Frontend>(
     let (stopping, stops) = watch::channel(false);
     let (events, _) = broadcast::channel(EVENTS_MAX);
     let announcing = tokio::spawn(events::announce(frontend.clone(), events.clone()));
-    // Each connection has a sender. Nothing is ever sent.
+    // Lets shutdown wait for the connections: each holds a sender, and the channel closes with the last one.
+    // Nothing is ever sent.
     let (open, mut closed) = mpsc::channel::<()>(1);
     let shared = Arc::new(Shared {
         frontend,

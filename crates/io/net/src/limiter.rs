@@ -1,5 +1,5 @@
-//! Limits the connections of a port. [`ConnectionLimiter`] is the limiter, and each connection holds a
-//! [`ConnectionPermit`] as its permit.
+//! Limits the connections of a port. Each connection holds a [`ConnectionPermit`] from the
+//! port's [`ConnectionLimiter`].
 //!
 //! ```text
 //!   accepted ──▶ pending ──authenticates──▶ established

@@ -20,7 +20,7 @@
 //!   (`quorate_data::reconcile::Versions`) is put. Otherwise only a sweep puts or deletes, after reading the whole
 //!   history of the key on the writer thread. Index entries are not rows: they are put and deleted (`index`).
 //! * **E10** A logged write is applied, however long it must wait for disk space, or the engine stops. If it were
-//!   rejected, a node could promise that it lacks a write which its next start replays.
+//!   rejected, the node could report a write as absent and then replay it at the next start.
 
 mod apply;
 mod blob;

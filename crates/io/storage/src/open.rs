@@ -140,7 +140,7 @@ pub(crate) fn open_files(
     })
 }
 
-/// Keeps the knowledge of a loss across restarts, because opening and trimming the log remove the evidence.
+/// Durably records that writes may have been lost, because opening and trimming the log remove the evidence.
 fn record_lost_writes(config: &EngineConfig, reason: &str) -> Result<(), EngineError> {
     let path = config.lost_writes_file();
     write_checked(&path, reason.as_bytes()).map_err(|error| error::io("write", &path, &error))

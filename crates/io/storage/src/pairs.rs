@@ -49,7 +49,7 @@ pub(crate) struct StoredPairs<'db> {
     holds_only_rows: bool,
     /// The step limit of each cursor, or `None` for no limit.
     steps_max: Option<u32>,
-    // Before `snapshot`: refers to it, so it must be dropped first.
+    // Refers to `snapshot`, so it is declared before that field in order to be dropped first.
     get_options: ReadOptions,
     /// `None` if the read needs no snapshot, such as a single-row lookup in a table that holds only rows.
     snapshot: Option<SnapshotWithThreadMode<'db, DB>>,

@@ -35,7 +35,7 @@ use std::thread;
 /// The key that stores the log position up to which a column family has been applied. It is shorter than a token, so it
 /// differs from every entry's key, and it sorts before all of them.
 pub(crate) const POSITION_KEY: [u8; 1] = [0];
-/// After [`POSITION_KEY`] and before or at every entry.
+/// A lower bound for the keys of all entries. It sorts after [`POSITION_KEY`].
 pub(crate) const ENTRIES_START: [u8; 2] = [0, 0];
 /// The length of a token, which is the prefix for prefix filters.
 pub(crate) const PREFIX_BYTES: usize = 8;
@@ -105,7 +105,8 @@ impl Shared {
         options.set_allow_fallocate(false);
         let cores = thread::available_parallelism().map_or(2, usize::from);
         options.set_max_background_jobs(i32::try_from(cores.clamp(2, 8)).unwrap_or(2));
-        // One thread writes, with merges: parallel insertion would only cost.
+        // Only one thread writes at a time, and it writes merges, so concurrent insertion would only add
+        // overhead.
         options.set_allow_concurrent_memtable_write(false);
         options.set_enable_write_thread_adaptive_yield(false);
         // The commit log covers the memtables. A clean shutdown flushes each table explicitly.

@@ -7,6 +7,9 @@
 //!           nothing    deletions     repairs     unchanged  everything
 //! ```
 //!
+//! Each level also accepts the writes to its left. Just above the mark ("unchanged"), new rows are accepted only if
+//! they already were, so that admission does not flap.
+//!
 //! The remaining space is for flushes and compactions, and a compaction starts only if its files fit. A reserve file is
 //! deleted if another process fills the disk, so that tables can still be dropped and the node can start.
 

@@ -8,8 +8,8 @@ use std::collections::HashSet;
 /// The maximum number of written partitions to track. Beyond it, all partitions count as written.
 const WRITTEN_MAX: usize = 65_536;
 
-/// The partitions of a table that were written since the current leg of a sweep began. They are tracked by token, so
-/// partitions with the same token all count as written.
+/// The partitions of a table that were written since the current leg of a sweep (the scan of one snapshot)
+/// began. They are tracked by token, so partitions with the same token all count as written.
 #[derive(Debug)]
 pub(crate) struct SweepWatch {
     table: TableId,

@@ -28,7 +28,8 @@ pub(crate) struct Table {
     gate: RwLock<()>,
     /// Set on the writer thread when the column family is dropped for good.
     dropped: AtomicBool,
-    /// Twice the number of truncations, plus one if the table holds entries other than rows.
+    /// The number of truncations, shifted left by one bit. The low bit is set if the table holds entries
+    /// other than rows.
     contents: AtomicU64,
     /// The epoch of the last truncation. Written only in commit batches.
     truncated: AtomicU64,

@@ -246,7 +246,8 @@ impl<S: Sink> Batches<S> {
             SyncMode::Group | SyncMode::Batch => self.sync(),
             SyncMode::Periodic { interval } => {
                 self.log.write_buffered()?;
-                // Acknowledgements wait rather than widen the promised loss window.
+                // Delay the acknowledgements, or a power cut could lose more writes than periodic mode
+                // allows.
                 if must_sync || self.clock.now() - self.last_sync >= interval + interval / 2 {
                     self.sync()?;
                 }

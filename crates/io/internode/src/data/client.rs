@@ -54,8 +54,8 @@ impl Completion {
         }
     }
 
-    /// Delivers the result. The callback may make another call, so none of the locks for that may
-    /// be held.
+    /// Delivers the result. The callback may start another call, so the caller must hold no lock that
+    /// starting a call takes.
     fn complete(self, outcome: Result<Answered, CallError>) {
         match self {
             // The caller may have given up already.

@@ -27,7 +27,7 @@ pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
 /// Size of the frame header: kind, id, epoch and clock.
 const HEAD_BYTES: usize = 1 + 8 + 8 + 8;
 const LENGTH_BYTES: usize = 4;
-/// Buffer space reserved for a partial frame on the strength of its declared length alone.
+/// Maximum buffer space reserved for a partial frame based only on its declared length.
 const RESERVE_BYTES_MAX: usize = 256 << 10;
 /// Minimum growth of the receive buffer, so that one read can return many frames.
 const READ_BUFFER_BYTES: usize = 32 << 10;
@@ -170,7 +170,7 @@ pub(crate) fn take(received: &mut BytesMut, bytes_max: usize) -> Result<Option<B
     received.advance(LENGTH_BYTES);
     let frame = received.split_to(bytes).freeze();
     if bytes > MESSAGE_BYTES_MAX {
-        // The remainder would keep the frame's memory allocated.
+        // Copy the remaining bytes, which would otherwise keep the large frame's buffer allocated.
         *received = BytesMut::from(&received[..]);
     }
     Ok(Some(frame))

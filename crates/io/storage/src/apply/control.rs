@@ -56,7 +56,8 @@ impl Control {
 }
 
 impl WriterContext<'_> {
-    /// Starts tracking the written partitions of a table for a sweep. Returns the table's generation.
+    /// Starts tracking the written partitions of a table for a sweep (tombstone GC). Returns the table's
+    /// generation (its truncation count).
     pub(crate) fn watch_writes(&mut self, table: &Table) -> u64 {
         *self.watch = Some(SweepWatch::new(table.id));
         table.generation()

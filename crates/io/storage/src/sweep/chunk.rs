@@ -24,7 +24,7 @@ pub(crate) struct Candidate {
 pub(crate) enum CandidateKind {
     /// A row or static row, which can be swept independently of other entries.
     Row,
-    /// A hidden row, which is purged as soon as it has expired.
+    /// A hidden row, which no statement can select. It is purged as soon as it has expired.
     Hidden,
     /// A range tombstone. The data that it covers must be purged first (**E5**).
     RangeTombstone,
@@ -48,7 +48,8 @@ impl CandidateKind {
 /// A batch of candidates from one table.
 pub(crate) struct SweepChunk {
     pub(crate) table: Arc<Table>,
-    /// The table's generation when the leg began. A truncation invalidates the chunk.
+    /// The table's generation (its truncation count) when the scan of the snapshot began. A truncation
+    /// invalidates the chunk.
     pub(crate) generation: u64,
     pub(crate) policy: PurgePolicy,
     pub(crate) candidates: Vec<Candidate>,
