@@ -5,7 +5,7 @@
 //! └────────────────── partition prefix ─────────────────┘ └──── entry suffix ────┘
 //! ```
 //!
-//! Keys sort by token, then in CQL order. Clusterings are framed (semantics 2.7): `40` precedes each component and `38`
+//! Keys sort by token, then in CQL order. Clusterings are framed: `40` precedes each component and `38`
 //! follows the last. A bound ends with `20` (before all clusterings with its prefix) or `60` (after them). Whether a
 //! range covers a row is therefore a byte comparison. Internal records are stored as hidden rows, whose clustering
 //! begins with `70`.

@@ -28,7 +28,7 @@ pub struct Mutation {
     pub table: TableId,
     /// The epoch under which the write was planned. A replica that knows of a later TRUNCATE rejects the mutation.
     pub epoch: Epoch,
-    /// The partition key's bytes (semantics 2.2).
+    /// The partition key's bytes.
     pub key: Bytes,
     /// The entries to write, sorted by suffix, without duplicates.
     pub entries: Vec<Entry>,

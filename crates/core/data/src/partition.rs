@@ -93,7 +93,7 @@ pub enum ReadError<E> {
         /// The decoding error.
         source: CorruptKey,
     },
-    /// More tombstones than the command allows (semantics 4.9).
+    /// More tombstones than the command allows.
     #[error("read {tombstones} tombstones and {live_rows} live rows")]
     TooManyTombstones {
         /// The number of tombstones read when the limit was exceeded.

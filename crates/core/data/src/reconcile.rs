@@ -1,4 +1,4 @@
-//! Reconciliation: merges versions of a row, and determines which of its data is live (semantics 1.2 to 1.5, 1.9).
+//! Reconciliation: merges versions of a row, and determines which of its data is live.
 //!
 //! The merge is implemented twice: [`merge_rows`] is the reference implementation, and [`merge_fragments`] works on
 //! encoded bytes without allocating per cell. A merge does not depend on the time, so replicas that have received the
@@ -27,7 +27,7 @@ pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
 pub use overwrite::{Versions, newest_timestamp};
 pub use quarantine::{Quarantined, merge_or_quarantine};
 
-/// Returns the winner of two versions of a cell (semantics 1.2).
+/// Returns the winner of two versions of a cell.
 #[inline]
 pub fn reconcile_cells<'a>(a: CellRef<'a>, b: CellRef<'a>) -> CellRef<'a> {
     if compare_cells(&a, &b).is_lt() { b } else { a }
@@ -71,7 +71,7 @@ fn compare_expiring(a: Expiring, b: Expiring) -> Ordering {
     (a.expiry, Reverse(a.ttl)).cmp(&(b.expiry, Reverse(b.ttl)))
 }
 
-/// Semantics 1.3.2: later wins, then expiring beats plain.
+/// The later timestamp wins. With equal timestamps, an expiring liveness wins over one without a TTL.
 fn reconcile_liveness(a: Option<Liveness>, b: Option<Liveness>) -> Option<Liveness> {
     let (Some(one), Some(other)) = (a, b) else {
         return a.or(b);
@@ -95,7 +95,7 @@ fn merge_heads(a: &Head, b: &Head) -> Head {
     }
 }
 
-/// Merges two versions of a row (semantics 1.4). This is the reference implementation for [`merge_fragments`].
+/// Merges two versions of a row. This is the reference implementation for [`merge_fragments`].
 #[must_use]
 pub fn merge_rows(a: &Row, b: &Row) -> Row {
     let head = merge_heads(&a.head(), &b.head());

@@ -1,4 +1,4 @@
-//! Read digests, by which the coordinator compares the replies of replicas (semantics 4.2).
+//! Read digests, by which the coordinator compares the replies of replicas.
 //!
 //! Replicas may legitimately differ in a tombstone's local deletion time, and in whether a sweep has already converted
 //! an expired cell into a tombstone. The digest covers a reply's *content*, which excludes these differences.

@@ -1,5 +1,5 @@
 //! Removes shadowed data and purgeable tombstones from a row, for reads ([`normalize`]) and for tombstone GC
-//! (`sweep`) (semantics 1.3, 1.8, 1.9).
+//! (`sweep`).
 //!
 //! These functions do not read other entries. The caller supplies the covering tombstone: the greatest of the partition
 //! tombstone and the range tombstones over the row.
@@ -13,11 +13,11 @@ use quorate_types::NowInSeconds;
 /// The properties of a row after [`normalize`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowVerdict {
-    /// Whether the row is visible (semantics 1.3.3): its liveness or at least one cell is live.
+    /// Whether the row is visible: its liveness or at least one cell is live.
     pub live: bool,
     /// Whether nothing remains of the row, not even a tombstone.
     pub empty: bool,
-    /// The number of remaining tombstones and dead cells, for the tombstone limit (semantics 4.9).
+    /// The number of remaining tombstones and dead cells, for the tombstone limit.
     pub tombstones: u32,
 }
 
