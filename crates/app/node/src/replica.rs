@@ -25,6 +25,7 @@ use quorate_types::{Deadline, HostId, NowInSeconds, TokenRange};
 use std::future::Future;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::oneshot;
 use watermarks::RepairState;
 
@@ -46,6 +47,7 @@ struct LocalReplicaInner<W: World> {
     acceptor: Acceptor,
     repair_state: RepairState,
     counter_listener: Arc<dyn CounterListener<W>>,
+    is_batch_log_closed: AtomicBool,
 }
 
 impl<W: World> Deref for LocalReplica<W> {
@@ -68,6 +70,7 @@ impl<W: World> LocalReplica<W> {
             acceptor,
             repair_state,
             counter_listener,
+            is_batch_log_closed: AtomicBool::new(false),
         }))
     }
 
@@ -78,6 +81,13 @@ impl<W: World> LocalReplica<W> {
     /// Returns the Paxos acceptor for LWTs.
     pub(crate) fn acceptor(&self) -> &Acceptor {
         &self.0.acceptor
+    }
+
+    /// Makes the batch log reject new batches, or accept them again.
+    pub(crate) fn set_batch_log_closed(&self, is_closed: bool) {
+        self.0
+            .is_batch_log_closed
+            .store(is_closed, Ordering::SeqCst);
     }
 
     /// Sends a replica, which may be this node, the data that a read found it to lack.
@@ -240,7 +250,10 @@ impl<W: World> LocalReplica<W> {
         }
         let metadata = self.current_metadata();
         let table = metadata.table_by_id(mutation.table);
-        if mutation.table == batches_table_id() && self.engine().is_corrupt(mutation.table) {
+        if mutation.table == batches_table_id()
+            && self.inner().is_batch_log_closed.load(Ordering::SeqCst)
+            && !mutation.only_deletes()
+        {
             // The log is about to be emptied. The coordinator chooses another node.
             let message = "the batch log has a corrupt file and is being rebuilt";
             return on_complete(Err(EngineError::Io(message.to_owned())));

@@ -25,7 +25,7 @@ use quorate_query::Plan;
 use quorate_request::{Execute, Frontend, Operation, Options, Response, Statement};
 use quorate_types::sync::lock;
 use quorate_types::{
-    ClusterId, ConsistencyLevel, Endpoint, Epoch, HostId, Monotonic, RequestError, TableId,
+    ClusterId, ConsistencyLevel, Endpoint, Epoch, HostId, Monotonic, RequestError, TableId, Token,
     TokenRange,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -493,8 +493,8 @@ pub(crate) struct Faults {
     pub(crate) hints_fail: bool,
     /// Hint writes never complete.
     pub(crate) hints_stall: bool,
-    /// This table is reported as corrupt.
-    pub(crate) corrupt_table: Option<TableId>,
+    /// Reads that include one of these tokens fail as corrupt.
+    pub(crate) corrupt_tokens: Vec<Token>,
 }
 
 impl TestEngine {
@@ -565,13 +565,17 @@ impl Engine for TestEngine {
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
         let stored = lock(&self.0);
+        let mut corrupt = stored.faults.corrupt_tokens.iter();
+        if corrupt.any(|token| command.target.tokens().contains(*token)) {
+            return ready(Err(EngineError::Corrupt {
+                table: command.table,
+                key: Bytes::new(),
+                what: "injected".to_owned(),
+            }));
+        }
         let table = stored.tables.get(&command.table).unwrap();
         let reply = quorate_data::partition::read(table, &command).unwrap();
         ready(Ok(reply))
-    }
-
-    fn corrupt_tables(&self) -> Vec<TableId> {
-        Vec::from_iter(lock(&self.0).faults.corrupt_table)
     }
 
     async fn set_tables(&self, tables: Vec<Arc<TableSchema>>) -> Result<(), EngineError> {

@@ -66,11 +66,6 @@ pub trait Engine: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Returns whether a table is among the [`Engine::corrupt_tables`].
-    fn is_corrupt(&self, table: TableId) -> bool {
-        self.corrupt_tables().contains(&table)
-    }
-
     /// Durably removes all rows of a table without reading its files, so that it can be fetched again.
     fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.clear(table, vec![TokenRange::FULL])

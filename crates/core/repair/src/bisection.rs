@@ -16,9 +16,14 @@ pub struct Bisection {
 impl Bisection {
     /// Starts with the whole range.
     pub fn new(range: TokenRange) -> Self {
+        Self::with_attempts(range, COMPARISONS_MAX)
+    }
+
+    /// Like [`Self::new`], with another limit on the number of parts that are tried.
+    pub fn with_attempts(range: TokenRange, attempts: usize) -> Self {
         Self {
             parts: VecDeque::from([range]),
-            comparisons_left: COMPARISONS_MAX,
+            comparisons_left: attempts,
         }
     }
 

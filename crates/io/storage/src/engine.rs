@@ -378,11 +378,6 @@ impl Engine for DiskEngine {
         corrupt.map(|table| table.id).collect()
     }
 
-    fn is_corrupt(&self, table: TableId) -> bool {
-        let table = self.inner.state.stored_table(table);
-        table.is_some_and(|table| table.corrupt_file().is_some())
-    }
-
     fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("discard", move |inner| {
             let table = inner.state.table(table)?;

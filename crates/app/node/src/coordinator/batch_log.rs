@@ -273,7 +273,7 @@ impl<W: World> BatchReplayer<W> {
             if self.requests().is_stopping() {
                 return;
             }
-            let replayed = if self.engine().is_corrupt(batches_table_id()) {
+            let replayed = if self.engine().corrupt_tables().contains(&batches_table_id()) {
                 self.rebuild().await
             } else {
                 self.replay_once().await

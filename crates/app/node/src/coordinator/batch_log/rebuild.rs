@@ -11,14 +11,19 @@ use quorate_engine::{Engine, EngineError};
 use quorate_repair::Bisection;
 use quorate_types::{Deadline, TokenRange};
 
+/// The number of reads with which the corrupt blocks are narrowed down. Local reads are cheap.
+const READS_MAX: usize = 4_096;
+
 impl<W: World> BatchReplayer<W> {
     /// Empties the batch log after each readable batch has been finished or stored on another node.
     pub(super) async fn rebuild(&self) -> Result<(), BatchLogError> {
-        // The replica rejects new batches by now. Wait for those that are still queued for the commit log.
+        // After a failure the log stays closed, so that its batches are old enough to replay at the next attempt.
+        self.writer().replica().set_batch_log_closed(true);
+        // Wait for the batches that are still queued for the commit log.
         self.engine()
             .write_mark(batches_table_id(), TokenRange::FULL)
             .await?;
-        let mut bisection = Bisection::new(TokenRange::FULL);
+        let mut bisection = Bisection::with_attempts(TokenRange::FULL, READS_MAX);
         while let Some(part) = bisection.next_part() {
             match self.drain(part).await {
                 Err(
@@ -30,7 +35,14 @@ impl<W: World> BatchReplayer<W> {
             }
         }
         self.engine().discard(batches_table_id()).await?;
+        self.writer().replica().set_batch_log_closed(false);
+        let unreadable: f64 = bisection
+            .into_suspects()
+            .iter()
+            .map(|part| part.fraction())
+            .sum();
         tracing::warn!(
+            unreadable = format!("{:.1}%", unreadable * 100.0),
             "emptied the batch log because it had a corrupt file; its readable batches were replayed or moved to another node"
         );
         Ok(())
@@ -52,10 +64,12 @@ impl<W: World> BatchReplayer<W> {
         Ok(())
     }
 
-    /// Stores a batch in the log of the first other node that accepts it.
+    /// Stores a batch in the log of the first other node that accepts it, preferably in this datacenter.
     async fn hand_over(&self, record: &EncodedMutation) -> Result<(), BatchLogError> {
         let metadata = self.current_metadata();
-        for node in metadata.nodes.values() {
+        let mut nodes: Vec<_> = metadata.nodes.values().collect();
+        nodes.sort_by_key(|node| *node.datacenter != *self.identity().datacenter);
+        for node in nodes {
             let host = node.host_id;
             let is_usable =
                 node.state == NodeState::Normal && self.is_peer_up(host) && !self.is_impaired(host);

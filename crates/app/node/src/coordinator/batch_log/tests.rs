@@ -3,7 +3,7 @@
 use super::*;
 use crate::Node;
 use crate::testing::{Faults, TestCluster, TestWorld, with_nodes};
-use quorate_types::TableId;
+use quorate_types::{TableId, Token};
 use uuid::Uuid;
 
 #[test]
@@ -348,16 +348,20 @@ fn batch_replanned_after_a_truncation_is_applied_completely() {
 }
 
 #[test]
-fn rebuild_replays_readable_batches() {
+fn rebuild_replays_the_batches_between_corrupt_blocks() {
     with_nodes(1, async |cluster| {
         let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
-        // More than one page.
         for key in 0..200 {
             abandon(cluster, key).await;
         }
         cluster.sleep(MINUTE).await;
+        let corrupt_tokens = (0..12).map(|key| Token::of_key(&[key])).collect();
+        node.engine().set_faults(Faults {
+            corrupt_tokens,
+            ..Faults::default()
+        });
         node.batch_replayer().rebuild().await.unwrap();
-        assert_eq!(node.engine().count(table.id), 200);
+        assert_eq!(node.engine().count(table.id), 200 - 12);
     });
 }
 
@@ -389,18 +393,20 @@ fn rebuild_moves_unfinished_batches_to_another_node() {
 }
 
 #[test]
-fn corrupt_batch_log_takes_no_new_batches() {
-    with_nodes(3, async |cluster| {
-        let (table, node) = (cluster.create_table(3, WEEK), cluster.node(2));
-        node.engine().set_faults(Faults {
-            corrupt_table: Some(batches_table_id()),
-            ..Faults::default()
-        });
-        cluster
-            .execute(1, &twenty_rows(""), ConsistencyLevel::All)
-            .await
-            .unwrap();
-        assert_eq!(node.engine().count(batches_table_id()), 0);
-        assert_eq!(node.engine().count(table.id), 20);
+fn batch_log_takes_no_new_batches_until_its_rebuild_ends() {
+    with_nodes(1, async |cluster| {
+        let (_, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        let write = async || {
+            cluster
+                .execute(1, &twenty_rows(""), ConsistencyLevel::One)
+                .await
+        };
+        // This batch is too young to replay, and no other node can take it.
+        abandon(cluster, 1).await;
+        assert!(node.batch_replayer().rebuild().await.is_err());
+        assert!(write().await.is_err());
+        cluster.sleep(MINUTE).await;
+        node.batch_replayer().rebuild().await.unwrap();
+        write().await.unwrap();
     });
 }
