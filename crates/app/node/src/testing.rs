@@ -472,6 +472,7 @@ struct Stored {
     faults: Faults,
     is_closed: bool,
     applied: usize,
+    stalled: usize,
     incarnation: u64,
     sweeps: u64,
 }
@@ -520,6 +521,11 @@ impl TestEngine {
         lock(&self.0).applied
     }
 
+    /// Returns the number of mutations that were submitted while writes stalled.
+    pub(crate) fn stalled(&self) -> usize {
+        lock(&self.0).stalled
+    }
+
     /// Returns the number of hints stored for a node.
     pub(crate) fn hints_for(&self, target: HostId) -> usize {
         lock(&self.0).hints.get(&target).map_or(0, BTreeMap::len)
@@ -555,6 +561,7 @@ impl Engine for TestEngine {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let mut stored = lock(&self.0);
         if stored.faults.writes_stall {
+            stored.stalled += 1;
             return Either::Left(std::future::pending());
         }
         Either::Right(ready(stored.apply(&mutation)))

@@ -48,6 +48,8 @@ use std::time::Duration;
 const PAGE_BYTES: u32 = 256 << 10;
 /// The number of streamed partitions that are written concurrently.
 const WRITES_AT_ONCE: usize = 256;
+/// The size above which a page is written one mutation at a time. Only a large row makes a page this large.
+const CONCURRENT_BYTES_MAX: usize = 1 << 20;
 /// The timeout for reading one page from a source.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of ranges that are streamed or repaired concurrently.
@@ -415,8 +417,14 @@ impl<W: World> MovementService<W> {
         let writes = pieces
             .into_iter()
             .map(|piece| self.replica().apply_here(piece.into()));
-        // Leave room in the commit log's queue for clients' writes.
-        let written = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
+        // Leave space in the commit log's queue for clients' writes. Together, the pieces of a large row could
+        // overflow that queue at every attempt.
+        let at_once = if bytes > CONCURRENT_BYTES_MAX {
+            1
+        } else {
+            WRITES_AT_ONCE
+        };
+        let written = stream::iter(writes).buffer_unordered(at_once);
         let written = written.try_collect::<()>().await;
         written.map_err(StorageError::Engine)?;
         self.progress_tracker().record_page(

@@ -1,7 +1,7 @@
 //! Tests of range movement and cleanup.
 
 use super::*;
-use crate::testing::{TestCluster, host, with_datacenters, with_nodes};
+use crate::testing::{Faults, TestCluster, host, with_datacenters, with_nodes};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_cluster::Access;
@@ -195,5 +195,39 @@ fn truncate_does_not_bypass_a_datacenter() {
         cluster.set_up(4, false);
         let refused = cluster.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
         assert_eq!(refused.await.unwrap_err().name(), "Unavailable");
+    });
+}
+
+#[test]
+fn the_pieces_of_a_large_row_are_queued_one_at_a_time() {
+    let config = crate::NodeConfig {
+        mutation_bytes_max: 512 << 10,
+        ..Default::default()
+    };
+    crate::testing::with_config(1, 0, &config, async |cluster| {
+        cluster.create_table(1, 0);
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD m map<int, text>"));
+        for key in 0..6 {
+            let update = format!(
+                "UPDATE ks.t SET m[{key}] = '{}' WHERE k = 1",
+                "x".repeat(200_000)
+            );
+            cluster
+                .execute(1, &update, ConsistencyLevel::One)
+                .await
+                .unwrap();
+        }
+        let (node, table, range) = (cluster.node(1), cluster.table().id, TokenRange::FULL);
+        node.engine().set_faults(Faults {
+            writes_stall: true,
+            ..Faults::default()
+        });
+        let metadata = node.current_metadata();
+        let replicas = metadata.replicas_in(table, range.end()).unwrap();
+        let streamed =
+            node.movements()
+                .stream_page(&replicas, (table, metadata.epoch), range, None);
+        select(pin!(streamed), cluster.sleep(RETRY_PAUSE)).await;
+        assert_eq!(node.engine().stalled(), 1);
     });
 }
