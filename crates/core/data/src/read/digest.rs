@@ -51,9 +51,25 @@ fn hash(content: &[u8]) -> RowDigest {
     RowDigest(murmur3(content))
 }
 
+/// A reader for the hash function, which asks for 16 bytes at a time. A slice would call `memcpy` for each block.
+struct Blocks<'a>(&'a [u8]);
+
+impl std::io::Read for Blocks<'_> {
+    #[inline]
+    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+        let (Some((block, rest)), Some(target)) =
+            (self.0.split_first_chunk::<16>(), out.first_chunk_mut())
+        else {
+            return self.0.read(out);
+        };
+        (*target, self.0) = (*block, rest);
+        Ok(16)
+    }
+}
+
 /// 128 bits of Murmur3.
 pub(crate) fn murmur3(content: &[u8]) -> u128 {
-    let hash = murmur3::murmur3_x64_128(&mut &content[..], 0);
+    let hash = murmur3::murmur3_x64_128(&mut Blocks(content), 0);
     hash.expect("reading from memory cannot fail")
 }
 
