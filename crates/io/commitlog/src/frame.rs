@@ -191,7 +191,11 @@ pub(crate) fn body_is_valid(body: &[u8], crc: [u8; 4], salt: &Salt) -> bool {
 
 /// Parses the frame at `offset`.
 pub(crate) fn frame_at(bytes: &[u8], offset: usize, salt: &Salt) -> Frame {
-    let rest = bytes.get(offset..).unwrap_or_default();
+    first_frame(bytes.get(offset..).unwrap_or_default(), offset, salt)
+}
+
+/// Parses the frame at the start of `rest`, which holds a file's bytes from `offset` on.
+pub(crate) fn first_frame(rest: &[u8], offset: usize, salt: &Salt) -> Frame {
     let Some(head) = rest.first_chunk::<8>() else {
         return if rest.iter().all(|byte| *byte == 0) {
             Frame::End

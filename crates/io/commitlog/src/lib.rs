@@ -21,6 +21,7 @@ mod record_file;
 mod recovery;
 mod replay;
 mod segment;
+mod tail;
 mod writer;
 
 pub use config::{CorruptionPolicy, LogConfig, SyncMode};
@@ -29,4 +30,5 @@ pub use log::{CommitLog, SegmentInfo};
 pub use position::LogPosition;
 pub use record_file::{RecordFileError, RecordFileReader, RecordFileWriter};
 pub use replay::{Replay, ReplayRecord, ReplaySummary, TornTail};
+pub use tail::{Tail, TailPage};
 pub use writer::{Applied, LogWriter, Sink, WriterConfig, spawn_writer};

@@ -37,6 +37,14 @@ impl LogPosition {
         self.segment << 32 | self.offset as u64
     }
 
+    /// The inverse of [`LogPosition::ordinal`].
+    pub const fn from_ordinal(ordinal: u64) -> Self {
+        Self {
+            segment: ordinal >> 32,
+            offset: ordinal as u32,
+        }
+    }
+
     /// The inverse of [`LogPosition::to_bytes`].
     pub fn from_bytes(bytes: [u8; 12]) -> Self {
         let number = bytes

@@ -67,6 +67,11 @@ pub trait Sink: Send + 'static {
         false
     }
 
+    /// Called before the records of each batch are appended. The sink may append a record of its own.
+    fn before_batch(&mut self, log: &mut CommitLog) {
+        let _ = log;
+    }
+
     /// Called once per batch, after the append and, in group and batch mode, after the sync.
     /// `positions` has one entry per item: the start of its record or, for an item without a
     /// record, of the next record. The sink must reply to each item itself.

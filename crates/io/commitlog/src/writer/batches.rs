@@ -212,6 +212,7 @@ impl<S: Sink> Batches<S> {
         if !self.log.has_unsynced() {
             self.last_sync = self.clock.now();
         }
+        self.sink.before_batch(&mut self.log);
         let mut appended = Appended {
             positions: Vec::with_capacity(items.len()),
             items: Vec::with_capacity(items.len()),
