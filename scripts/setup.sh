@@ -12,6 +12,7 @@
 #   latte        the load generator
 #   wasm         the WebAssembly examples
 #   processor    the tests on emulated processors
+#   s3           the tests with an S3 server and an Azure emulator
 #   go, java, node, shellcheck   these tools alone
 #
 # Debian packages need root, or sudo without a password. Otherwise the script prints the command to
@@ -28,9 +29,15 @@ declare -rA go_sha256=(
     [arm64]=02b36b6787b3ac767668f630e2998df45a3b1f9ffee08d1bf3ef6487cd658d99
 )
 
+readonly seaweedfs_package=seaweedfs-4.18-hfc2019e_0
+readonly seaweedfs_sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288
+readonly azurite_version=3.37.0
+
 packages=()
 reasons=()
 needs_go=false
+needs_seaweedfs=false
+needs_azurite=false
 
 die() {
     echo "setup: $*" >&2
@@ -103,6 +110,16 @@ check() { # job
             need_program wasm-ld lld "links the C example"
             ;;
         processor) need_program qemu-x86_64 qemu-user "emulates older processors" ;;
+        s3)
+            check node
+            grep -qsF "\"$azurite_version\"" "$cache/azurite/package.json" || needs_azurite=true
+            if [[ ! -x $cache/seaweedfs/bin/weed ]]; then
+                needs_seaweedfs=true
+                need_program curl curl "downloads SeaweedFS"
+                need_program unzip unzip "unpacks SeaweedFS"
+                need_program zstd zstd "unpacks SeaweedFS"
+            fi
+            ;;
         go)
             if ! GOTOOLCHAIN=local go -C "$here/../tests/kubernetes" list -m >/dev/null 2>&1; then
                 needs_go=true
@@ -156,8 +173,34 @@ install_go() {
     rm -rf "$partial"
 }
 
+# Unpacks conda-forge's build of SeaweedFS, which is one static program.
+install_seaweedfs() {
+    local partial=$cache/seaweedfs.partial
+    [[ $(uname -m) == x86_64 ]] || die "please install SeaweedFS as $cache/seaweedfs/bin/weed"
+    echo "setup: installing SeaweedFS into $cache/seaweedfs" >&2
+    rm -rf "$partial" "$cache/seaweedfs"
+    mkdir -p "$partial"
+    curl --silent --show-error --fail --location --output "$partial/package.zip" \
+        "https://conda.anaconda.org/conda-forge/linux-64/$seaweedfs_package.conda"
+    sha256sum --check --quiet <<<"$seaweedfs_sha256  $partial/package.zip"
+    unzip -p "$partial/package.zip" "pkg-$seaweedfs_package.tar.zst" | tar --zstd -x -C "$partial" bin/weed
+    rm "$partial/package.zip"
+    mv "$partial" "$cache/seaweedfs"
+}
+
+install_azurite() {
+    local partial=$cache/azurite.partial
+    echo "setup: installing Azurite into $cache/azurite" >&2
+    rm -rf "$partial" "$cache/azurite"
+    npm install --prefix "$partial" --save-exact --ignore-scripts --no-audit --no-fund --loglevel=error \
+        "azurite@$azurite_version" >/dev/null
+    mv "$partial" "$cache/azurite"
+}
+
 for job in "${@:-build}"; do
     check "$job"
 done
 ((${#packages[@]} == 0)) || install_packages
 ! "$needs_go" || install_go
+! "$needs_seaweedfs" || install_seaweedfs
+! "$needs_azurite" || install_azurite

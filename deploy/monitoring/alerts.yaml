@@ -64,7 +64,39 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} has a corrupt table file and has not been able to rebuild the table."
-          description: "Start the replicas that are down. If the table has no other replica, restore it from a copy or truncate it."
+          description: "Start the replicas that are down. If the table has no other replica, restore it from a backup or truncate it."
+      - alert: QuorateBackupOverdue
+        expr: "quorate_backup_age_seconds > 2 * quorate_backup_interval_seconds"
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The newest backup in repository {{ $labels.repository }} is older than two intervals of its schedule."
+          description: "Run `quorate admin job list` and `quorate admin backup run` to see why backups fail or wait."
+      - alert: QuorateBackupFailed
+        expr: "quorate_backup_failed == 1"
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The last {{ $labels.kind }} job of repository {{ $labels.repository }} failed."
+          description: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification, take a new backup and verify that."
+      - alert: QuorateArchiveLagging
+        expr: "quorate_archive_lag_seconds > 300"
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The commit log archive of {{ $labels.instance }} is more than five minutes behind."
+          description: "`quorate admin backup archive REPOSITORY` shows the error. Fix it before the node has to delete the log that it is holding."
+      - alert: QuorateArchiveGap
+        expr: "increase(quorate_archive_gaps_total[1h]) > 0"
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The commit log archive of {{ $labels.instance }} has a new gap."
+          description: "Take a new backup, so that later times can be restored. The node's log gives the reason for the gap."
       - alert: QuorateDiskFilling
         expr: "quorate_disk_free_bytes / quorate_disk_size_bytes < 0.2 or predict_linear(quorate_disk_free_bytes[6h], 86400) < 0"
         for: 30m

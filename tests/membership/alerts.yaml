@@ -217,6 +217,44 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateCorruptFile",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: BackupOverdue
+    interval: 30m
+    input_series:
+      - {series: 'quorate_backup_age_seconds{instance="bad"}', values: 7300x1}
+      - {series: 'quorate_backup_age_seconds{instance="good"}', values: 7100x1}
+      - {series: 'quorate_backup_interval_seconds{instance="bad"}', values: 3600x1}
+      - {series: 'quorate_backup_interval_seconds{instance="good"}', values: 3600x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateBackupOverdue",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: BackupFailed
+    interval: 30m
+    input_series:
+      - {series: 'quorate_backup_failed{instance="bad"}', values: 1x1}
+      - {series: 'quorate_backup_failed{instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateBackupFailed",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: ArchiveLagging
+    interval: 30m
+    input_series:
+      - {series: 'quorate_archive_lag_seconds{instance="bad"}', values: 310x1}
+      - {series: 'quorate_archive_lag_seconds{instance="good"}', values: 30x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateArchiveLagging",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: ArchiveGap
+    interval: 5m
+    input_series:
+      - {series: 'quorate_archive_gaps_total{instance="bad"}', values: 0+1x6}
+      - {series: 'quorate_archive_gaps_total{instance="good"}', values: 1x6}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateArchiveGap",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - name: ClockAhead
     interval: 30m
     input_series:

@@ -183,9 +183,23 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             alert.name
         );
     }
+    let backups = tempfile::tempdir()?;
+    let repositories = format!(
+        "repositories={{ main = {{ url = 'file://{}' }} }}",
+        backups.path().display()
+    );
     with_cluster(
-        Setup::nodes(3).secured().set("metrics_login=true"),
+        Setup::nodes(3)
+            .secured()
+            .set("metrics_login=true")
+            .set(&repositories),
         async |cluster| {
+            cluster
+                .admin(1, &["backup", "init", "main", "--no-encryption"])
+                .await?;
+            cluster
+                .admin(1, &["backup", "schedule", "main", "--every", "1d"])
+                .await?;
             let load = Load::begin(cluster).await?;
             cluster.admin(1, &["repair"]).await?;
             Load::fill(cluster).await?;

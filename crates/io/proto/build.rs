@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let proto = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../../proto");
-    let sources = ["quorate.proto", "admin.proto"].map(|name| proto.join("quorate/v1").join(name));
+    let sources = ["quorate.proto", "admin.proto", "backup.proto"]
+        .map(|name| proto.join("quorate/v1").join(name));
     println!(
         "cargo::rerun-if-changed={}",
         proto.join("quorate/v1").display()

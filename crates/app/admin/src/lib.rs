@@ -3,6 +3,7 @@
 //!
 //! This crate only formats results; all values come from the connected node. Start with [`run`].
 //! `rpc.rs` sends the requests, `report.rs` defines the results, and `text.rs` formats them.
+//! `backup/` does the same for snapshots, backups and jobs.
 //!
 //! # JSON
 //!
@@ -27,31 +28,46 @@
 //! | `repair` | `tables`, `ranges`, `incomplete`, `failed`, `partitions` |
 //! | `repair --why` | `tables`: `keyspace`, `table`, `ranges`, `unproved`, `oldest_secs` (null when there is no repair watermark), `why`: texts |
 //! | `remove`, `apply remove` | `removed`: host ids |
-//! | `plan` | `epoch`, `ranges`, `moving`, `nodes`: `address` (null for one that would join), `gained`, `lost`, `free` (null when it is not known): bytes |
+//! | `plan` | `epoch`, `ranges`, `moving`, `nodes`: `address` (null for one that would join), `gained`, `lost`, `free` (null when it is not known): bytes; `partial_snapshots`: names |
 //! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second` |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
+//! | `snapshot create` | `name`, `state` (`restorable`, `unknown` or `partial`), `cause`, `created_millis`, `expires_millis` (null without a TTL), `bytes`, `tables` |
+//! | `snapshot list` | `snapshots`: as for `snapshot create` |
+//! | `snapshot drop` | `dropped`: the name |
+//! | `backup init` | `repository`, `keys` |
+//! | `backup list` | `backups`: `id`, `error` (null if the manifest and the archive are readable), `started_millis`, `ended_millis`, `restorable_until_millis` (null without an archive), `bytes`, `tables`, `all_replicas_answered`, `omitted` |
+//! | `backup archive` | `is_on`, `keep_secs`, `nodes`: `node`, `archived_millis`, `error` |
+//! | `backup schedule` | `repository`, `last_backup_millis`, `failed`: job kinds, `schedule` (null without one): `every_secs`, `keyspace`, `table`, `keep`, `deep` |
+//! | `backup verify`, `backup prune`, `job wait`, `job pause`, `job resume`, `job cancel` | `job`, `state` (`running`, `paused`, `succeeded`, `failed` or `cancelled`), `message` |
+//! | `backup run` | `job`, `state`, `message`, `backup` |
+//! | `backup prune --dry-run` | `job`: null, `state`: `dry_run`, `message`, `kept`, `removed`: backup ids |
+//! | `restore`, `undrop` | `job`, `state` (null and `dry_run` for a dry run), `message`, `source`, `tables`: `keyspace`, `table`, `bytes` |
+//! | `job list` | `jobs`: `id`, `kind`, `subject`, `state`, `message`, `started_millis`, `ended_millis`, `progress` (null once it has ended): `step`, `fraction`, `bytes_per_second`, `secs_left`, `obstacles` |
 //!
 //! # Exit codes
 //!
 //! 0 if the command succeeded, and 2 if the node rejected it (the reason goes to standard error). If
-//! the node is unreachable, [`run`] returns an error.
+//! the node is unreachable, [`run`] returns an error. A command that follows a job exits with 2 if the
+//! job fails or is cancelled, and with 130 on Ctrl-C.
 
+mod backup;
 mod nodetool;
 mod report;
 mod restart;
 mod rpc;
+mod terminal;
 mod text;
 mod units;
 
 #[cfg(test)]
 mod tests;
 
+pub use backup::BackupVerb;
 pub use nodetool::{nodetool_equivalent, nodetool_syntax};
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_access::AccessArgs;
-use std::io::Write;
 use std::process::ExitCode;
 use uuid::Uuid;
 
@@ -197,6 +213,9 @@ pub enum Verb {
         #[arg(value_enum)]
         action: Option<MovementAction>,
     },
+    /// A command for snapshots, backups or jobs
+    #[command(flatten)]
+    Backup(BackupVerb),
 }
 
 /// A change to the placement of replicas.
@@ -324,6 +343,9 @@ impl std::str::FromStr for Tables {
 /// The node is unreachable, or the result cannot be printed.
 pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
     let access = args.access.access()?;
+    if let Verb::Backup(verb) = args.verb {
+        return backup::run(verb, &args.host, &access, args.output).await;
+    }
     let mut service = rpc::connect(&args.host, access.clone())
         .await
         .with_context(|| format!("cannot reach {}", args.host))?;
@@ -346,27 +368,11 @@ pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
     };
     let report = match answer {
         Ok(report) => report,
-        Err(status) if rpc::is_refusal(&status) => {
-            let mut stderr = std::io::stderr().lock();
-            writeln!(stderr, "{}", status.message())?;
-            return Ok(ExitCode::from(REFUSED));
-        }
-        Err(status) => {
-            let reason = access.reason_of(&status);
-            return Err(anyhow::anyhow!(
-                "the request to {} failed: {reason}",
-                args.host
-            ));
-        }
+        Err(status) => return rpc::report_failure(&status, &args.host, &access),
     };
-    let printed = match args.output {
+    terminal::print(&match args.output {
         Output::Text => text::of(&report),
         Output::Json => serde_json::to_string(&report)?,
-    };
-    match writeln!(std::io::stdout().lock(), "{}", printed.trim_end()) {
-        // The reader, such as `head`, closed the pipe early.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
-        outcome => outcome?,
-    }
+    })?;
     Ok(ExitCode::SUCCESS)
 }

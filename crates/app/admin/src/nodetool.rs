@@ -27,16 +27,20 @@ const EQUIVALENTS: &[(&str, &str)] = &[
         "ALTER KEYSPACE streams the data to the new replicas automatically; `quorate admin movement` shows the progress",
     ),
     (
-        "snapshot clearsnapshot listsnapshots restore getsnapshotthrottle setsnapshotthrottle",
-        "snapshots are not implemented; the shell's COPY command exports and imports rows, without TTLs or write times",
+        "clearsnapshot listsnapshots",
+        "run `quorate admin snapshot list` or `quorate admin snapshot drop NAME`; both cover all nodes",
+    ),
+    (
+        "getsnapshotthrottle setsnapshotthrottle",
+        "snapshots are not throttled",
     ),
     (
         "enablebackup disablebackup statusbackup",
-        "incremental backups are not implemented; the shell's COPY TO exports rows, without TTLs or write times",
+        "every backup after the first is incremental; see `quorate admin backup schedule --help`",
     ),
     (
         "import refresh",
-        "SSTables cannot be loaded; import CSV files with the shell's COPY FROM",
+        "SSTables cannot be loaded; restore a backup with `quorate admin restore`, or import CSV files with the shell's COPY FROM",
     ),
     (
         "garbagecollect",

@@ -71,6 +71,7 @@ pub(crate) enum Report {
         ranges: u64,
         moving: u64,
         nodes: Vec<NodePlan>,
+        partial_snapshots: Vec<String>,
         /// Instructions for applying the plan.
         #[serde(skip)]
         next: String,
@@ -278,6 +279,7 @@ impl Report {
             },
             ranges: answer.ranges,
             moving: answer.moving,
+            partial_snapshots: answer.partial_snapshots,
             nodes: nodes.collect(),
         }
     }

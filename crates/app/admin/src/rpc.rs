@@ -2,12 +2,13 @@
 //! such as repair and range movements, print their progress to standard error.
 
 use crate::report::Report;
-use crate::{LayoutChange, MovementAction, Tables, Verb, text};
+use crate::{LayoutChange, MovementAction, REFUSED, Tables, Verb, terminal, text};
 use bytes::Bytes;
 use quorate_client::proto::admin_client::AdminClient;
 use quorate_client::{Access, proto};
 use std::io::Write;
 use std::net::SocketAddr;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -16,19 +17,32 @@ use uuid::Uuid;
 
 const PORT: u16 = 9160;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The keep-alive interval and timeout. RPCs have no deadline, because a compaction may take hours.
+/// The keep-alive interval and timeout. RPCs have no deadline, because a compaction may take hours,
+/// and a backup store reports its error only after its own retries.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
+
+/// The largest response that a command accepts.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The interval between polls of a range movement.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between progress lines.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The admin gRPC client for one node, which sends credentials with each call.
 pub(crate) type Service = AdminClient<InterceptedService<Channel, Access>>;
 
 /// Connects to `HOST` or `HOST:PORT`.
 pub(crate) async fn connect(host: &str, access: Access) -> anyhow::Result<Service> {
+    let channel = open_channel(host, &access).await?;
+    Ok(
+        AdminClient::with_interceptor(channel, access)
+            .max_decoding_message_size(RESPONSE_BYTES_MAX),
+    )
+}
+
+/// Opens a channel that reconnects after a failure, but never repeats a request.
+pub(crate) async fn open_channel(host: &str, access: &Access) -> anyhow::Result<Channel> {
     let address = match host.parse::<quorate_types::Endpoint>() {
         Ok(endpoint) => endpoint,
         Err(error) if host.is_empty() || host.contains([':', '/', ' ']) => {
@@ -44,11 +58,23 @@ pub(crate) async fn connect(host: &str, access: Access) -> anyhow::Result<Servic
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE);
-    let channel = endpoint.connect().await.map_err(|error| {
+    endpoint.connect().await.map_err(|error| {
         let status = Status::from_error(Box::new(error));
         anyhow::Error::msg(access.reason_of(&status))
-    })?;
-    Ok(AdminClient::with_interceptor(channel, access).max_decoding_message_size(64 << 20))
+    })
+}
+
+/// Prints a node's rejection and returns its exit code. A transport failure is returned as an error.
+pub(crate) fn report_failure(
+    status: &Status,
+    host: &str,
+    access: &Access,
+) -> anyhow::Result<ExitCode> {
+    if !is_refusal(status) {
+        anyhow::bail!("the request to {host} failed: {}", access.reason_of(status));
+    }
+    status.message().lines().for_each(terminal::note);
+    Ok(ExitCode::from(REFUSED))
 }
 
 /// Returns whether the error came from the node rather than from the transport.
@@ -123,6 +149,15 @@ async fn apply(
     change: LayoutChange,
     epoch: Option<u64>,
 ) -> Result<Report, Status> {
+    // The warning is best effort. If the change is invalid, `Apply` reports why.
+    if matches!(
+        change,
+        LayoutChange::Leave { .. } | LayoutChange::Remove { .. }
+    ) && let Ok(plan) = service.plan(wire(&change)).await
+    {
+        let warnings = text::snapshot_warnings(&plan.get_ref().partial_snapshots);
+        warnings.lines().for_each(terminal::note);
+    }
     let request = proto::ApplyRequest {
         change: Some(wire(&change)),
         epoch,
@@ -316,9 +351,9 @@ pub(crate) async fn execute(
             service.drain(proto::DrainRequest {}).await?;
             Report::Drained { drained: true }
         }
-        Verb::Restart { .. } => {
+        Verb::Restart { .. } | Verb::Backup(_) => {
             return Err(Status::unimplemented(
-                "restart cannot be sent as a single request",
+                "this command cannot be sent as a single request",
             ));
         }
         Verb::Repair { tables, why } => {

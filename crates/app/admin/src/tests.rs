@@ -340,6 +340,7 @@ impl Admin for Node {
             epoch: 7,
             ranges: 64,
             moving: 38,
+            partial_snapshots: vec!["nightly".to_owned()],
             nodes: vec![node],
         }))
     }
@@ -488,7 +489,7 @@ async fn the_json_of_each_verb_is_as_documented() {
         ),
         (
             "plan rebalance",
-            r#"{"epoch":7,"ranges":64,"moving":38,"nodes":[{"address":"a","gained":7,"lost":0,"free":9}]}"#,
+            r#"{"epoch":7,"ranges":64,"moving":38,"nodes":[{"address":"a","gained":7,"lost":0,"free":9}],"partial_snapshots":["nightly"]}"#,
         ),
         (
             "movement pause",

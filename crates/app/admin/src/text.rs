@@ -66,10 +66,12 @@ pub(crate) fn of(report: &Report) -> String {
             ranges,
             moving,
             nodes,
+            partial_snapshots,
             next,
         } => format!(
-            "Epoch {epoch}: {moving} of {ranges} ranges would change replicas\n{}\n{next}",
-            plan(nodes)
+            "Epoch {epoch}: {moving} of {ranges} ranges would change replicas\n{}\n{}{next}",
+            plan(nodes),
+            snapshot_warnings(partial_snapshots)
         ),
         Report::Removed { removed } => format!(
             "Removed {}; any data that had no other replica is lost",
@@ -108,6 +110,18 @@ fn repaired(tables: u32, ranges: u64, incomplete: u64, failed: u64, partitions: 
         let _ = write!(
             output,
             "\n{failed} ranges could not be repaired; see the node's log for the cause"
+        );
+    }
+    output
+}
+
+/// Returns one line for each snapshot that a topology change makes partial.
+pub(crate) fn snapshot_warnings(names: &[String]) -> String {
+    let mut output = String::new();
+    for name in names {
+        let _ = writeln!(
+            output,
+            "Warning: this change makes snapshot {name} partial, so a later restore from it may lack rows"
         );
     }
     output
@@ -221,7 +235,7 @@ fn counted(count: u32, noun: &str) -> String {
     format!("{count} {noun}{plural}")
 }
 
-fn now_millis() -> u64 {
+pub(crate) fn now_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_millis() as u64)
 }

@@ -50,6 +50,25 @@ impl fmt::Display for Age {
     }
 }
 
+/// Displays a duration in at most two adjacent units, such as `1 h 30 min`.
+pub(crate) struct Seconds(pub(crate) u64);
+
+impl fmt::Display for Seconds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (count, unit, rest, rest_unit) = match self.0 {
+            secs @ ..60 => return write!(f, "{secs} s"),
+            secs @ ..3_600 => (secs / 60, "min", secs % 60, "s"),
+            secs @ ..86_400 => (secs / 3_600, "h", secs / 60 % 60, "min"),
+            secs => (secs / 86_400, "d", secs / 3_600 % 24, "h"),
+        };
+        write!(f, "{count} {unit}")?;
+        if rest > 0 {
+            write!(f, " {rest} {rest_unit}")?;
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

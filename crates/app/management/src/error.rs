@@ -2,6 +2,7 @@
 
 use quorate_cluster::Missing;
 use quorate_engine::EngineError;
+use quorate_node::BackupError;
 use quorate_types::RequestError;
 use quorate_value::InvalidValue;
 
@@ -45,6 +46,24 @@ pub enum AdminError {
     /// The state of the cluster does not allow the change, or it could not be committed.
     #[error(transparent)]
     Rejected(#[from] RequestError),
+    /// The job never existed, or has left the history.
+    #[error("job {0} does not exist; `quorate admin job list` shows the recent jobs")]
+    UnknownJob(u64),
+    /// The snapshot has expired or was dropped.
+    #[error("snapshot '{0}' no longer exists")]
+    UnknownSnapshot(String),
+    /// A restore request has no source.
+    #[error("the request does not specify a snapshot or a backup")]
+    NoSource,
+    /// A table, a new name or an undrop lacks its keyspace.
+    #[error("the request does not specify a keyspace")]
+    NoKeyspace,
+    /// A retention policy cannot be parsed.
+    #[error(transparent)]
+    InvalidRetention(quorate_backup::InvalidRetention),
+    /// A command for a snapshot, backup or job failed.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     /// The storage engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),

@@ -12,12 +12,21 @@
 //! | `cluster` | Reports on the members, the ring, gossip and hints; upgrades and metadata recovery |
 //! | `tables` | Statistics, flush, compaction, repair and the replicas of a key |
 //! | `topology` | Topology changes and range movements |
+//! | `snapshots` | Taking, listing and dropping snapshots |
+//! | `backups` | Repositories, backups and schedules |
+//! | `restore` | Restore and undrop |
+//! | `jobs` | Progress, pausing and cancellation of jobs |
 //! | `process` | Drain and restart |
 
+mod backups;
 mod cluster;
+mod convert;
 mod error;
 mod hosts;
+mod jobs;
 mod process;
+mod restore;
+mod snapshots;
 mod tables;
 mod topology;
 

@@ -63,9 +63,19 @@ impl<W: World> AdminApi<W> {
         }
     }
 
-    /// Returns the data movement that a change would cause.
-    pub fn plan(&self, change: proto::LayoutChange) -> Result<proto::PlanResponse, AdminError> {
-        let plan = self.node.plan_layout(&self.layout_change(change)?)?;
+    /// Returns the data movement that a change would cause, and the snapshots that it would make partial.
+    pub async fn plan(
+        &self,
+        change: proto::LayoutChange,
+    ) -> Result<proto::PlanResponse, AdminError> {
+        let change = self.layout_change(change)?;
+        let plan = self.node.plan_layout(&change)?;
+        let partial_snapshots = match change {
+            LayoutChange::TakeOut { hosts, .. } => {
+                self.snapshots_that_need(&Vec::from_iter(hosts)).await?
+            }
+            _ => Vec::new(),
+        };
         let nodes = plan.nodes.into_values();
         let nodes = nodes.map(|node| proto::plan_response::Node {
             address: node.address,
@@ -78,6 +88,7 @@ impl<W: World> AdminApi<W> {
             ranges: plan.ranges,
             moving: plan.moving,
             nodes: nodes.collect(),
+            partial_snapshots,
         })
     }
 

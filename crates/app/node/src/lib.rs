@@ -30,11 +30,16 @@ pub use context::world::{BlobError, World};
 pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
     CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat,
-    Renewal, RenewalError, check_format, knows_cluster, recorded_metadata, recorded_tables,
+    Renewal, RenewalError, check_format, engine_snapshots, engine_tables, knows_cluster,
+    recorded_metadata,
 };
 pub use membership::readiness::NotReady;
 pub use node::Node;
 pub use node::startup::StartError;
+pub use services::backup::{
+    ArchiveReader, BackupError, BackupService, JobStatus, NodeArchive, RestoreFrom, RestorePreview,
+    RestoreRequest, SnapshotState, SnapshotStatus,
+};
 pub use services::movement::{LayoutChange, MovementPlan, NodePlan};
 pub use services::movement_progress::CopyProgress;
 pub use services::tombstone_gc::CompactReport;

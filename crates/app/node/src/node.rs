@@ -22,7 +22,7 @@ use crate::services::counters::Counters;
 use crate::services::movement::{LayoutChange, MovementPlan};
 use crate::services::repair::RepairStatus;
 use crate::services::tombstone_gc::CompactReport;
-use crate::{NodeConfig, World};
+use crate::{BackupService, NodeConfig, World};
 use assembly::Services;
 use futures_util::Stream;
 use quorate_cluster::{Change, Level, Metadata, TableSchema, Transformation};
@@ -76,6 +76,11 @@ impl<W: World> Node<W> {
     /// Returns the conditions of this node, or those that a peer has published.
     pub fn conditions_of(&self, host: HostId) -> Vec<Condition> {
         self.0.context.conditions_of(host)
+    }
+
+    /// Returns the service for snapshots, backups and restores.
+    pub fn backups(&self) -> &BackupService<W> {
+        &self.0.data.backups
     }
 
     /// Returns the node's environment.

@@ -6,7 +6,10 @@
 
 pub(crate) mod acceptor;
 mod admission;
+mod bulk_writes;
+mod catalog_log;
 pub(crate) mod cleanup;
+mod diversion;
 pub(crate) mod storage_error;
 pub(crate) mod watermarks;
 
@@ -48,6 +51,9 @@ struct LocalReplicaInner<W: World> {
     repair_state: RepairState,
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
+    diversion: diversion::Diversion,
+    /// Whether a schema change is missing from the commit log, so that the archive has a gap.
+    lacks_catalog: AtomicBool,
 }
 
 impl<W: World> Deref for LocalReplica<W> {
@@ -71,6 +77,8 @@ impl<W: World> LocalReplica<W> {
             repair_state,
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
+            diversion: diversion::Diversion::default(),
+            lacks_catalog: AtomicBool::new(false),
         }))
     }
 
@@ -238,6 +246,11 @@ impl<W: World> LocalReplica<W> {
     ) {
         if let Err(full) = self.check_disk_space(&mutation, admission) {
             return on_complete(Err(full));
+        }
+        if admission == DiskAdmission::Everything
+            && let Some(guard) = self.inner().diversion.admit(&mutation)
+        {
+            return self.divert(&mutation, guard, Box::new(on_complete));
         }
         if mutation.has_paxos_state() {
             let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));

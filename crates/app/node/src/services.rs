@@ -1,6 +1,7 @@
-//! Features built on reads and writes: LWTs, counters, views, repair, range movement, recovery and
-//! tombstone GC.
+//! Features built on reads and writes: LWTs, counters, views, repair, range movement, recovery,
+//! backups and tombstone GC.
 
+pub(crate) mod backup;
 pub(crate) mod counters;
 pub(crate) mod lwt;
 pub(crate) mod movement;

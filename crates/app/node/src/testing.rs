@@ -15,10 +15,10 @@ use quorate_cluster::{
 };
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, estimate_partitions};
-use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand};
+use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
 use quorate_engine::{
-    Engine, EngineError, Hint, HintPosition, HintSummary, PurgePolicy, SweepReport, TableStats,
-    WriteMark,
+    Engine, EngineError, Hint, HintPosition, HintSummary, Ingestion, LogPage, PurgePolicy,
+    SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_internode::{Answered, CallError, Destination, Handler, MessageHeader, PeerRequest};
 use quorate_query::Plan;
@@ -554,6 +554,20 @@ impl Stored {
     }
 }
 
+struct TestIngestion<'a>(&'a TestEngine, (TableId, Epoch));
+
+impl Ingestion for TestIngestion<'_> {
+    async fn add(&mut self, partitions: Vec<PartitionData>) -> Result<(), EngineError> {
+        let Self(engine, (table, epoch)) = *self;
+        Mutation::of_pages(table, epoch, partitions)
+            .try_for_each(|mutation| lock(&engine.0).apply(&mutation))
+    }
+
+    async fn finish(self) -> Result<(), EngineError> {
+        Ok(())
+    }
+}
+
 impl Engine for TestEngine {
     fn apply(
         &self,
@@ -583,6 +597,36 @@ impl Engine for TestEngine {
         let table = stored.tables.get(&command.table).unwrap();
         let reply = quorate_data::partition::read(table, &command).unwrap();
         ready(Ok(reply))
+    }
+
+    // This engine has no snapshots and no commit log. The simulator's has both.
+    async fn set_snapshots(&self, _: Vec<SnapshotRequest>) {}
+
+    fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
+        Vec::new()
+    }
+
+    async fn import_snapshot(
+        &self,
+        _: Epoch,
+        _: TableId,
+        _: (TableId, Epoch),
+    ) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
+        TestIngestion(self, target)
+    }
+
+    fn hold_log(&self, _: Option<u64>) {}
+
+    async fn log_catalog(&self, _: Bytes) -> Result<u64, EngineError> {
+        Ok(0)
+    }
+
+    async fn read_log(&self, _: u64) -> Result<Option<LogPage>, EngineError> {
+        Ok(None)
     }
 
     async fn set_tables(&self, tables: Vec<Arc<TableSchema>>) -> Result<(), EngineError> {

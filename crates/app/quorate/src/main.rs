@@ -19,6 +19,7 @@ mod settings;
 mod systemd;
 mod telemetry;
 mod threads;
+mod verify_backup;
 mod world;
 
 use clap::error::ErrorKind;
@@ -47,6 +48,8 @@ enum Command {
     Admin(quorate_admin::AdminArgs),
     /// Run a local cluster for development and testing
     Dev(dev::DevArgs),
+    /// Check a backup without a running cluster
+    VerifyBackup(verify_backup::VerifyArgs),
     /// Print a script that completes quorate's commands and options in a shell
     Completions {
         /// The shell that will read the script
@@ -72,6 +75,7 @@ fn main() -> ExitCode {
         Command::Shell(args) => run(quorate_shell::run(args)),
         Command::Admin(args) => run(quorate_admin::run(args)),
         Command::Dev(args) => run(dev::run(args)),
+        Command::VerifyBackup(args) => run(verify_backup::run(args)),
         Command::Completions { shell } => manual::print_completions(shell),
         Command::Man { directory } => manual::write_man_pages(&directory),
     };

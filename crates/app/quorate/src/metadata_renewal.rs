@@ -22,7 +22,7 @@ pub(crate) async fn renew_metadata(
     peers: &Peers,
     blobs: &BlobStore,
 ) -> anyhow::Result<()> {
-    if quorate_node::recorded_tables(|name| load_blob(blobs, name)).is_ok() {
+    if quorate_node::recorded_metadata(|name| load_blob(blobs, name)).is_ok() {
         tracing::info!("the metadata log is intact; ignoring --renew-metadata");
         return Ok(());
     }

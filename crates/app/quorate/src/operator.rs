@@ -1,8 +1,8 @@
-//! Connects the gRPC `Admin` service to the node's [`AdminApi`].
+//! Connects the gRPC `Admin` and `BackupAdmin` services to the node's [`AdminApi`].
 
 use crate::world::RealWorld;
 use futures_util::Stream;
-use quorate_grpc::{Operator, proto};
+use quorate_grpc::{BackupOperator, Operator, proto};
 use quorate_management::{AdminApi, AdminError};
 use tonic::{Code, Status};
 
@@ -15,12 +15,18 @@ fn status_of(error: &AdminError) -> Status {
         AdminError::UnknownKeyspace(_)
         | AdminError::NoTables(_)
         | AdminError::UnknownTable { .. }
+        | AdminError::UnknownJob(_)
+        | AdminError::UnknownSnapshot(_)
         | AdminError::Missing(_) => Code::NotFound,
         AdminError::NoChange
+        | AdminError::NoSource
+        | AdminError::NoKeyspace
+        | AdminError::InvalidRetention(_)
         | AdminError::InvalidHostId
         | AdminError::KeyComponents { .. }
         | AdminError::InvalidKey(_) => Code::InvalidArgument,
-        AdminError::Rejected(_) => Code::FailedPrecondition,
+        // Not `Unavailable`, which clients and proxies retry: a job may have started.
+        AdminError::Rejected(_) | AdminError::Backup(_) => Code::FailedPrecondition,
         AdminError::Engine(_) => Code::Internal,
         AdminError::ShuttingDown => Code::Unavailable,
     };
@@ -116,8 +122,8 @@ impl Operator for NodeOperator {
         self.0.movement()
     }
 
-    fn plan(&self, change: proto::LayoutChange) -> Result<proto::PlanResponse, Status> {
-        self.0.plan(change).map_err(|error| status_of(&error))
+    async fn plan(&self, change: proto::LayoutChange) -> Result<proto::PlanResponse, Status> {
+        self.0.plan(change).await.map_err(|error| status_of(&error))
     }
 
     async fn apply(&self, request: proto::ApplyRequest) -> Result<proto::MovementResponse, Status> {
@@ -149,5 +155,133 @@ impl Operator for NodeOperator {
             .abort_movement()
             .await
             .map_err(|error| status_of(&error))
+    }
+}
+
+impl BackupOperator for NodeOperator {
+    async fn create_snapshot(
+        &self,
+        request: proto::CreateSnapshotRequest,
+    ) -> Result<proto::Snapshot, Status> {
+        let answer = self.0.create_snapshot(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn list_snapshots(
+        &self,
+        _request: proto::ListSnapshotsRequest,
+    ) -> Result<proto::ListSnapshotsResponse, Status> {
+        let answer = self.0.list_snapshots().await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn drop_snapshot(
+        &self,
+        request: proto::DropSnapshotRequest,
+    ) -> Result<proto::DropSnapshotResponse, Status> {
+        let answer = self.0.drop_snapshot(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn init_repository(
+        &self,
+        request: proto::InitRepositoryRequest,
+    ) -> Result<proto::InitRepositoryResponse, Status> {
+        let answer = self.0.init_repository(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn start_backup(
+        &self,
+        request: proto::StartBackupRequest,
+    ) -> Result<proto::StartBackupResponse, Status> {
+        let answer = self.0.start_backup(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn list_backups(
+        &self,
+        request: proto::ListBackupsRequest,
+    ) -> Result<proto::ListBackupsResponse, Status> {
+        let answer = self.0.list_backups(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn verify_backup(
+        &self,
+        request: proto::VerifyBackupRequest,
+    ) -> Result<proto::VerifyBackupResponse, Status> {
+        let answer = self.0.verify_backup(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn prune_backups(
+        &self,
+        request: proto::PruneBackupsRequest,
+    ) -> Result<proto::PruneBackupsResponse, Status> {
+        let answer = self.0.prune_backups(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn get_schedule(
+        &self,
+        request: proto::GetScheduleRequest,
+    ) -> Result<proto::ScheduleResponse, Status> {
+        let answer = self.0.get_schedule(&request.repository).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn set_schedule(
+        &self,
+        request: proto::SetScheduleRequest,
+    ) -> Result<proto::ScheduleResponse, Status> {
+        let answer = self.0.set_schedule(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn get_archive(
+        &self,
+        request: proto::GetArchiveRequest,
+    ) -> Result<proto::ArchiveResponse, Status> {
+        let answer = self.0.get_archive(&request.repository).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn set_archive(
+        &self,
+        request: proto::SetArchiveRequest,
+    ) -> Result<proto::ArchiveResponse, Status> {
+        let answer = self.0.set_archive(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn restore(
+        &self,
+        request: proto::RestoreRequest,
+    ) -> Result<proto::RestoreResponse, Status> {
+        let answer = self.0.restore(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn list_jobs(
+        &self,
+        _request: proto::ListJobsRequest,
+    ) -> Result<proto::ListJobsResponse, Status> {
+        Ok(self.0.list_jobs().await)
+    }
+
+    async fn get_job(&self, request: proto::GetJobRequest) -> Result<proto::Job, Status> {
+        let answer = self.0.get_job(request.id).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn pause_job(&self, request: proto::PauseJobRequest) -> Result<proto::Job, Status> {
+        let answer = self.0.pause_job(request).await;
+        answer.map_err(|error| status_of(&error))
+    }
+
+    async fn cancel_job(&self, request: proto::CancelJobRequest) -> Result<proto::Job, Status> {
+        let answer = self.0.cancel_job(request).await;
+        answer.map_err(|error| status_of(&error))
     }
 }

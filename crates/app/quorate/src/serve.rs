@@ -344,7 +344,7 @@ async fn open(
     let engine = open_engine(settings, files, &blobs, host_id)?;
     let mut suspicions = peers.suspicions();
     let sandbox = settings.user_functions.then(Interpreter::default);
-    let world = RealWorld::new(engine, blobs, peers, sandbox);
+    let world = RealWorld::new(engine, blobs, peers, sandbox, settings.repositories()?);
     let seeds = config.seeds.clone();
     let node = Node::open(world, identity, config).await?;
     let node_guard = monitor.watch_node(&node);
@@ -632,11 +632,16 @@ fn open_engine(
     blobs: &BlobStore,
     host_id: HostId,
 ) -> anyhow::Result<DiskEngine> {
-    let tables = quorate_node::recorded_tables(|name| load_blob(blobs, name))
+    let metadata = quorate_node::recorded_metadata(|name| load_blob(blobs, name))
         .context("cannot read the cluster metadata")?;
     let mut config = settings.engine()?;
     config.table_files_max = i32::try_from(files.tables).unwrap_or(i32::MAX);
-    let (engine, report) = DiskEngine::open(config, &tables).map_err(|error| {
+    config.log.is_held = metadata.backups.archive.is_some();
+    let (tables, snapshots) = (
+        quorate_node::engine_tables(&metadata),
+        quorate_node::engine_snapshots(&metadata),
+    );
+    let (engine, report) = DiskEngine::open_with_snapshots(config, &tables, &snapshots).map_err(|error| {
         let advice = if error.to_string().contains("Corruption") {
             format!(" because its files are corrupt; move the data directory away and start with --replace {host_id} \
              to stream the data from the other replicas")

@@ -5,6 +5,7 @@
 //! prevents startup, with an error that names it.
 
 mod input;
+mod repositories;
 mod security;
 mod tls;
 
@@ -85,6 +86,7 @@ pub(crate) struct Settings {
     pub(crate) timestamp_ahead_max_ms: u64,
     pub(crate) prepared_statements_max: usize,
     pub(crate) user_functions: bool,
+    pub(crate) repositories: Table,
     pub(crate) native_connections_max: usize,
     pub(crate) native_idle_timeout_ms: u64,
     pub(crate) stop_delay_ms: u64,
@@ -175,6 +177,7 @@ impl Default for Settings {
             timestamp_ahead_max_ms: node.timestamp_ahead_max.map_or(0, millis),
             prepared_statements_max: node.prepared_statements_max,
             user_functions: false,
+            repositories: Table::new(),
             native_connections_max: native.connections_max,
             native_idle_timeout_ms: 0,
             stop_delay_ms: 5_000,
@@ -272,6 +275,7 @@ impl Settings {
     }
 
     fn check(&self) -> anyhow::Result<()> {
+        self.repositories()?;
         ensure!(
             !self.cluster_name.is_empty(),
             "cluster_name is empty, expected a name"

@@ -9,9 +9,12 @@ use quorate_internode::{
 };
 use quorate_node::{BlobError, World};
 use quorate_query::Sandbox;
+use quorate_repository::{RepositoryAccess, RepositoryError};
 use quorate_storage::{BlobStore, DiskEngine};
+use quorate_stores::RepositorySettings;
 use quorate_types::Monotonic;
 use quorate_wasm::Interpreter;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -26,6 +29,7 @@ pub(crate) struct RealWorld {
     peers: Peers,
     runtime: Handle,
     sandbox: Option<Arc<dyn Sandbox>>,
+    repositories: Arc<BTreeMap<String, RepositorySettings>>,
 }
 
 impl RealWorld {
@@ -35,6 +39,7 @@ impl RealWorld {
         blobs: BlobStore,
         peers: Peers,
         sandbox: Option<Interpreter>,
+        repositories: BTreeMap<String, RepositorySettings>,
     ) -> Self {
         Self {
             started: Instant::now(),
@@ -43,6 +48,7 @@ impl RealWorld {
             peers,
             runtime: Handle::current(),
             sandbox: sandbox.map(|sandbox| Arc::new(sandbox) as _),
+            repositories: Arc::new(repositories),
         }
     }
 }
@@ -130,6 +136,12 @@ impl World for RealWorld {
 
     fn sandbox(&self) -> Option<Arc<dyn Sandbox>> {
         self.sandbox.clone()
+    }
+
+    fn repository(&self, name: &str) -> Option<Result<RepositoryAccess, RepositoryError>> {
+        self.repositories
+            .get(name)
+            .map(|settings| settings.open(name))
     }
 
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {

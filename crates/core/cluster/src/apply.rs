@@ -15,15 +15,20 @@
 //! * **A3** The size of the schema and roles is bounded, because every node keeps them in memory.
 
 mod alter_table;
+mod archive;
 mod create_table;
 mod indexes;
+mod jobs;
 mod keyspaces;
 mod legacy;
 mod metadata_replicas;
 mod movements;
 mod nodes;
+mod restore_schema;
+mod restore_steps;
 mod roles;
 mod routines;
+mod snapshots;
 mod truncate;
 mod types;
 mod views;
@@ -50,6 +55,9 @@ impl Metadata {
         let mut next = self.clone();
         next.epoch = self.epoch.next();
         let change = next.change(transformation)?;
+        next.snapshot_removed_rows(self, &change);
+        next.follow_placement();
+        next.note_new_tables(self, &change);
         match change {
             Change::None => return Ok((self.clone(), Change::None)),
             // Node changes are exempt from the size limit. A report that completes no step needs no rebuild.
@@ -57,6 +65,7 @@ impl Metadata {
                 return Ok((next, change));
             }
             Change::Nodes => return Ok((next.rebuilt(), change)),
+            Change::Backups | Change::JobStarted(_) => return Ok((next, change)),
             // These changes leave the schema version that drivers see unchanged.
             Change::Roles
             | Change::TruncatePrepared(_)
@@ -72,17 +81,24 @@ impl Metadata {
             | Change::RoutineCreated(..)
             | Change::RoutineReplaced(..)
             | Change::RoutineDropped(..)
+            | Change::Restored
             | Change::TypeCreated { .. }
             | Change::TypeAltered { .. }
             | Change::TypeDropped { .. } => next.schema_epoch = next.epoch,
         }
-        let bytes = next.encode().len();
-        if bytes > STATE_BYTES_MAX && bytes > self.encode().len() {
+        next.check_size(self)?;
+        Ok((next.rebuilt(), change))
+    }
+
+    /// Rejects growth beyond the size limit (**A3**). Snapshots and jobs have limits of their own.
+    fn check_size(&self, before: &Self) -> Result<(), Refused> {
+        let bytes = self.encode_without_backups().len();
+        if bytes > STATE_BYTES_MAX && bytes > before.encode_without_backups().len() {
             return invalid(format!(
                 "Schema and roles would take {bytes} bytes, at most {STATE_BYTES_MAX} are allowed"
             ));
         }
-        Ok((next.rebuilt(), change))
+        Ok(())
     }
 
     fn change(&mut self, transformation: &Transformation) -> Result<Change, Refused> {
@@ -92,6 +108,7 @@ impl Metadata {
             Transformation::Role(change) => self.change_roles(change),
             Transformation::Movement(change) => self.change_movement(change),
             Transformation::View(change) => self.change_views(change),
+            Transformation::Backup(change) => self.change_backups(change),
             Transformation::CreateFirstSuperuser { name, salted_hash } => {
                 self.create_first_superuser(name, salted_hash)
             }

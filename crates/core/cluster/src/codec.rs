@@ -9,6 +9,7 @@
 //! * **MC1** Decoding never panics, and never allocates for a count that the input does not back.
 //! * **MC2** A decoded state satisfies the state's invariants: IDs are unique and keys are complete.
 
+mod backups;
 mod indexes;
 mod legacy;
 mod roles;
@@ -20,8 +21,8 @@ mod views;
 mod wire;
 
 use crate::{
-    LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition,
-    NodeState, PendingJoin, RoleChange, SchemaChange, Transformation,
+    BackupState, LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange,
+    NodePosition, NodeState, PendingJoin, Refused, RoleChange, SchemaChange, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -48,9 +49,23 @@ impl Level {
 #[error("corrupt metadata: {0}")]
 pub struct CorruptMetadata(pub String);
 
+impl From<CorruptMetadata> for Refused {
+    fn from(error: CorruptMetadata) -> Self {
+        Self::Invalid(format!("cannot read the saved schema: {}", error.0))
+    }
+}
+
 impl Metadata {
     /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
+        let mut out = self.encode_without_backups();
+        if self.backups != BackupState::default() {
+            self.backups.write(&mut out);
+        }
+        out.into()
+    }
+
+    pub(crate) fn encode_without_backups(&self) -> Vec<u8> {
         let mut out = vec![version_of(self.level)];
         self.epoch.0.write(&mut out);
         self.schema_epoch.0.write(&mut out);
@@ -75,7 +90,7 @@ impl Metadata {
         if self.level >= Level::PREPARED_TRUNCATE {
             self.truncating.write(&mut out);
         }
-        out.into()
+        out
     }
 
     /// Reads a snapshot in any released format.
@@ -108,6 +123,9 @@ impl Metadata {
         }
         if level >= Level::PREPARED_TRUNCATE {
             metadata.truncating = Coded::read(reader)?;
+        }
+        if level >= Level::BACKUPS && reader.peek().is_some() {
+            metadata.backups = Coded::read(reader)?;
         }
         reader.finish()?;
         check(&metadata)?;
@@ -150,6 +168,7 @@ impl Transformation {
                 Level::INDEXES
             }
             Self::View(_) => Level::VIEWS,
+            Self::Backup(_) => Level::BACKUPS,
             Self::Schema(
                 SchemaChange::PrepareTruncate { .. } | SchemaChange::FinishTruncate { .. },
             ) => Level::PREPARED_TRUNCATE,

@@ -9,7 +9,7 @@
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
-//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE |
+//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups |
 //!
 //! # Invariants
 //!
@@ -44,6 +44,8 @@ impl Level {
     pub(crate) const DEEP_TYPES: Self = Self(4);
     /// The first level at which TRUNCATE has two phases.
     pub const PREPARED_TRUNCATE: Self = Self(4);
+    /// The first level with snapshots, backups and restores.
+    pub const BACKUPS: Self = Self(4);
 
     /// Returns the name of a build with this level. Every build, including those that predate levels, writes its
     /// name to the metadata when it starts, so a downgraded node can be detected.

@@ -12,6 +12,8 @@
 mod allocation;
 mod apply;
 mod authorization;
+mod backup;
+mod catalog;
 mod codec;
 mod describe;
 mod error;
@@ -28,6 +30,7 @@ mod ring;
 mod role;
 mod routine;
 mod schema;
+mod staging;
 mod system_tables;
 #[cfg(test)]
 mod testing;
@@ -38,6 +41,12 @@ mod warnings;
 
 pub use allocation::{allocate_tokens, rebalanced};
 pub use authorization::Denied;
+pub use backup::{
+    Archive, BackupChange, BackupState, FinishedJob, Job, JobOutcome, LogReplay, RepositoryState,
+    RestorePlan, RestoreReport, RestoreSource, RestoreState, RestoreStep, SavedTable, Schedule,
+    Selection, Snapshot, SnapshotCause, StagingTable, Task,
+};
+pub use catalog::RestoreOptions;
 pub use codec::CorruptMetadata;
 pub use describe::{
     create_index_cql, create_keyspace_cql, create_table_cql, create_type_cql, create_view_cql,

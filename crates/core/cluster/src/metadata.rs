@@ -9,8 +9,8 @@
 
 use crate::placement::{Placement, RingMembers};
 use crate::{
-    Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node, NodeState, PendingJoin, Replica,
-    ReplicaSet, ReplicationStrategy, Role, Routines, TableSchema, TokenRing,
+    BackupState, Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node, NodeState,
+    PendingJoin, Replica, ReplicaSet, ReplicationStrategy, Role, Routines, TableSchema, TokenRing,
 };
 use quorate_types::{ClusterId, Epoch, HostId, TableId, Token, TokenRange, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,8 @@ pub struct Metadata {
     pub routines: Routines,
     /// The tables that refuse writes because a truncation is prepared, with the epoch at which it was.
     pub truncating: BTreeMap<TableId, Epoch>,
+    /// The snapshots, jobs and backup schedules.
+    pub backups: BackupState,
     derived: Arc<Derived>,
 }
 
@@ -110,6 +112,7 @@ impl PartialEq for Metadata {
             && self.level == other.level
             && self.routines == other.routines
             && self.truncating == other.truncating
+            && self.backups == other.backups
     }
 }
 
@@ -131,6 +134,7 @@ impl Metadata {
             level: Level::FIRST,
             routines: Routines::new(),
             truncating: BTreeMap::new(),
+            backups: BackupState::default(),
             derived: Arc::default(),
         }
     }

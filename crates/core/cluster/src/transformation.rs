@@ -2,8 +2,8 @@
 //! `apply` validates them.
 
 use crate::{
-    IndexDefinition, Level, Mask, MovementStep, Node, NodePosition, Property, Refused, Resource,
-    Routine, RoutineKind, RoutineName, SaltedHash, ViewChange,
+    BackupChange, IndexDefinition, Level, Mask, MovementStep, Node, NodePosition, Property,
+    Refused, Resource, Routine, RoutineKind, RoutineName, SaltedHash, ViewChange,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, Permission, TableId};
 use quorate_value::CqlType;
@@ -23,6 +23,8 @@ pub enum Transformation {
     Movement(MovementChange),
     /// CREATE, ALTER or DROP of materialized views, and how far they are built.
     View(ViewChange),
+    /// Snapshots, backups and restores.
+    Backup(BackupChange),
     /// Creates the initial superuser from the configuration. Has no effect once any role exists.
     CreateFirstSuperuser {
         /// Its name.
@@ -523,6 +525,12 @@ pub enum Change {
     RoutineDropped(RoutineKind, RoutineName),
     /// More of a materialized view is built.
     ViewBuilt,
+    /// Snapshots, jobs or backup schedules.
+    Backups,
+    /// A job started, with this ID.
+    JobStarted(Epoch),
+    /// A restore published its tables.
+    Restored,
     /// A user type.
     TypeCreated {
         /// Its keyspace.

@@ -179,6 +179,34 @@ impl Mutation {
         mutation
     }
 
+    /// Creates one mutation for each partition of some consecutive pages. A page may repeat the tombstones and the static
+    /// row of the partition that it continues, so entries are sorted and merged.
+    pub fn of_pages(
+        table: TableId,
+        epoch: Epoch,
+        mut partitions: Vec<PartitionData>,
+    ) -> impl Iterator<Item = Self> {
+        partitions.retain(|partition| !partition.entries.is_empty());
+        partitions.dedup_by(|next, kept| {
+            let is_same = next.key == kept.key;
+            if is_same {
+                kept.entries.append(&mut next.entries);
+            }
+            is_same
+        });
+        partitions.into_iter().map(move |mut partition| {
+            partition.entries.sort_by(|a, b| a.suffix.cmp(&b.suffix));
+            partition.entries.dedup_by(|next, kept| {
+                let is_same = next.suffix == kept.suffix;
+                if is_same {
+                    kept.fragment = merged(&kept.fragment, &next.fragment);
+                }
+                is_same
+            });
+            Self::of_copy(table, epoch, partition)
+        })
+    }
+
     /// Splits the mutation into ordered pieces of at most `bytes_max`. Many writes can build up a row or partition that
     /// exceeds the commit log's record limit. A mutation that fits, such as a single write, stays whole. Cells and
     /// Paxos state are never split.

@@ -4,10 +4,16 @@
 //! run the same code on either. This crate contains no storage logic.
 
 mod error;
+mod ingestion;
 mod latencies;
+mod log_tail;
+mod snapshots;
 
 pub use error::EngineError;
+pub use ingestion::{INGESTION_BYTES, Ingestion};
 pub use latencies::{Distribution, Latencies};
+pub use log_tail::{LogPage, LogRecord};
+pub use snapshots::{SnapshotRequest, StoredSnapshot};
 
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -92,6 +98,41 @@ pub trait Engine: Send + Sync + 'static {
         &self,
         tables: Vec<Arc<TableSchema>>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Exports the tables of new snapshots, with all writes acknowledged so far, and deletes the exports that are not
+    /// listed. A snapshot is attempted only once, even across restarts, because a later export would hold later data.
+    /// A failure is logged, and leaves that table out.
+    fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) -> impl Future<Output = ()> + Send;
+
+    /// Returns the snapshots that this node has exported.
+    fn stored_snapshots(&self) -> Vec<StoredSnapshot>;
+
+    /// Durably replaces the rows of a staging table with an export of `source`. Returns false, and empties the table, if
+    /// there is no such export. Fails as stale if the table was truncated after the epoch in `target`.
+    fn import_snapshot(
+        &self,
+        snapshot: Epoch,
+        source: TableId,
+        target: (TableId, Epoch),
+    ) -> impl Future<Output = Result<bool, EngineError>> + Send;
+
+    /// Begins a bulk ingestion into a table without indexes. It fails as stale if the table is truncated after the epoch
+    /// in `target`.
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion;
+
+    /// Keeps the commit log from a position on, as far as disk space allows, and logs a [`LogRecord::Clock`] before the
+    /// first record of each second. `None` ends both.
+    fn hold_log(&self, from: Option<u64>);
+
+    /// Durably logs a [`LogRecord::Clock`] and a [`LogRecord::Catalog`]. Returns the position before them.
+    fn log_catalog(&self, catalog: Bytes) -> impl Future<Output = Result<u64, EngineError>> + Send;
+
+    /// Logs the current second if necessary, and reads the records after a position. Returns `None` if they have been
+    /// deleted or are corrupt.
+    fn read_log(
+        &self,
+        from: u64,
+    ) -> impl Future<Output = Result<Option<LogPage>, EngineError>> + Send;
 
     /// Durably deletes a table's rows in these ranges, so that no crash brings them back. The ranges must not be
     /// written to meanwhile.

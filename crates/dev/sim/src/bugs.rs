@@ -88,6 +88,22 @@ pub enum InjectedBug {
     ExpireViewHints,
     /// A metadata replica is replaced only if it is down, never to cover more datacenters.
     KeepMetadataReplicas,
+    /// A backup reads only the replica that uploads the range.
+    BackUpOneReplica,
+    /// A restore from a snapshot does not repair the imported tables.
+    SkipRestoreRepair,
+    /// Tombstones are purged from a staging table before it is repaired.
+    PurgeInStaging,
+    /// A manifest is written although the upload of some of its data failed.
+    ManifestWithoutData,
+    /// An automatic snapshot is exported after the truncation.
+    ExportAfterTruncation,
+    /// A new node does not apply the writes that it diverted while streaming.
+    SkipDrain,
+    /// The commit log dates writes one second early, so a point-in-time restore includes later ones.
+    DateWritesEarly,
+    /// The archive leaves out mutations.
+    ArchiveNoWrites,
 }
 
 impl InjectedBug {

@@ -20,6 +20,7 @@ pub mod no_stale_quorum_read;
 pub mod no_wrong_match;
 pub mod only_replicas_hold;
 pub mod replicas_equal_after_healing;
+pub mod restores_are_complete;
 pub mod stored_hints_arrive;
 pub mod truncations_are_final;
 pub mod views_follow_their_base;
@@ -65,6 +66,7 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     violations.extend(counters_add_up::check(history));
     violations.extend(linearizable::check(history));
     violations.extend(truncations_are_final::check(history));
+    violations.extend(restores_are_complete::check(history));
     violations.extend(views_follow_their_base::check(history));
     violations.extend(metadata_log_agreement::check(&history.metadata));
     violations.extend(no_lost_schema_change::check(history));

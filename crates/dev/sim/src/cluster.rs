@@ -14,13 +14,16 @@ use crate::history::{History, MetadataSeen};
 use crate::network::{CLUSTER_NAME, Network, Sender};
 use crate::plan::{Disaster, NodeIndex, Plan};
 use crate::rng::Rng;
+use crate::store::SimStore;
 use crate::world::{Incarnation, SimWorld, WallClock};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 pub(crate) use losses::DiskCopy;
 use quorate_cluster::Level;
 use quorate_coordinator::HintPolicy;
-use quorate_node::{Identity, Node, NodeConfig, StartError, recorded_tables};
+use quorate_node::{
+    Identity, Node, NodeConfig, StartError, engine_snapshots, engine_tables, recorded_metadata,
+};
 use quorate_request::Frontend;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Endpoint, HostId};
@@ -40,6 +43,7 @@ pub struct Cluster(Arc<Inner>);
 struct Inner {
     executor: Executor,
     network: Network,
+    store: SimStore,
     plan: Plan,
     injected: Option<InjectedBug>,
     history: Arc<Mutex<History>>,
@@ -129,6 +133,7 @@ impl Cluster {
         });
         let machines = Mutex::new(machines.collect());
         Self(Arc::new(Inner {
+            store: SimStore::new(executor.clone(), plan.seed, injected),
             executor,
             network,
             plan,
@@ -152,6 +157,11 @@ impl Cluster {
     /// Returns the network.
     pub fn network(&self) -> &Network {
         &self.0.network
+    }
+
+    /// Returns the object store that all nodes share.
+    pub(crate) fn store(&self) -> &SimStore {
+        &self.0.store
     }
 
     /// Returns the history recorded so far.
@@ -247,7 +257,7 @@ impl Cluster {
                 let id = Bytes::copy_from_slice(machine.host.0.as_bytes());
                 lock(&disk).blobs.insert("counter-shard".to_owned(), id);
             }
-            let tables = recorded_tables(|name| Ok(lock(&disk).blobs.get(name).cloned()));
+            let metadata = recorded_metadata(|name| Ok(lock(&disk).blobs.get(name).cloned()));
             let engine = SimEngine::open(
                 EngineParts {
                     executor: self.0.executor.clone(),
@@ -257,16 +267,19 @@ impl Cluster {
                     injected: self.0.injected,
                     rng: Rng::stream(plan.seed, "disk", number),
                     incarnation: number,
+                    clock: machine.clock.clone(),
                     stored_hints: self.0.stored_hints.clone(),
                     host: machine.host,
                     history: self.0.history.clone(),
                 },
-                tables.as_deref().unwrap_or_default(),
+                &metadata.as_ref().map(engine_tables).unwrap_or_default(),
+                metadata.as_ref().map(engine_snapshots).unwrap_or_default(),
             );
             let world = SimWorld::new(Incarnation {
                 executor: self.0.executor.clone(),
                 group,
                 network: self.0.network.clone(),
+                store: self.0.store.clone(),
                 sender: Sender {
                     index,
                     host: machine.host,
@@ -286,7 +299,7 @@ impl Cluster {
                 node: None,
             };
             machine.incarnation = Some(incarnation);
-            Some((group, world, machine.address.clone(), tables.err()))
+            Some((group, world, machine.address.clone(), metadata.err()))
         });
         let Some(Some((group, world, address, corruption))) = begun else {
             return;

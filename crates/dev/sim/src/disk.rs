@@ -4,6 +4,9 @@
 //! The commit log is not modelled byte by byte. A synced write is applied directly to the tables, as a replay
 //! would do. A separate copy holds the flushed data, which is all that remains if the log is lost.
 
+mod exports;
+mod held_log;
+
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
@@ -30,6 +33,8 @@ pub struct Disk {
     pub(crate) has_lost_log: bool,
     /// The unreadable range of each table that has a corrupt file.
     pub(crate) corrupt: BTreeMap<TableId, TokenRange>,
+    exports: exports::Exports,
+    pub(crate) held_log: held_log::HeldLog,
 }
 
 /// The hints for one target, by sequence number.
@@ -99,6 +104,7 @@ impl Disk {
     /// Discards the commit log and all unflushed data. Returns true if any data was lost.
     pub(crate) fn lose_log(&mut self) -> bool {
         (self.log_position, self.has_lost_log) = (0, true);
+        self.held_log.lose();
         let before = self.tables.clone();
         for (id, table) in &mut self.tables {
             *table = self.flushed.get(id).cloned().unwrap_or_default();

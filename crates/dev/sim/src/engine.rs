@@ -5,6 +5,8 @@
 //! writes together, and completes them when the sync ends. A crash during a sync leaves a random prefix of
 //! them on the disk. **E1** holds as in the real storage engine.
 
+mod log_hold;
+mod snapshots;
 mod write_queues;
 
 use crate::bugs::InjectedBug;
@@ -15,22 +17,26 @@ use crate::disk_profile::DiskProfile;
 use crate::executor::{Executor, Group};
 use crate::history::History;
 use crate::rng::Rng;
+use crate::world::WallClock;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, ReadError};
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
 use quorate_engine::{
-    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, PurgePolicy, SweepReport,
-    TableStats, WriteMark,
+    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, Ingestion, LogPage,
+    PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
-use quorate_types::{HostId, TableId, Token, TokenRange};
-use std::collections::BTreeMap;
+use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use write_queues::{Effect, QueueKind, WriteQueues};
+
+/// The detail in the error of a full disk.
+pub(crate) const DISK_FULL: &str = "as drawn";
 
 /// The storage engine of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]
@@ -46,6 +52,7 @@ pub(crate) struct Inner {
     host: HostId,
     history: Arc<Mutex<History>>,
     state: Mutex<State>,
+    clock: Arc<WallClock>,
 }
 
 struct State {
@@ -60,6 +67,8 @@ struct State {
     incarnation: u64,
     /// With [`InjectedBug::AckBeforeSync`], the tables that reads see, which are ahead of the disk.
     unsynced_view: Option<BTreeMap<TableId, MemoryTable>>,
+    /// With [`InjectedBug::SkipRestoreRepair`], the imported tables.
+    hidden_from_repair: BTreeSet<TableId>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -78,6 +87,7 @@ pub(crate) struct EngineParts {
     pub(crate) profile: Arc<Mutex<DiskProfile>>,
     pub(crate) injected: Option<InjectedBug>,
     pub(crate) rng: Rng,
+    pub(crate) clock: Arc<WallClock>,
     /// Identifies the node's incarnation.
     pub(crate) incarnation: u64,
     /// Every hint that any node has ever stored.
@@ -89,14 +99,25 @@ pub(crate) struct EngineParts {
 }
 
 impl SimEngine {
-    /// Opens the disk, and creates any of `tables` that are missing.
-    pub(crate) fn open(parts: EngineParts, tables: &[Arc<TableSchema>]) -> Self {
+    /// Opens the disk, exports the new `snapshots`, and creates any of `tables` that are missing.
+    pub(crate) fn open(
+        parts: EngineParts,
+        tables: &[Arc<TableSchema>],
+        mut snapshots: Vec<SnapshotRequest>,
+    ) -> Self {
         let unsynced_view = {
             let mut disk = lock(&parts.disk);
             disk.takes_old_plans = parts.injected == Some(InjectedBug::TakeOldPlans);
             if parts.injected == Some(InjectedBug::TruncateAgain) {
                 disk.truncated.clear();
             }
+            if disk.has_lost_log {
+                // An export would lack acknowledged writes.
+                for snapshot in &mut snapshots {
+                    snapshot.tables.clear();
+                }
+            }
+            snapshots::export(&mut disk, snapshots, parts.injected);
             for schema in tables {
                 disk.follow(schema);
             }
@@ -117,6 +138,7 @@ impl SimEngine {
             injected: parts.injected,
             stored_hints: parts.stored_hints,
             host: parts.host,
+            clock: parts.clock,
             history: parts.history,
             state: Mutex::new(State {
                 writes: 0,
@@ -127,12 +149,14 @@ impl SimEngine {
                 closed: false,
                 counters: BTreeMap::new(),
                 unsynced_view,
+                hidden_from_repair: BTreeSet::new(),
             }),
         }))
     }
 
     /// Simulates a power failure. A random prefix of each sync in progress reaches the disk.
     pub(crate) fn lose_power(&self) {
+        self.log_clock();
         let mut state = lock(&self.0.state);
         let state = &mut *state;
         state.closed = true;
@@ -180,7 +204,7 @@ impl SimEngine {
         let answer = if lock(&self.0.state).closed {
             Err(EngineError::Closed)
         } else if is_full && effect.needs_disk_space() {
-            Err(EngineError::DiskFull("as drawn".to_owned()))
+            Err(EngineError::DiskFull(DISK_FULL.to_owned()))
         } else {
             Ok(self.enqueue(kind, effect))
         };
@@ -196,7 +220,11 @@ impl SimEngine {
         // Only repair and streaming read without a tombstone limit.
         let compares = command.limits.tombstones == u32::MAX
             && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_));
-        if compares && self.0.injected == Some(InjectedBug::LoseRanges) {
+        let is_hidden = self.0.injected == Some(InjectedBug::LoseRanges)
+            || lock(&self.0.state)
+                .hidden_from_repair
+                .contains(&command.table);
+        if compares && is_hidden {
             return Ok(DataReply::default());
         }
         let purging_by_age =
@@ -377,9 +405,43 @@ impl Engine for SimEngine {
                 view.entry(schema.id).or_default();
             }
         }
+        disk.corrupt.retain(|id, _| disk.tables.contains_key(id));
         disk.truncated
             .retain(|id, _| tables.iter().any(|schema| schema.id == *id));
         Ok(())
+    }
+
+    async fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) {
+        snapshots::export(&mut lock(&self.0.disk), snapshots, self.0.injected);
+    }
+
+    fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
+        lock(&self.0.disk).stored_snapshots()
+    }
+
+    async fn import_snapshot(
+        &self,
+        snapshot: Epoch,
+        source: TableId,
+        target: (TableId, Epoch),
+    ) -> Result<bool, EngineError> {
+        self.import(snapshot, source, target).await
+    }
+
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
+        snapshots::SimIngestion(self, target, Vec::new())
+    }
+
+    fn hold_log(&self, from: Option<u64>) {
+        lock(&self.0.disk).held_log.hold(from);
+    }
+
+    async fn log_catalog(&self, catalog: Bytes) -> Result<u64, EngineError> {
+        self.append_catalog(catalog).await
+    }
+
+    async fn read_log(&self, from: u64) -> Result<Option<LogPage>, EngineError> {
+        self.read_held_log(from).await
     }
 
     async fn clear(&self, table: TableId, ranges: Vec<TokenRange>) -> Result<(), EngineError> {
@@ -489,7 +551,15 @@ impl Engine for SimEngine {
         let stored = self.submit(QueueKind::Hints, Effect::StoreHint { target, hint });
         async move {
             stored.await?;
-            lock(&engine.0.stored_hints).push(record);
+            if target != engine.0.host {
+                lock(&engine.0.stored_hints).push(record);
+            } else if let Ok(diverted) = Mutation::decode(record.1.mutation) {
+                lock(&engine.0.history).note_stored(
+                    &diverted,
+                    target,
+                    engine.0.executor.now_micros(),
+                );
+            }
             Ok(())
         }
     }
@@ -502,6 +572,9 @@ impl Engine for SimEngine {
         let sleep = self.0.executor.sleep(self.read_latency());
         sleep.await;
         let disk = lock(&self.0.disk);
+        if target == self.0.host && self.0.injected == Some(InjectedBug::SkipDrain) {
+            return Ok(Vec::new());
+        }
         let queue = disk.hints.get(&target);
         let (mut page, mut bytes) = (Vec::new(), 0);
         for (number, hint) in queue.iter().flat_map(|queue| &queue.hints) {

@@ -397,6 +397,20 @@ pub struct ViewRead {
 /// Rows of numbers, sorted.
 pub type Table = Vec<Vec<i64>>;
 
+/// The results of restores. A restored table is recorded as a quorum read of the original table that lasted as long
+/// as the snapshot or backup.
+#[derive(Debug, Clone, Default)]
+pub struct Restored {
+    /// The plain tables and the ledger.
+    pub reads: Vec<Read>,
+    /// The counters.
+    pub counted: Vec<Read>,
+    /// The partitions of the table that is truncated under load.
+    pub refilled: Vec<Read>,
+    /// The numbers of attempted and of successful restores. Commands that failed during the faults do not count.
+    pub jobs: (u64, u64),
+}
+
 /// Everything that a run has recorded.
 #[derive(Debug, Clone, Default)]
 pub struct History {
@@ -432,6 +446,8 @@ pub struct History {
     pub view_reads: Vec<ViewRead>,
     /// The final contents of the view and of its base table.
     pub view_and_base: Option<(Table, Table)>,
+    /// The results of restores.
+    pub restored: Restored,
     /// The time at which a replica first lost acknowledged writes. At most one replica loses writes.
     pub log_lost_at: Option<u64>,
     /// The time at which that replica last lost writes.

@@ -24,6 +24,7 @@ pub mod plan;
 pub mod rng;
 pub mod scenarios;
 mod statements;
+mod store;
 pub mod trace;
 mod workload;
 pub mod world;
@@ -69,6 +70,8 @@ pub struct Report {
     pub hints: u64,
     /// The number of pages that needed read repair.
     pub read_repairs: u64,
+    /// The numbers of attempted and of successful restores.
+    pub restores: (u64, u64),
     /// The violated guarantees.
     pub violations: Vec<Violation>,
 }
@@ -98,6 +101,9 @@ impl fmt::Display for Report {
             self.hints,
             self.read_repairs
         )?;
+        if let (attempted @ 1.., succeeded) = self.restores {
+            write!(f, ", {succeeded} of {attempted} restores succeeded")?;
+        }
         for violation in &self.violations {
             write!(f, "\n  {violation}")?;
         }
@@ -190,6 +196,7 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
         errors: history.errors,
         hints,
         read_repairs: history.read_repairs,
+        restores: history.restored.jobs,
         violations,
     }
 }

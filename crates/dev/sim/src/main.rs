@@ -2,6 +2,7 @@
 
 use clap::Parser;
 use quorate_sim::bugs::InjectedBug;
+use quorate_sim::plan::Plan;
 use quorate_sim::trace::TraceSink;
 use quorate_sim::{replay_command, run_seed};
 use std::io::Write;
@@ -18,6 +19,9 @@ struct Args {
     /// A range of seeds, such as `0..200`. The end is exclusive.
     #[arg(long)]
     seeds: Option<Seeds>,
+    /// Skips the seeds that take no backups.
+    #[arg(long)]
+    only_backups: bool,
     /// Prints every event.
     #[arg(long)]
     trace: bool,
@@ -60,7 +64,8 @@ fn main() -> io::Result<ExitCode> {
     };
     let injected = args.inject.or_else(InjectedBug::of_features);
     let mut failed = 0_u64;
-    for seed in from..to {
+    let seeds = (from..to).filter(|seed| !args.only_backups || Plan::draw(*seed).backups);
+    for seed in seeds.clone() {
         let trace = args.trace;
         let ran = panic::catch_unwind(move || run_seed(seed, injected, trace.then(print_lines)));
         let mut out = io::stdout().lock();
@@ -74,7 +79,7 @@ fn main() -> io::Result<ExitCode> {
         }
     }
     if failed > 0 {
-        writeln!(io::stdout(), "{failed} of {} seeds failed", to - from)?;
+        writeln!(io::stdout(), "{failed} of {} seeds failed", seeds.count())?;
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)

@@ -600,6 +600,7 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::ReadDigest(bytes) => ("digest", of(bytes)),
         PeerRequest::Gossip { .. } => ("gossip", 0),
         PeerRequest::Metadata(request) => (metadata_kind(request), 0),
+        PeerRequest::BackupStatus(..) => ("backup status", 0),
         PeerRequest::MetadataSnapshot => ("snapshot", 0),
         PeerRequest::Increment { mutation, .. } => ("increment", of(mutation)),
         PeerRequest::PromiseIncrement { mutation, .. } => ("promise", of(mutation)),
@@ -638,6 +639,7 @@ fn describe_reply(reply: &PeerReply) -> String {
         }
         PeerReply::Range(state) => format!("range {state:?}"),
         PeerReply::Metadata(_) => "metadata".to_owned(),
+        PeerReply::BackupStatus(_) => "backup status".to_owned(),
         PeerReply::MetadataSnapshot(state) => format!("snapshot {}", state.is_some()),
         PeerReply::Failed { reason, .. } => format!("failed {}", reason.name()),
     }

@@ -16,14 +16,16 @@ use crate::disasters;
 use crate::disk_profile::DiskProfile;
 use crate::executor::Group;
 use crate::faults::Nemesis;
-use crate::history::{Register, WriteOutcome};
+use crate::history::WriteOutcome;
 use crate::plan::{NodeIndex, replication};
 use crate::rng::Rng;
 use crate::statements::Statements;
+use crate::workload::backups::Operator;
 use crate::workload::schema::{CLIENT_TIMEOUT, change_schema, statement};
 use crate::workload::topology::{change_topology, disrupt_movements};
 use crate::workload::{
-    Client, counters, execute, indexes, lwt, read_finally, summary, truncation, views,
+    Client, counters, execute, full_selections, indexes, lwt, read_finally, summary, truncation,
+    views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
@@ -53,28 +55,41 @@ const WORKLOAD_AFTER_FAULTS: Duration = Duration::from_secs(4);
 
 /// Runs the plan, and returns the violations found in the replicas' data.
 pub(crate) async fn run(cluster: Cluster, injected: Option<InjectedBug>) -> Vec<Violation> {
-    if let Err(failure) = form_cluster(&cluster, injected).await {
+    let mut violations = Vec::new();
+    if let Err(failure) = run_phases(&cluster, injected, &mut violations).await {
         cluster.record_failure(failure);
-        return Vec::new();
-    }
-    match disasters::prepare(&cluster).await {
-        Ok(copy) => work_under_faults(&cluster, copy).await,
-        Err(failure) => {
-            cluster.record_failure(failure);
-            return Vec::new();
-        }
-    }
-    if let Err(failure) = converge(&cluster).await {
-        cluster.record_failure(failure);
-        return Vec::new();
-    }
-    let mut violations = check_hints(&cluster);
-    if let Err(failure) = final_reads(&cluster).await {
-        cluster.record_failure(failure);
-    } else {
-        violations.extend(compare_replicas(&cluster));
     }
     violations
+}
+
+async fn run_phases(
+    cluster: &Cluster,
+    injected: Option<InjectedBug>,
+    violations: &mut Vec<Violation>,
+) -> Result<(), String> {
+    form_cluster(cluster, injected).await?;
+    let copy = disasters::prepare(cluster).await?;
+    let mut operator = Operator::prepare(cluster).await?;
+    let stopped = Arc::new(Mutex::new(false));
+    let operating = async {
+        if let Some(operator) = &mut operator {
+            operator.work(&stopped).await;
+        }
+    };
+    futures_util::future::join(work_under_faults(cluster, copy, stopped.clone()), operating).await;
+    converge(cluster, operator.as_mut()).await?;
+    violations.extend(check_hints(cluster));
+    final_reads(cluster).await?;
+    violations.extend(compare_replicas(cluster, "ks"));
+    if let Some(operator) = &mut operator {
+        violations.extend(
+            operator
+                .keyspaces()
+                .flat_map(|name| compare_replicas(cluster, name)),
+        );
+        operator.record_results().await?;
+    }
+    Ok(())
 }
 
 /// Checks that every stored hint has reached its target.
@@ -195,8 +210,7 @@ async fn execute_on_all_nodes(cluster: &Cluster, text: &str) -> Result<(), Strin
     }
 }
 
-async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
-    let stopped = Arc::new(Mutex::new(false));
+async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>, stopped: Arc<Mutex<bool>>) {
     let executor = cluster.executor();
     let clients = 0..cluster.plan().clients as u64;
     let working = clients.map(|number| Client::new(cluster.clone(), number, stopped.clone()));
@@ -229,7 +243,9 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
     let disaster = joined(cluster, disasters::inject(cluster.clone(), copy));
     let nemesis = Nemesis::new(cluster.clone());
     executor.spawn(Group::WORLD, nemesis.clone().run());
+    cluster.store().set_faulty(true);
     executor.sleep(cluster.plan().fault_time).await;
+    cluster.store().set_faulty(false);
     nemesis.heal();
     drop(disaster.await);
     executor.sleep(WORKLOAD_AFTER_FAULTS).await;
@@ -294,7 +310,7 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-async fn converge(cluster: &Cluster) -> Result<(), String> {
+async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<(), String> {
     let what = "the cluster does not converge";
     let limit = match cluster.plan().late {
         Some(_) => MOVEMENT_TIMEOUT,
@@ -315,6 +331,12 @@ async fn converge(cluster: &Cluster) -> Result<(), String> {
         restart_one_by_one(cluster).await?;
         // A node whose connection the last restarted node refused retries after a moment.
         cluster.executor().sleep(Duration::from_secs(1)).await;
+    }
+    if let Some(operator) = operator {
+        operator
+            .finish()
+            .await
+            .map_err(|why| format!("without faults, {why}"))?;
     }
     new_table_works(cluster).await?;
     many_tables_at_once(cluster).await?;
@@ -399,13 +421,7 @@ async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
 async fn final_reads(cluster: &Cluster) -> Result<(), String> {
     let mut rng = Rng::stream(cluster.plan().seed, "looking", 0);
     let members = cluster.members();
-    let statements = Statements::new(cluster.plan());
-    let tables = 0..statements.ledger();
-    let mut selections: Vec<_> = tables
-        .filter_map(|table| statements.select_all(table))
-        .collect();
-    selections.push(statements.select_ledger(ledger_cells(cluster, statements.ledger())));
-    for selection in selections {
+    for selection in full_selections(cluster) {
         for _ in 0..2 {
             let node = rng.pick(&members).copied().unwrap_or_default();
             read_finally(cluster, node, selection.clone())
@@ -444,14 +460,6 @@ async fn final_reads(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns every cell that any write tried to insert into the ledger.
-fn ledger_cells(cluster: &Cluster, ledger: usize) -> Vec<Register> {
-    let history = lock(cluster.history());
-    let cells = history.writes.iter().flat_map(|write| &write.cells);
-    let put = cells.filter(|(cell, value)| cell.table == ledger && value.is_some());
-    put.map(|(cell, _)| *cell).collect()
-}
-
 fn known_tables(node: &impl Frontend) -> Vec<String> {
     let metadata = node.metadata();
     let keyspace = metadata.keyspace("ks").ok();
@@ -461,14 +469,14 @@ fn known_tables(node: &impl Frontend) -> Vec<String> {
     tables.cloned().collect()
 }
 
-/// Compares the data of the replicas of each partition.
-fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
+/// Compares the data of the replicas of each partition of a keyspace.
+fn compare_replicas(cluster: &Cluster, name: &str) -> Vec<Violation> {
     let members = cluster.members();
     let first = members.first().and_then(|index| cluster.node(*index));
     let Some(metadata) = first.map(|node| node.metadata()) else {
         return Vec::new();
     };
-    let Ok(keyspace) = metadata.keyspace("ks") else {
+    let Ok(keyspace) = metadata.keyspace(name) else {
         return Vec::new();
     };
     let now = wall_seconds(cluster) as u32;
@@ -505,10 +513,11 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
     }
     let placement = |(table, key): &PartitionName| {
         // A view cannot be read until it is built, so the final reads have not repaired it. They accept that
-        // only if a replica is missing, which stops the build.
+        // only if a replica is missing, which stops the build. Restored views are rebuilt by ordinary writes, and
+        // are not read either.
         let schema = keyspace.tables.get(table);
         let view = schema.and_then(|schema| schema.view.as_ref());
-        if view.is_some_and(|view| view.unbuilt().is_some()) {
+        if view.is_some_and(|view| view.unbuilt().is_some() || name != "ks") {
             return Vec::new();
         }
         let natural = metadata.replicas(keyspace, Token::of_key(key)).natural;
@@ -531,5 +540,8 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
             .replicas(keyspace, Token::of_key(key))
             .is_natural(host)
     }));
+    for violation in &mut violations {
+        violation.what = format!("in {name}, {}", violation.what);
+    }
     violations
 }

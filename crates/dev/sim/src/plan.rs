@@ -105,6 +105,7 @@ pub const COLUMNS: [&str; 2] = ["v", "w"];
 
 /// The parameters of one run.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub struct Plan {
     /// The seed.
     pub seed: u64,
@@ -163,6 +164,8 @@ pub struct Plan {
     pub truncations: bool,
     /// The share of requests that write to the view's base table or read the view. With 0, there is no view.
     pub view_share: f64,
+    /// Whether an operator takes and restores snapshots and backups.
+    pub backups: bool,
     /// Whether the schema changes during the workload.
     pub schema_changes: bool,
     /// Whether nodes may restart with a new address.
@@ -267,6 +270,8 @@ impl Plan {
             } else {
                 0.0
             },
+            // This stream selects none of the seeds that tests name for other purposes.
+            backups: Rng::stream(seed, "backups", 44).chance(0.2),
             schema_changes: rng.chance(0.5),
             addresses_change: rng.chance(0.3),
             gossip_interval: millis(rng, 200, 1_000),

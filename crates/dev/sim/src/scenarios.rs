@@ -3,6 +3,7 @@
 //! repair watermarks or indexes, and loses or resurrects rows if that rule is disabled.
 
 mod machine_faults;
+mod restores;
 
 use crate::bugs::InjectedBug;
 use crate::cluster::Cluster;
@@ -78,6 +79,10 @@ pub enum Scenario {
     ViewReplicaIsAway,
     /// A datacenter returns after its metadata replica has been replaced.
     DatacenterReturns,
+    /// A backup is taken while a replica lacks rows, and is restored.
+    BackupOfStaleReplica,
+    /// A snapshot is taken while a replica lacks deletions, and is restored after a node has joined.
+    SnapshotOfStaleReplica,
 }
 
 impl Scenario {
@@ -102,6 +107,10 @@ impl Scenario {
             InjectedBug::HideFullDisk => Self::JoinBesideFullDisk,
             InjectedBug::ExpireViewHints => Self::ViewReplicaIsAway,
             InjectedBug::KeepMetadataReplicas => Self::DatacenterReturns,
+            InjectedBug::BackUpOneReplica => Self::BackupOfStaleReplica,
+            InjectedBug::SkipRestoreRepair | InjectedBug::PurgeInStaging => {
+                Self::SnapshotOfStaleReplica
+            }
             _ => return None,
         })
     }
@@ -155,6 +164,8 @@ impl Scenario {
             Self::JoinBesideFullDisk => runner.join_beside_full_disk().await,
             Self::ViewReplicaIsAway => runner.view_replica_is_away().await,
             Self::DatacenterReturns => runner.datacenter_returns().await,
+            Self::BackupOfStaleReplica => runner.backup_of_stale_replica().await,
+            Self::SnapshotOfStaleReplica => runner.snapshot_of_stale_replica().await,
             Self::DiskStalls => runner.disk_stalls().await,
             Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
         }

@@ -1,6 +1,7 @@
 //! The client workload. Each client sends random requests to random nodes, one at a time, and records them
 //! with their results in the history.
 
+pub(crate) mod backups;
 pub(crate) mod counters;
 pub(crate) mod indexes;
 pub(crate) mod lwt;
@@ -356,6 +357,17 @@ pub(crate) async fn execute(
         options,
     };
     node.execute(request).await
+}
+
+/// Returns scans of the plain tables and of the ledger, which may hold any cell that a write tried to insert.
+pub(crate) fn full_selections(cluster: &Cluster) -> Vec<Selection> {
+    let statements = Statements::new(cluster.plan());
+    let history = lock(cluster.history());
+    let cells = history.writes.iter().flat_map(|write| &write.cells);
+    let put = cells.filter(|(cell, value)| cell.table == statements.ledger() && value.is_some());
+    let ledger = statements.select_ledger(put.map(|(cell, _)| *cell).collect());
+    let tables = (0..statements.ledger()).filter_map(|table| statements.select_all(table));
+    tables.chain([ledger]).collect()
 }
 
 /// Performs a final read of a whole table from all remaining replicas, through a running node.

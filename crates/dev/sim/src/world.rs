@@ -5,9 +5,11 @@ use crate::engine::SimEngine;
 use crate::executor::{Executor, Group};
 use crate::network::{Network, Sender};
 use crate::rng::Rng;
+use crate::store::{REPOSITORY, SimStore};
 use bytes::Bytes;
 use quorate_internode::{Answered, CallError, Destination, MessageHeader, PeerRequest};
 use quorate_node::{BlobError, World};
+use quorate_repository::{RepositoryAccess, RepositoryError};
 use quorate_types::Monotonic;
 use quorate_types::sync::lock;
 use std::future::Future;
@@ -70,6 +72,7 @@ pub(crate) struct Incarnation {
     pub(crate) executor: Executor,
     pub(crate) group: Group,
     pub(crate) network: Network,
+    pub(crate) store: SimStore,
     pub(crate) sender: Sender,
     pub(crate) engine: SimEngine,
     pub(crate) disk: Arc<Mutex<Disk>>,
@@ -126,6 +129,10 @@ impl World for SimWorld {
 
     fn engine(&self) -> &SimEngine {
         &self.0.engine
+    }
+
+    fn repository(&self, name: &str) -> Option<Result<RepositoryAccess, RepositoryError>> {
+        (name == REPOSITORY).then(|| Ok(self.0.store.access()))
     }
 
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {

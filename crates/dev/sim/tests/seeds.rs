@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use quorate_sim::bugs::InjectedBug;
+use quorate_sim::plan::Plan;
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::{Report, run_scenario, run_seed};
 use quorate_types::sync::{IgnorePoison, lock};
@@ -132,6 +133,20 @@ fn runs_exercise_errors_hints_and_read_repair() {
     assert!(sum(|report| report.errors) > 100, "errors");
     assert!(sum(|report| report.hints) > 100, "hints");
     assert!(sum(|report| report.read_repairs) > 10, "read repairs");
+}
+
+/// Some faults justify a failed restore, but the checkers see only the restores that succeed.
+#[test]
+fn most_restores_succeed() {
+    let seeds = (0..SEARCHED_SEEDS)
+        .filter(|seed| Plan::draw(*seed).backups)
+        .take(6);
+    let restores = seeds.map(|seed| run_seed(seed, None, None).restores);
+    let (attempted, succeeded) = restores.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
+    assert!(
+        succeeded >= 12 && succeeded * 5 >= attempted * 4,
+        "{succeeded} of {attempted} restores succeeded"
+    );
 }
 
 /// Returns the seed that is tried first for an injected bug, because it was the first to catch it.

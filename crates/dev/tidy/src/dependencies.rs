@@ -64,6 +64,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "quorate-coordinator",
         &["quorate-types", "quorate-data", "quorate-cluster"],
     ),
+    (
+        "quorate-backup",
+        &["quorate-types", "quorate-data", "quorate-cluster"],
+    ),
     ("quorate-cql", &["quorate-types"]),
     (
         "quorate-query",
@@ -101,6 +105,16 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-random",
         ],
     ),
+    (
+        "quorate-repository",
+        &[
+            "quorate-types",
+            "quorate-data",
+            "quorate-backup",
+            "quorate-random",
+        ],
+    ),
+    ("quorate-stores", &["quorate-net", "quorate-repository"]),
     ("quorate-net", &["quorate-types"]),
     ("quorate-proto", &["quorate-types"]),
     ("quorate-internode", &["core/*", "quorate-net"]),
@@ -111,7 +125,12 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // app: services and programs; the node uses the engine only through a trait
     (
         "quorate-node",
-        &["core/*", "quorate-internode", "quorate-random"],
+        &[
+            "core/*",
+            "quorate-internode",
+            "quorate-repository",
+            "quorate-random",
+        ],
     ),
     (
         "quorate-client",
@@ -158,6 +177,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "core/*",
             "quorate-internode",
+            "quorate-repository",
             "quorate-node",
             "quorate-random",
         ],

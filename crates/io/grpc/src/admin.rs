@@ -62,7 +62,10 @@ pub trait Operator: Clone + Send + Sync + 'static {
     /// Returns the state of the current range movement.
     fn movement(&self) -> proto::MovementResponse;
     /// Returns the data movement that a layout change would cause.
-    fn plan(&self, change: proto::LayoutChange) -> Result<proto::PlanResponse, Status>;
+    fn plan(
+        &self,
+        change: proto::LayoutChange,
+    ) -> impl Future<Output = Result<proto::PlanResponse, Status>> + Send;
     /// Starts a layout change.
     fn apply(
         &self,
@@ -91,7 +94,7 @@ pub(crate) struct AdminService<F, O> {
 
 impl<F: Frontend, O> AdminService<F, O> {
     /// Checks that the caller is a superuser. Admits all callers if authentication is disabled.
-    fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
+    pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         match Caller::of(request)?.login {
             Some(login) if !self.frontend.metadata().is_superuser(&login.role) => {
                 let message = "Only superusers are allowed to administer nodes".to_owned();
@@ -247,7 +250,8 @@ impl<F: Frontend, O: Operator> Admin for AdminService<F, O> {
         request: Request<proto::LayoutChange>,
     ) -> Result<Response<proto::PlanResponse>, Status> {
         self.admit(&request)?;
-        self.operator.plan(request.into_inner()).map(Response::new)
+        let answer = self.operator.plan(request.into_inner()).await;
+        answer.map(Response::new)
     }
 
     async fn apply(

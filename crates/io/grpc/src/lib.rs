@@ -6,6 +6,7 @@
 
 mod admin;
 mod admission;
+mod backup;
 mod convert;
 mod errors;
 mod login;
@@ -18,6 +19,7 @@ mod snapshot;
 mod values;
 
 pub use admin::Operator;
+pub use backup::BackupOperator;
 pub use login::credentials;
 pub use quorate_proto::v1 as proto;
 pub use server::{Listener, ServeError, serve};

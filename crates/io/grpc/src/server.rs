@@ -2,7 +2,9 @@
 
 use crate::admin::{AdminService, Operator};
 use crate::admission::{AdmissionLayer, ConnectionState};
+use crate::backup::BackupOperator;
 use crate::proto::admin_server::AdminServer;
+use crate::proto::backup_admin_server::BackupAdminServer;
 use crate::proto::quorate_server::QuorateServer;
 use crate::service::Service;
 use quorate_net::{ConnectionLimiter, Cores, Identity, incoming};
@@ -69,7 +71,7 @@ async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
 ///
 /// # Errors
 /// [`ServeError`].
-pub async fn serve<F: Frontend, O: Operator>(
+pub async fn serve<F: Frontend, O: Operator + BackupOperator>(
     listener: Listener,
     frontend: F,
     operator: O,
@@ -125,6 +127,10 @@ pub async fn serve<F: Frontend, O: Operator>(
         .add_service(reflection)
         .add_service(older_reflection)
         .add_service(quorate)
+        .add_service(BackupAdminServer::new(AdminService {
+            frontend: frontend.clone(),
+            operator: operator.clone(),
+        }))
         .add_service(AdminServer::new(AdminService {
             frontend: frontend.clone(),
             operator,

@@ -1,6 +1,8 @@
 //! Converts internode requests and replies to and from protobuf. Messages from peers are validated
 //! here, once.
 
+mod backup_status;
+
 use crate::message::{PeerReply, PeerRequest, RangeCommand, RangeState};
 use crate::proto;
 use bytes::Bytes;
@@ -84,6 +86,12 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
         PeerRequest::Metadata(request) => RequestBody::Metadata(proto::MetadataRequest {
             request: Some(metadata_request_to_proto(request)),
         }),
+        PeerRequest::BackupStatus(epoch, archive_until_secs) => {
+            RequestBody::BackupStatus(proto::BackupStatusRequest {
+                epoch: epoch.0,
+                archive_until_secs,
+            })
+        }
         PeerRequest::MetadataSnapshot => RequestBody::MetadataSnapshot(proto::Nothing {}),
         PeerRequest::Increment {
             mutation,
@@ -149,6 +157,9 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
         RequestBody::Metadata(request) => PeerRequest::Metadata(metadata_request_from_proto(
             request.request.ok_or(Malformed("the metadata request"))?,
         )?),
+        RequestBody::BackupStatus(request) => {
+            PeerRequest::BackupStatus(Epoch(request.epoch), request.archive_until_secs)
+        }
         RequestBody::MetadataSnapshot(_) => PeerRequest::MetadataSnapshot,
         RequestBody::Increment(increment) => PeerRequest::Increment {
             mutation: increment.mutation,
@@ -198,6 +209,9 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
         PeerReply::Metadata(reply) => ReplyBody::Metadata(proto::MetadataReply {
             reply: Some(metadata_reply_to_proto(reply)),
         }),
+        PeerReply::BackupStatus(status) => {
+            ReplyBody::BackupStatus(backup_status::to_proto(*status))
+        }
         PeerReply::MetadataSnapshot(state) => {
             ReplyBody::MetadataSnapshot(proto::MetadataSnapshot { state })
         }
@@ -230,6 +244,9 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::Metadata(reply) => PeerReply::Metadata(metadata_reply_from_proto(
             reply.reply.ok_or(Malformed("the metadata reply"))?,
         )?),
+        ReplyBody::BackupStatus(status) => {
+            PeerReply::BackupStatus(Box::new(backup_status::from_proto(status)?))
+        }
         ReplyBody::MetadataSnapshot(snapshot) => PeerReply::MetadataSnapshot(snapshot.state),
         ReplyBody::Failure(failure) => PeerReply::Failed {
             reason: u16::try_from(failure.reason)

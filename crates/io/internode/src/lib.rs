@@ -9,6 +9,7 @@
 //!
 //! Start with [`PeerRequest`], then [`Peers`].
 
+mod backup_status;
 mod codec;
 mod config;
 mod data;
@@ -34,6 +35,7 @@ mod shutdown;
 #[cfg(test)]
 mod tests;
 
+pub use backup_status::{BackupStatus, JobProgress};
 pub use config::PeersConfig;
 pub use error::{AdmissionError, CallError};
 pub use limits::PAYLOAD_BYTES_MAX;

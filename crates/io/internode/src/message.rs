@@ -1,5 +1,6 @@
 //! The requests and replies that nodes exchange, and the trait that handles them.
 
+use crate::backup_status::BackupStatus;
 use crate::error::AdmissionError;
 use bytes::Bytes;
 use quorate_data::RowDigest;
@@ -107,6 +108,9 @@ pub enum PeerRequest {
     /// Requests the encoded metadata state. Used by a node that needs log entries that are no
     /// longer kept, and by one that has not joined a cluster yet.
     MetadataSnapshot,
+    /// Asks for the stored snapshots and the progress of jobs, as of this epoch or later.
+    /// The node first tries to archive its commit log up to the given second, unless that is zero.
+    BackupStatus(Epoch, u32),
     /// Asks the peer to lead a counter update: apply it once, and write the result to all replicas.
     Increment {
         /// The deltas, encoded as [`quorate_data::counter::Increments`].
@@ -172,6 +176,8 @@ pub enum PeerReply {
     Metadata(quorate_paxos::Reply),
     /// The encoded metadata state; `None` when the peer belongs to no cluster yet.
     MetadataSnapshot(Option<Bytes>),
+    /// The stored snapshots and the progress of jobs.
+    BackupStatus(Box<BackupStatus>),
     /// The request was not executed, because the peer knows of metadata changes newer than its
     /// plan. It must be planned again.
     Stale,
@@ -203,6 +209,7 @@ impl PeerRequest {
             Self::Compare(_) => |reply| matches!(reply, PeerReply::Compared(..)),
             Self::Range { .. } => |reply| matches!(reply, PeerReply::Range(_)),
             Self::Metadata(_) => |reply| matches!(reply, PeerReply::Metadata(_)),
+            Self::BackupStatus(..) => |reply| matches!(reply, PeerReply::BackupStatus(_)),
             Self::MetadataSnapshot => |reply| matches!(reply, PeerReply::MetadataSnapshot(_)),
         }
     }

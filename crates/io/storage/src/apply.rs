@@ -213,6 +213,8 @@ pub(crate) struct ApplySink {
     segment: u64,
     /// The position of the last staged record.
     last_staged: LogPosition,
+    /// The second of the last clock record.
+    logged_secs: u32,
     /// Notifies the trimmer that a new segment was started.
     on_new_segment: Box<dyn Fn() + Send>,
 }
@@ -244,6 +246,7 @@ impl ApplySink {
             watch: None,
             segment: 0,
             last_staged: LogPosition::START,
+            logged_secs: 0,
             on_new_segment: Box::new(on_new_segment),
         }
     }
@@ -351,7 +354,6 @@ impl ApplySink {
     /// Publishes the log's progress to other threads.
     fn publish(&mut self, log: &CommitLog) {
         let end = log.end();
-        self.state.log.set_end(end);
         self.state.log.batches.fetch_add(1, Relaxed);
         if end.segment != self.segment {
             self.segment = end.segment;
@@ -407,6 +409,10 @@ impl Sink for ApplySink {
             // A control operation may rely on all earlier writes being durable.
             Item::Control(_) => true,
         }
+    }
+
+    fn before_batch(&mut self, log: &mut CommitLog) {
+        self.state.log_hold.log_clock(log, &mut self.logged_secs);
     }
 
     // W7 apply: one `WriteBatch`, then the acknowledgements.

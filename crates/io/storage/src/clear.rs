@@ -68,7 +68,9 @@ pub(crate) fn clear(
         return Err(EngineError::UnknownTable(table.id));
     };
     let mut batch = WriteBatch::default();
-    for range in ranges {
+    // A range deletion would keep ingested files out of the bottom level.
+    let is_blank = context.state.is_blank(table);
+    for range in ranges.iter().filter(|_| !is_blank) {
         let (lower, upper) = token_bounds(*range);
         if let Some(upper) = &upper {
             batch.delete_range_cf(&family, &lower, upper);

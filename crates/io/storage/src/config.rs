@@ -39,6 +39,8 @@ pub struct LogSettings {
     /// The log size above which memtables are flushed so that old segments can be deleted. It also roughly bounds the
     /// replay after a crash.
     pub bytes_max: u64,
+    /// Whether the whole log is held for the archive until [`quorate_engine::Engine::hold_log`] is called.
+    pub is_held: bool,
 }
 
 /// The engine's memory limits.
@@ -71,6 +73,7 @@ impl EngineConfig {
                 segment_bytes: 32 << 20,
                 corruption_policy: CorruptionPolicy::Refuse,
                 bytes_max: 256 << 20,
+                is_held: false,
             },
             memory: MemorySettings {
                 block_cache_bytes: 64 << 20,
@@ -128,8 +131,8 @@ impl EngineConfig {
         self.directory.join("spare")
     }
 
-    /// Deletes the rows, hints and state files, which makes this a new node. The state files are removed last and
-    /// atomically, so after a crash they still show that the erase must be repeated.
+    /// Deletes the rows, snapshots, hints and state files, which makes this a new node. The state files are removed
+    /// last and atomically, so after a crash they still show that the erase must be repeated.
     ///
     /// # Errors
     /// Fails on an I/O error.
@@ -144,6 +147,7 @@ impl EngineConfig {
             &self.log_config().directory,
             &self.hints_directory(),
             &self.quarantine_directory(),
+            &self.snapshots_directory(),
             &erased,
         ] {
             gone(fs::remove_dir_all(directory))?;

@@ -3,6 +3,8 @@
 //! This module starts and stops the engine's threads and delegates each operation: writes to `apply`, reads to `read`,
 //! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
+mod ingestion;
+
 use crate::apply::{
     Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, run_on_writer,
 };
@@ -20,21 +22,22 @@ use crate::state::State;
 use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
-use crate::{Counts, EngineConfig, Space, corruption, error, index, sweep};
+use crate::{
+    Counts, EngineConfig, Space, bulk, corruption, error, index, log_hold, snapshot, sweep,
+};
+use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{LogWriter, WriterConfig, spawn_writer};
 use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::{
-    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, PurgePolicy,
-    SweepReport, TableStats, WriteMark,
+    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, Ingestion,
+    LogPage, PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::{IgnorePoison, lock};
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
-use rocksdb::checkpoint::Checkpoint;
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
@@ -76,6 +79,16 @@ impl DiskEngine {
         config: EngineConfig,
         tables: &[Arc<TableSchema>],
     ) -> Result<(Self, OpenReport), EngineError> {
+        Self::open_with_snapshots(config, tables, &[])
+    }
+
+    /// Like [`DiskEngine::open`], but exports the new ones among `snapshots` before it applies the truncations in
+    /// `tables`. They count as failed if writes were lost. Unlisted snapshots are kept.
+    pub fn open_with_snapshots(
+        config: EngineConfig,
+        tables: &[Arc<TableSchema>],
+        snapshots: &[SnapshotRequest],
+    ) -> Result<(Self, OpenReport), EngineError> {
         let read_threads = config.read_threads;
         let record_bytes_max = config.mutation_bytes_max();
         let Opened {
@@ -83,7 +96,7 @@ impl DiskEngine {
             log,
             dirty,
             report,
-        } = open_files(config, tables)?;
+        } = open_files(config, tables, snapshots)?;
         // Open the hints after the commit log, which locks the directory.
         let hints = Hints::open(&state.config)?;
         let trim_signal = Arc::new(Signal::default());
@@ -216,33 +229,6 @@ impl DiskEngine {
         state.table(mutation.table)
     }
 
-    /// Takes a snapshot of all tables into `snapshots/<name>`: hard links where possible. Waits for
-    /// the disk.
-    ///
-    /// # Errors
-    /// Fails if the name is invalid or already in use, or on an I/O error.
-    pub fn snapshot(&self, name: &str) -> Result<PathBuf, EngineError> {
-        let state = &self.inner.state;
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        if name.is_empty() || !name.bytes().all(plain) {
-            return Err(EngineError::Io(format!(
-                "'{name}' is not a valid snapshot name"
-            )));
-        }
-        let path = state.config.snapshots_directory().join(name);
-        fs::create_dir_all(&path).map_err(|error| error::io("create", &path, &error))?;
-        // Read the log position before the checkpoint, so that each table's position in the checkpoint is at or after
-        // it.
-        let position = state.log.applied_to();
-        Checkpoint::new(&state.db)
-            .and_then(|checkpoint| checkpoint.create_checkpoint(path.join("rocksdb")))
-            .map_err(|error| error::rocksdb("create checkpoint", &error))?;
-        let file = path.join("log-position");
-        crate::blob::write_checked(&file, &position.to_bytes())
-            .map_err(|error| error::io("write", &file, &error))?;
-        Ok(path)
-    }
-
     /// Returns the statistics of the whole engine.
     pub fn stats(&self) -> EngineStats {
         engine_stats(&self.inner.state)
@@ -320,6 +306,72 @@ impl Engine for DiskEngine {
         tables: Vec<Arc<TableSchema>>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("tables", move |inner| inner.set_tables(&tables))
+    }
+
+    fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) -> impl Future<Output = ()> + Send {
+        let newest = snapshots.last().map_or(Epoch::NONE, |last| last.epoch);
+        let applied = self.on_thread("snapshots", move |inner| {
+            let _guard = lock(&inner.schema_lock);
+            // A stopped engine cannot drop or truncate either, so the next opening can still export.
+            if inner.state.health.check_running().is_ok() {
+                inner.state.snapshots.retain(&snapshots);
+                snapshot::export_new(&inner.state, &snapshots);
+            }
+            Ok(())
+        });
+        async move {
+            if let Err(error) = applied.await {
+                tracing::warn!(%error, "failed to export new snapshots; this node will not hold them");
+                self.inner.state.snapshots.mark_handled(newest);
+                self.inner.state.snapshots.persist_handled();
+            }
+        }
+    }
+
+    fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
+        self.inner.state.snapshots.list()
+    }
+
+    fn import_snapshot(
+        &self,
+        snapshot: Epoch,
+        source: TableId,
+        target: (TableId, Epoch),
+    ) -> impl Future<Output = Result<bool, EngineError>> + Send {
+        // The result is nested so that a corrupt export file is not mistaken for the live file with the same number.
+        let imported = self.on_thread("import", move |inner| {
+            Ok(bulk::import(
+                &inner.state,
+                &inner.writer,
+                snapshot,
+                source,
+                target,
+            ))
+        });
+        async move { imported.await? }
+    }
+
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
+        ingestion::DiskIngestion::new(self, target)
+    }
+
+    fn hold_log(&self, from: Option<u64>) {
+        self.inner.state.log_hold.set(from);
+    }
+
+    fn log_catalog(&self, catalog: Bytes) -> impl Future<Output = Result<u64, EngineError>> + Send {
+        self.on_thread("archive", move |inner| {
+            log_hold::log_catalog(&inner.state, &inner.writer, catalog)
+        })
+    }
+
+    fn read_log(
+        &self,
+        from: u64,
+    ) -> impl Future<Output = Result<Option<LogPage>, EngineError>> + Send {
+        self.on_thread("archive", move |inner| {
+            log_hold::read(&inner.state, &inner.writer, from)
+        })
     }
 
     // W6 log: the next commit batch appends and syncs the mutation, and W7 follows in the same batch.

@@ -34,7 +34,7 @@ use rocksdb::WriteBatch;
 use std::sync::Arc;
 
 /// The smallest possible row key.
-const ROWS_START: [u8; 8] = 1_u64.to_be_bytes();
+pub(crate) const ROWS_START: [u8; 8] = 1_u64.to_be_bytes();
 /// The key suffix, after a generation's prefix, that stores its centroids. No term begins with this byte.
 const CENTROIDS: &[u8] = &[0xFF];
 

@@ -3,6 +3,7 @@
 //! This crate stores the rows of one node. It makes writes durable and visible (`apply`), executes reads (`read`), runs
 //! tombstone GC, which is called a sweep (`sweep`), and recovers after a crash (`open`). It also stores the hints for
 //! other nodes (`hints`) and the node's small durable files ([`BlobStore`]).
+//! `snapshot` exports tables, and `bulk` adds whole files to them.
 //!
 //! It is the only crate that uses RocksDB, and it does not depend on clusters, consistency levels or CQL.
 //! `quorate_data::reconcile` merges row versions, and `quorate_commitlog` makes records durable.
@@ -13,7 +14,7 @@
 //!
 //! * **E1** A write is acknowledged after its record is synced, as the sync mode specifies, and after reads can see it.
 //! * **E2** A column family's files hold exactly the log's records before the position that is stored in the same
-//!   files. Replay starts there.
+//!   files. Replay starts there. They may also hold rows that were never logged (`bulk`).
 //! * **E3** Only the thread that runs the current commit batch writes rows to RocksDB. Truncations and sweeps run on
 //!   the commit log's writer thread.
 //! * **E4** Rows are stored as merge operands, except that a row which merging would leave unchanged
@@ -24,6 +25,7 @@
 
 mod apply;
 mod blob;
+mod bulk;
 mod clear;
 mod config;
 mod corruption;
@@ -31,15 +33,19 @@ mod counts;
 mod dirty;
 mod engine;
 mod error;
+mod export;
 mod health;
 mod hints;
 mod index;
 mod index_set;
+mod log_hold;
 mod open;
 mod pairs;
 mod read;
 mod rocks;
 mod signal;
+mod snapshot;
+mod snapshot_catalog;
 mod space;
 mod state;
 mod stats;

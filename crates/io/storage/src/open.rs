@@ -9,22 +9,24 @@ use crate::blob::{read_checked, write_checked};
 use crate::config::guarantee;
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::health::Health;
+use crate::log_hold::{self, LogHold};
 use crate::rocks::{
     BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
 };
 use crate::signal::Signal;
+use crate::snapshot_catalog::Catalog;
 use crate::space::free_space_for_start;
 use crate::state::{LogState, State};
 use crate::table::{Table, table_of_family};
 use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
-use crate::{EngineConfig, error, index};
+use crate::{EngineConfig, error, index, snapshot};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{
     CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
 };
 use quorate_data::{EncodedMutation, Mutation};
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, LogRecord, SnapshotRequest};
 use quorate_types::TableId;
 use rocksdb::{ColumnFamilyDescriptor, DB, WriteBatch, WriteOptions};
 use std::collections::BTreeMap;
@@ -76,6 +78,7 @@ pub(crate) struct Opened {
 pub(crate) fn open_files(
     config: EngineConfig,
     tables: &[Arc<TableSchema>],
+    snapshots: &[SnapshotRequest],
 ) -> Result<Opened, EngineError> {
     let started = Instant::now();
     fs::create_dir_all(&config.directory)
@@ -100,7 +103,9 @@ pub(crate) fn open_files(
     } else if summary.first_segment.is_none() && config.has_tables() {
         record_lost_writes(&config, "the commit log was missing")?;
     }
-    let state = open_rocksdb(config, tables)?;
+    // If the exports were deleted, new ones would hold later data.
+    let has_exports = config.snapshots_directory().exists();
+    let state = open_rocksdb(config, tables, snapshots)?;
     // Earlier segments were discarded because the tables' files hold their records. Replay advances this.
     let start = LogPosition {
         segment: summary.first_segment.unwrap_or(0),
@@ -122,6 +127,11 @@ pub(crate) fn open_files(
     let path = state.config.lost_writes_file();
     let reason = read_checked(&path).map_err(|error| error::io("read", &path, &error))?;
     report.lost_writes = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned());
+    if report.lost_writes.is_some() || !has_exports {
+        snapshot::skip_new(&state, snapshots);
+    } else {
+        snapshot::export_new(&state, snapshots);
+    }
     for schema in tables {
         if let Some(table) = state.stored_table(schema.id) {
             // Apply a TRUNCATE that reached the metadata log but not the engine before a crash.
@@ -130,7 +140,6 @@ pub(crate) fn open_files(
         }
     }
     crate::apply::publish_segments(&state, &log);
-    state.log.set_end(log.end());
     report.duration = started.elapsed();
     Ok(Opened {
         state,
@@ -164,8 +173,10 @@ fn describe_torn_tail(torn: &TornTail) -> String {
 fn open_rocksdb(
     config: EngineConfig,
     schemas: &[Arc<TableSchema>],
+    requests: &[SnapshotRequest],
 ) -> Result<Arc<State>, EngineError> {
     let truncations = Truncations::load(config.truncations_file())?;
+    let snapshots = Catalog::open(config.snapshots_directory())?;
     let shared = Shared::new(&config.memory);
     let path = config.rocksdb_directory();
     let schemas: BTreeMap<TableId, &Arc<TableSchema>> =
@@ -188,11 +199,13 @@ fn open_rocksdb(
     let db = DB::open_cf_descriptors(&options, &path, families)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
+        log_hold: LogHold::new(config.log.is_held.then_some(0)),
         config,
         db,
         shared,
         tables: RwLock::new(tables),
         truncations,
+        snapshots,
         health,
         log: LogState::default(),
         counts: Arc::default(),
@@ -202,9 +215,19 @@ fn open_rocksdb(
         incarnation: RandomState::new().build_hasher().finish(),
     };
     for (id, truncation) in state.truncations.all() {
-        let legacy = schemas
+        // A dropped table has no schema, but may still have to be exported.
+        let exported = || {
+            requests
+                .iter()
+                .flat_map(|request| &request.tables)
+                .rfind(|(table, _)| *table == id)
+                .map(|(_, truncated)| *truncated)
+        };
+        let truncated = schemas
             .get(&id)
-            .and_then(|schema| truncation.legacy_millis(schema.truncated));
+            .map(|schema| schema.truncated)
+            .or_else(exported);
+        let legacy = truncated.and_then(|truncated| truncation.legacy_millis(truncated));
         if let (Some(table), None) = (state.stored_table(id), legacy) {
             table.set_truncated(truncation.epoch);
         }
@@ -325,6 +348,9 @@ impl<'a> Replayer<'a> {
 
     fn record(&mut self, record: ReplayRecord, report: &mut OpenReport) {
         let ReplayRecord { position, payload } = record;
+        let LogRecord::Mutation(payload) = log_hold::decode(payload) else {
+            return;
+        };
         let Ok((id, _, _)) = Mutation::peek(&payload) else {
             return corrupt(position, report);
         };

@@ -141,6 +141,13 @@ impl Shared {
         options
     }
 
+    /// Options of a file that is built for ingestion. RocksDB would give it the bottom level's slower compression.
+    pub(crate) fn ingested_file_options(&self, schema: Option<&TableSchema>) -> Options {
+        let mut options = self.family_options(schema);
+        options.set_bottommost_compression_type(compression(schema).0);
+        options
+    }
+
     fn block_options(&self, schema: Option<&TableSchema>) -> BlockBasedOptions {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
@@ -155,6 +162,26 @@ impl Shared {
         }
         blocks
     }
+}
+
+/// Returns the options of an export's database and column family. It never compacts, and has no block cache that could
+/// hide a corrupt file.
+pub(crate) fn export_options() -> Options {
+    let mut options = Options::default();
+    options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
+    options.set_disable_auto_compactions(true);
+    options.set_compression_type(DBCompressionType::None);
+    options.set_allow_fallocate(false);
+    options.set_max_open_files(20);
+    options.set_table_cache_num_shard_bits(0);
+    options.set_max_file_opening_threads(1);
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
+    let mut blocks = BlockBasedOptions::default();
+    blocks.disable_cache();
+    blocks.set_format_version(6);
+    options.set_block_based_table_factory(&blocks);
+    options
 }
 
 /// Returns the Bloom filter bits per key for the table's false positive rate.

@@ -12,7 +12,9 @@
 //!
 //! The remaining space is for flushes and compactions, and a compaction starts only if its files fit. A reserve file is
 //! deleted if another process fills the disk, so that tables can still be dropped and the node can start.
+//! Automatic snapshots are deleted, oldest first, before any write is rejected.
 
+use crate::snapshot_catalog::Catalog;
 use crate::state::State;
 use crate::stats::{engine_stats, note_stall};
 use crate::{EngineConfig, corruption};
@@ -92,9 +94,17 @@ fn next_admission(before: DiskAdmission, free: u64, mark: u64) -> DiskAdmission 
     }
 }
 
-/// Deletes the reserve file if space is low, because opening the engine needs some. The monitor recreates it later.
+/// Deletes automatic snapshots and then the reserve file if space is low, because opening the engine needs some. The
+/// monitor recreates the reserve file later.
 pub(crate) fn free_space_for_start(config: &EngineConfig) {
-    if Space::of(&config.directory).is_ok_and(|space| space.free_bytes < space.mark(config)) {
+    let is_low =
+        || Space::of(&config.directory).is_ok_and(|space| space.free_bytes < space.mark(config));
+    if is_low()
+        && let Ok(snapshots) = Catalog::load(config.snapshots_directory())
+    {
+        while is_low() && snapshots.evict_oldest() {}
+    }
+    if is_low() {
         delete_reserve(config);
     }
 }
@@ -147,18 +157,23 @@ pub(crate) fn spawn_watcher(
 
 fn check_space(state: &State, has_reserve: &mut bool) {
     let config = &state.config;
-    // If the disk is failing, the next write reports it.
-    let Ok(space) = Space::of(&config.directory) else {
-        return;
-    };
-    let (free, mark) = (space.free_bytes, space.mark(config));
-    let for_compactions = free.saturating_sub((mark / 4).min(FLUSHED_BYTES_MAX));
-    state.shared.allow_compactions(for_compactions);
     let before = state.health.disk_admission();
-    let admission = if is_compaction_starved(state, for_compactions) {
-        DiskAdmission::Nothing
-    } else {
-        next_admission(before, free, mark)
+    let (free, mark, for_compactions, admission) = loop {
+        // If the disk is failing, the next write reports it.
+        let Ok(space) = Space::of(&config.directory) else {
+            return;
+        };
+        let (free, mark) = (space.free_bytes, space.mark(config));
+        let for_compactions = free.saturating_sub((mark / 4).min(FLUSHED_BYTES_MAX));
+        state.shared.allow_compactions(for_compactions);
+        let admission = if is_compaction_starved(state, for_compactions) {
+            DiskAdmission::Nothing
+        } else {
+            next_admission(before, free, mark)
+        };
+        if admission == DiskAdmission::Everything || !state.snapshots.evict_oldest() {
+            break (free, mark, for_compactions, admission);
+        }
     };
     state.health.set_admission(admission);
     if admission == DiskAdmission::Everything && before != admission {

@@ -3,8 +3,10 @@
 //! `State` looks up, creates and flushes tables.
 
 use crate::health::Health;
+use crate::log_hold::LogHold;
 use crate::rocks::Shared;
 use crate::signal::Signal;
+use crate::snapshot_catalog::Catalog;
 use crate::table::Table;
 use crate::truncation_file::Truncations;
 use crate::{Counts, EngineConfig, error, rocks};
@@ -27,8 +29,10 @@ pub(crate) struct State {
     pub(crate) shared: Shared,
     pub(crate) tables: RwLock<BTreeMap<TableId, Arc<Table>>>,
     pub(crate) truncations: Truncations,
+    pub(crate) snapshots: Catalog,
     pub(crate) health: Arc<Health>,
     pub(crate) log: LogState,
+    pub(crate) log_hold: LogHold,
     pub(crate) counts: Arc<Counts>,
     /// One sweep at a time.
     pub(crate) sweep_lock: Mutex<()>,
@@ -51,7 +55,7 @@ pub(crate) struct LogState {
     pub(crate) acknowledged: AtomicU64,
     /// Commit batches completed since the start.
     pub(crate) batches: AtomicU64,
-    end: Mutex<Option<LogPosition>>,
+
     sync_began: Mutex<Option<Instant>>,
 }
 
@@ -98,15 +102,35 @@ impl State {
     /// Empties a table by replacing its column family. Must run on the writer thread, or before that starts. Reads in
     /// progress still see the old contents.
     pub(crate) fn replace_family(&self, table: &Table) -> Result<(), EngineError> {
+        // Dropping and creating each rewrite the options of all tables.
+        let is_blank = self.is_blank(table);
         if let Some(indexes) = table.indexes() {
             table.set_indexes(Arc::new(indexes.emptied()));
             self.indexer.request();
         }
         table.replace_family(|| {
+            if is_blank {
+                return Ok(());
+            }
             self.db
                 .drop_cf(&table.family)
                 .map_err(|error| error::rocksdb("drop column family", &error))?;
             self.create_family(table)
+        })
+    }
+
+    /// Returns whether a table certainly has no keys at all.
+    pub(crate) fn is_blank(&self, table: &Table) -> bool {
+        // Follow the order in which rows move, so that a concurrent flush cannot hide them.
+        let names = [
+            "rocksdb.num-entries-active-mem-table",
+            "rocksdb.num-entries-imm-mem-tables",
+            "rocksdb.live-sst-files-size",
+        ];
+        table.handle(&self.db).is_some_and(|family| {
+            names
+                .into_iter()
+                .all(|name| self.db.property_int_value_cf(&family, name) == Ok(Some(0)))
         })
     }
 
@@ -154,16 +178,6 @@ impl LogState {
     /// Locks the start time of the sync that is in progress, if any.
     pub(crate) fn sync_began(&self) -> MutexGuard<'_, Option<Instant>> {
         lock(&self.sync_began)
-    }
-
-    pub(crate) fn set_end(&self, end: LogPosition) {
-        *lock(&self.end) = Some(end);
-    }
-
-    /// Returns the position before which all records have been applied.
-    pub(crate) fn applied_to(&self) -> LogPosition {
-        let end = *lock(&self.end);
-        end.unwrap_or(LogPosition::START)
     }
 }
 

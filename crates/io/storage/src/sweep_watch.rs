@@ -40,6 +40,11 @@ impl SweepWatch {
         }
     }
 
+    /// Records a write to every partition of a table.
+    pub(crate) fn note_all(&mut self, table: TableId) {
+        self.overflowed |= table == self.table;
+    }
+
     /// Returns whether the partition of a storage key may have been written.
     pub(crate) fn is_written(&self, table: TableId, key: &[u8]) -> bool {
         let noted = |token: &[u8; PREFIX_BYTES]| self.written.contains(token);

@@ -150,6 +150,16 @@ impl Table {
         };
     }
 
+    /// Extends the rows-only flag and the version summaries to cover the contents of `other`.
+    pub(crate) fn include_summary(&self, other: &Self) {
+        if !other.holds_only_rows() {
+            self.mark_has_non_rows();
+        }
+        let (mut ours, theirs) = (self.versions(), other.versions());
+        ours.rows.include(&theirs.rows);
+        ours.paxos_states.include(&theirs.paxos_states);
+    }
+
     pub(crate) fn versions(&self) -> MutexGuard<'_, AllVersions> {
         lock(&self.versions)
     }

@@ -4,11 +4,11 @@
 //! thread determines which segments can be deleted.
 
 use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
-use crate::error;
 use crate::signal::Signal;
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::table::CLEAN;
-use quorate_commitlog::{LogPosition, LogWriter};
+use crate::{error, log_hold};
+use quorate_commitlog::{LogPosition, LogWriter, SegmentInfo};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
 use std::sync::Arc;
@@ -52,28 +52,30 @@ pub(crate) fn spawn_trimmer(
 /// Deletes obsolete segments. If the log still exceeds its limit, flushes the tables that need the oldest segments and
 /// tries again.
 pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
-    discard(state, writer)?;
+    let needed = discard(state, writer)?;
     let cap = state.config.log.bytes_max;
-    let bytes = state.log.bytes.load(Relaxed);
+    let bytes: u64 = needed.iter().map(|segment| segment.bytes_on_disk).sum();
     if bytes <= cap || state.health.disk_admission() == DiskAdmission::Nothing {
         return Ok(());
     }
     // Trim to three quarters of the limit, so that not every new segment causes small flushes.
     let excess = bytes - cap / 4 * 3;
     let segments = excess.div_ceil(u64::from(state.config.log.segment_bytes).max(1));
-    let last = state.log.oldest_segment.load(Relaxed) + segments.saturating_sub(1);
+    let last = needed.first().map_or(0, |oldest| oldest.id) + segments.saturating_sub(1);
     for table in state.all_tables() {
         if table.dirty_segment.load(Relaxed) <= last {
             state.flush(&table)?;
         }
     }
-    discard(state, writer)
+    discard(state, writer).map(drop)
 }
 
-fn discard(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
+/// Returns the segments that the tables still need. A flush would not free those that are held for the archive.
+fn discard(state: &State, writer: &LogWriter<ApplySink>) -> Result<Vec<SegmentInfo>, EngineError> {
+    let allowance = log_hold::allowance(state);
     let durable = durable_positions(state)?;
     run_on_writer(state, writer, move |context| {
-        discard_before(context, &durable)
+        discard_before(context, &durable, allowance)
     })
 }
 
@@ -81,7 +83,8 @@ fn discard(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineErr
 fn discard_before(
     context: &mut WriterContext<'_>,
     durable: &[(TableId, LogPosition)],
-) -> Result<(), EngineError> {
+    allowance: u64,
+) -> Result<Vec<SegmentInfo>, EngineError> {
     for (table, position) in durable {
         let Some(dirty) = context.dirty.get_mut(table) else {
             continue;
@@ -96,16 +99,20 @@ fn discard_before(
     }
     let oldest = context.dirty.values().map(|dirty| dirty.from).min();
     let needed = oldest.unwrap_or(context.position).min(context.position);
+    let deletable =
+        log_hold::deletable_before(context.state, &context.log.segments(), needed, allowance);
     let discarded = context
         .log
-        .discard_before(needed)
+        .discard_before(deletable)
         .map_err(|error| error::of_append(&error))
         .inspect_err(|error| context.state.health.poison(error))?;
     if discarded > 0 {
-        tracing::debug!(discarded, before = %needed, "log segments discarded");
+        tracing::debug!(discarded, before = %deletable, "log segments discarded");
         publish_segments(context.state, context.log);
     }
-    Ok(())
+    let mut segments = context.log.segments();
+    segments.retain(|segment| segment.id >= needed.segment);
+    Ok(segments)
 }
 
 /// Returns the flushed position of each dirty table.

@@ -32,6 +32,13 @@ impl WriteTracker {
         }
     }
 
+    /// Records a write to every part of the ring.
+    pub(crate) fn note_all(&self) {
+        for part in 0..1_u64 << PART_BITS {
+            self.note(&(part << (u64::BITS - PART_BITS)).to_be_bytes());
+        }
+    }
+
     /// Returns the sequence number of the last write in the parts of the ring that overlap `range`.
     pub(crate) fn last_in(&self, range: TokenRange) -> u64 {
         let Some(parts) = self.parts.get() else {

@@ -4,6 +4,7 @@ use crate::context::NodeContext;
 use crate::membership::readiness::ReadinessProbe;
 use crate::metrics::samples::Samples;
 use crate::metrics::{NAMED_MAX, OTHERS, catalogue};
+use crate::services::backup::BackupService;
 use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
 use crate::statements::system_tables::SystemTables;
@@ -25,6 +26,7 @@ struct MetricsReaderInner<W: World> {
     context: NodeContext<W>,
     readiness_probe: ReadinessProbe<W>,
     repairer: RepairService<W>,
+    backups: BackupService<W>,
     system_tables: SystemTables<W>,
 }
 
@@ -41,12 +43,14 @@ impl<W: World> MetricsReader<W> {
         context: &NodeContext<W>,
         readiness_probe: &ReadinessProbe<W>,
         repairer: &RepairService<W>,
+        backups: &BackupService<W>,
         system_tables: &SystemTables<W>,
     ) -> Self {
         Self(Arc::new(MetricsReaderInner {
             context: context.clone(),
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
+            backups: backups.clone(),
             system_tables: system_tables.clone(),
         }))
     }
@@ -81,6 +85,7 @@ impl<W: World> MetricsReader<W> {
         }
         self.read_cluster(samples);
         self.read_keyspaces(samples);
+        self.read_backups(samples);
         let in_flight = self.in_flight().load(Relaxed) as f64;
         samples.put(&catalogue::IN_FLIGHT, &[], in_flight);
         let clients = self.system_tables().clients().views();
@@ -95,13 +100,56 @@ impl<W: World> MetricsReader<W> {
             &["grpc"],
             (clients.len() - drivers) as f64,
         );
-        let hints = self.engine().hint_summary();
+        let mut hints = self.engine().hint_summary();
+        // The diverted writes of a bootstrap are not overdue hints.
+        hints.retain(|backlog| backlog.target != self.me());
         let bytes = hints.iter().map(|backlog| backlog.bytes).sum::<u64>();
         samples.put(&catalogue::HINTS_WAITING, &[], bytes as f64);
         let waiting = hints.iter().filter(|backlog| backlog.hints > 0);
         let oldest = waiting.filter_map(|backlog| backlog.oldest_millis).min();
         let oldest = oldest.map_or(0, |oldest| self.unix_millis().saturating_sub(oldest));
         samples.put(&catalogue::HINTS_OLDEST, &[], oldest as f64 / 1e3);
+    }
+
+    fn read_backups(&self, samples: &mut Samples) {
+        let backups = &self.current_metadata().backups;
+        samples.put(&catalogue::JOBS, &[], backups.jobs.len() as f64);
+        let archive = self.0.backups.archive_state();
+        let lag = archive
+            .pending_since_secs
+            .map_or(0, |since| self.now_in_seconds().0.saturating_sub(since));
+        samples.put(&catalogue::ARCHIVE_LAG, &[], f64::from(lag));
+        samples.put(&catalogue::ARCHIVE_GAPS, &[], archive.gaps as f64);
+        let stored = self.engine().stored_snapshots();
+        let bytes: u64 = stored
+            .iter()
+            .flat_map(|snapshot| snapshot.tables.values())
+            .sum();
+        samples.put(&catalogue::SNAPSHOT_BYTES, &[], bytes as f64);
+        for (name, state) in &backups.repositories {
+            let schedule = state.schedule.as_ref();
+            if let Some(since) = state
+                .last_backup_secs
+                .or(schedule.map(|schedule| schedule.since_secs))
+            {
+                let age = self.now_in_seconds().0.saturating_sub(since);
+                samples.put(&catalogue::BACKUP_AGE, &[name], f64::from(age));
+            }
+            if let Some(schedule) = schedule {
+                samples.put(
+                    &catalogue::BACKUP_INTERVAL,
+                    &[name],
+                    f64::from(schedule.every_secs),
+                );
+            }
+            for kind in ["backup", "verify", "prune"] {
+                samples.put(
+                    &catalogue::BACKUP_FAILED,
+                    &[name, kind],
+                    f64::from(state.failed.contains(kind)),
+                );
+            }
+        }
     }
 
     fn read_cluster(&self, samples: &mut Samples) {

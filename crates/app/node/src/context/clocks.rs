@@ -126,6 +126,28 @@ impl<W: World> NodeContext<W> {
         (is_alone || is_confirmed).then_some(now)
     }
 
+    /// Returns the median of all wall clocks, or `None` if there are peers but none has reported its clock yet.
+    pub(crate) fn cluster_time(&self) -> Option<NowInSeconds> {
+        let mut times = self.peer_times();
+        if times.is_empty() && self.current_metadata().present_nodes().count() > 1 {
+            return None;
+        }
+        times.push(self.world().unix_micros());
+        times.sort_unstable();
+        let median = times.get((times.len() - 1) / 2)?;
+        u32::try_from(median / 1_000_000).ok().map(NowInSeconds)
+    }
+
+    /// Returns whether at least half of the peers' wall clocks are close to this node's, or `None` like [`Self::cluster_time`].
+    pub(crate) fn is_clock_within(&self, tolerance_secs: u32) -> Option<bool> {
+        self.cluster_time()?;
+        let (own, times) = (self.world().unix_micros(), self.peer_times());
+        let close = times
+            .iter()
+            .filter(|time| time.abs_diff(own) / 1_000_000 <= tolerance_secs.into());
+        Some(2 * close.count() >= times.len())
+    }
+
     /// Records the time that a peer's wall clock showed just now. `None` means that the peer is down.
     pub(crate) fn observe_peer_clock(&self, host: HostId, wall_micros: Option<i64>) {
         // Ignore the clocks of nodes that never joined.

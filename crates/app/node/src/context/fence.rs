@@ -50,6 +50,8 @@ struct State {
     cause: Option<Cause>,
     /// Counts the events that invalidate a recovery in progress.
     attempt: u64,
+    /// Counts the losses of writes that this run has learned of.
+    losses: u64,
     withholds_votes: bool,
     lineage: Lineage,
     /// The newest generation of a report that contradicted the lineage.
@@ -124,6 +126,7 @@ impl Fence {
             checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
             state: Mutex::new(State {
                 attempt: 0,
+                losses: u64::from(reason.is_some()),
                 withholds_votes: reason.is_some(),
                 cause: reason.map(Cause::LostWrites),
                 lineage,
@@ -143,6 +146,11 @@ impl Fence {
         Some((state.cause.clone()?, state.attempt))
     }
 
+    /// Returns the number of times that this run has been fenced for lost writes.
+    pub(crate) fn losses(&self) -> u64 {
+        lock(&self.state).losses
+    }
+
     /// Raises the fence and starts recovery over. A rebuild does not replace an existing fence.
     pub(crate) fn raise(&self, cause: Cause) {
         let mut state = lock(&self.state);
@@ -151,6 +159,7 @@ impl Fence {
             log_fence(cause.description());
             state.cause = Some(cause);
             state.attempt += 1;
+            state.losses += u64::from(has_lost_writes);
             state.withholds_votes |= has_lost_writes;
             self.is_raised.store(true, Ordering::Release);
             self.work.notify_one();

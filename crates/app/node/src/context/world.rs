@@ -10,6 +10,7 @@ use quorate_internode::{
     Answered, CallError, Destination, MessageHeader, PeerRequest, RequestOwner,
 };
 use quorate_query::Sandbox;
+use quorate_repository::{RepositoryAccess, RepositoryError};
 use quorate_types::Monotonic;
 use std::fmt::Display;
 use std::future::Future;
@@ -126,6 +127,11 @@ pub trait World: Clone + Send + Sync + 'static {
 
     /// Returns the sandbox for user-defined functions, or `None` if they are disabled.
     fn sandbox(&self) -> Option<Arc<dyn Sandbox>> {
+        None
+    }
+
+    /// Returns the store and keys of a backup repository, or `None` if no repository has this name.
+    fn repository(&self, _name: &str) -> Option<Result<RepositoryAccess, RepositoryError>> {
         None
     }
 

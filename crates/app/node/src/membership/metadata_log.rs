@@ -34,9 +34,10 @@ use crate::membership::departure::DepartureTracker;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_cluster::{
-    Change, LegacyEntry, Metadata, Refused, TableSchema, Transformation, system_tables,
+    Change, LegacyEntry, Metadata, Refused, SnapshotCause, TableSchema, Transformation,
+    system_tables,
 };
-use quorate_engine::Engine;
+use quorate_engine::{Engine, SnapshotRequest};
 use quorate_gossip::ApplicationState;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};
@@ -156,16 +157,6 @@ struct LogState {
     applied: BTreeMap<Uuid, (Epoch, Change)>,
 }
 
-/// Returns the tables in a node's stored metadata, with which its engine is opened.
-///
-/// # Errors
-/// [`LoadError`].
-pub fn recorded_tables(
-    load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
-) -> Result<Vec<Arc<TableSchema>>, LoadError> {
-    recorded_metadata(load_blob).map(|metadata| engine_tables(&metadata))
-}
-
 /// Returns the latest metadata state that a node has stored.
 ///
 /// # Errors
@@ -176,13 +167,34 @@ pub fn recorded_metadata(
     recover(load_blob, "").map(|(metadata, _)| metadata)
 }
 
-/// Returns the tables that an engine holds: user tables and node-local system tables.
-pub(crate) fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
+/// Returns the tables that an engine holds: user tables, node-local system tables and staging tables.
+pub fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
     let users = metadata
         .keyspaces
         .values()
         .flat_map(|keyspace| keyspace.tables.values().cloned());
-    users.chain(system_tables()).collect()
+    users
+        .chain(system_tables())
+        .chain(metadata.staging_schemas())
+        .collect()
+}
+
+/// Returns the snapshots that an engine holds.
+pub fn engine_snapshots(metadata: &Metadata) -> Vec<SnapshotRequest> {
+    let requests = metadata
+        .backups
+        .snapshots
+        .iter()
+        .map(|(epoch, snapshot)| SnapshotRequest {
+            epoch: *epoch,
+            is_automatic: snapshot.cause != SnapshotCause::Manual,
+            tables: snapshot
+                .tables
+                .iter()
+                .map(|table| (table.id, table.truncated))
+                .collect(),
+        });
+    requests.collect()
 }
 
 /// Returns whether a node's stored metadata belongs to a cluster. Corrupt metadata is assumed to.
@@ -637,7 +649,27 @@ impl<W: World> MetadataService<W> {
     /// request that sees the new epoch can write to its tables and finds no truncated rows.
     pub(crate) async fn publish(&self, metadata: Metadata) {
         let known = self.current_metadata();
-        let has_truncated = metadata.truncated() > known.truncated();
+        if !metadata
+            .backups
+            .snapshots
+            .keys()
+            .eq(known.backups.snapshots.keys())
+        {
+            let mut snapshots = engine_snapshots(&metadata);
+            if self.fence().is_raised() {
+                // This node's copy may lack acknowledged writes, so it must not count as having the snapshot.
+                for snapshot in snapshots
+                    .iter_mut()
+                    .filter(|snapshot| snapshot.epoch > known.epoch)
+                {
+                    snapshot.tables.clear();
+                }
+            }
+            self.engine().set_snapshots(snapshots).await;
+        }
+        // A new attempt of a restore truncates its staging tables.
+        let has_truncated = metadata.truncated() > known.truncated()
+            || metadata.backups.restore_attempt() != known.backups.restore_attempt();
         if metadata.schema_epoch != known.schema_epoch || has_truncated {
             self.metrics().keep_tables_of(&metadata);
             while !self.apply_schema_to_engine(&metadata).await {

@@ -16,6 +16,8 @@ pub enum MetricTopic {
     LatencyCauses,
     /// Which background operations are in progress?
     Movements,
+    /// Is there a recent, intact backup?
+    Backups,
 }
 
 impl MetricTopic {
@@ -28,6 +30,7 @@ impl MetricTopic {
             Self::Requests => "Requests and latency",
             Self::LatencyCauses => "Causes of latency",
             Self::Movements => "Range movements",
+            Self::Backups => "Snapshots and backups",
         }
     }
 }
@@ -157,6 +160,15 @@ catalogue! {
         MOVEMENT_BYTES: Gauge "quorate_movement_bytes" ["state"] "Bytes that this node has streamed or repaired in the current step of a range movement (done), and bytes remaining (left).";
         REPLANNED: Counter "quorate_replanned_total" [] "Reads and writes that were retried internally because a replica knew of a newer range movement step or TRUNCATE. Clients do not see these retries.";
     }
+    Backups {
+        BACKUP_AGE: Gauge "quorate_backup_age_seconds" ["repository"] "Time since the last successful backup started or, if there is none, since the schedule was set.";
+        BACKUP_INTERVAL: Gauge "quorate_backup_interval_seconds" ["repository"] "Interval of the repository's backup schedule.";
+        BACKUP_FAILED: Gauge "quorate_backup_failed" ["repository", "kind"] "1 if the last job of this kind (backup, verify or prune) failed.";
+        ARCHIVE_LAG: Gauge "quorate_archive_lag_seconds" [] "Age of the oldest part of this node's commit log that is not in the archive yet, or 0 if the archive is off.";
+        ARCHIVE_GAPS: Counter "quorate_archive_gaps_total" [] "Times that this node had to leave a part of its commit log out of the archive.";
+        JOBS: Gauge "quorate_jobs_running" [] "Backup, verification, pruning and restore jobs that are running or paused in the cluster.";
+        SNAPSHOT_BYTES: Gauge "quorate_snapshot_bytes" [] "Total size of this node's snapshots. A file that snapshots or live tables share counts once for each snapshot.";
+    }
 }
 
 /// An alert rule.
@@ -240,7 +252,39 @@ pub const ALERTS: &[Alert] = &[
         lasting: "15m",
         pages: false,
         meaning: "{{ $labels.instance }} has a corrupt table file and has not been able to rebuild the table.",
-        cure: "Start the replicas that are down. If the table has no other replica, restore it from a copy or truncate it.",
+        cure: "Start the replicas that are down. If the table has no other replica, restore it from a backup or truncate it.",
+    },
+    Alert {
+        name: "BackupOverdue",
+        when: "quorate_backup_age_seconds > 2 * quorate_backup_interval_seconds",
+        lasting: "15m",
+        pages: false,
+        meaning: "The newest backup in repository {{ $labels.repository }} is older than two intervals of its schedule.",
+        cure: "Run `quorate admin job list` and `quorate admin backup run` to see why backups fail or wait.",
+    },
+    Alert {
+        name: "BackupFailed",
+        when: "quorate_backup_failed == 1",
+        lasting: "5m",
+        pages: false,
+        meaning: "The last {{ $labels.kind }} job of repository {{ $labels.repository }} failed.",
+        cure: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification, take a new backup and verify that.",
+    },
+    Alert {
+        name: "ArchiveLagging",
+        when: "quorate_archive_lag_seconds > 300",
+        lasting: "5m",
+        pages: false,
+        meaning: "The commit log archive of {{ $labels.instance }} is more than five minutes behind.",
+        cure: "`quorate admin backup archive REPOSITORY` shows the error. Fix it before the node has to delete the log that it is holding.",
+    },
+    Alert {
+        name: "ArchiveGap",
+        when: "increase(quorate_archive_gaps_total[1h]) > 0",
+        lasting: "5m",
+        pages: false,
+        meaning: "The commit log archive of {{ $labels.instance }} has a new gap.",
+        cure: "Take a new backup, so that later times can be restored. The node's log gives the reason for the gap.",
     },
     Alert {
         name: "DiskFilling",

@@ -20,6 +20,7 @@ use crate::membership::readiness::ReadinessProbe;
 use crate::replica::LocalReplica;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
+use crate::services::backup::BackupService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
@@ -79,6 +80,7 @@ pub(super) struct DataServices<W: World> {
     pub(super) tombstone_gc: TombstoneGc<W>,
     pub(super) movements: MovementService<W>,
     pub(super) recovery: RecoveryService<W>,
+    pub(super) backups: BackupService<W>,
 }
 
 impl<W: World> Services<W> {
@@ -135,6 +137,7 @@ impl<W: World> Services<W> {
             &context,
             &base.readiness_probe,
             &data.repairer,
+            &data.backups,
             &system_tables,
         );
         let peer_handler = PeerHandler::new(
@@ -145,6 +148,7 @@ impl<W: World> Services<W> {
             &data.writer,
             &data.lwt,
             &data.counter_service,
+            &data.backups,
             &system_tables,
         );
         let startup = Startup::new(
@@ -156,6 +160,7 @@ impl<W: World> Services<W> {
             &data.batch_replayer,
             &data.counter_service,
             &data.views,
+            &data.backups,
             &data.repairer,
             &data.tombstone_gc,
             &data.movements,
@@ -281,6 +286,7 @@ impl<W: World> DataServices<W> {
             &comparer,
         );
         Self {
+            backups: BackupService::new(context, &base.metadata_service, &comparer),
             writer,
             hint_dispatcher,
             batch_replayer,

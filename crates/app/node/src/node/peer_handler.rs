@@ -9,6 +9,7 @@ use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::MetadataService;
 use crate::metrics::Dropped;
 use crate::replica::LocalReplica;
+use crate::services::backup::BackupService;
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
 use crate::statements::system_tables::SystemTables;
@@ -20,7 +21,7 @@ use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget
 use quorate_internode::{
     AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
-use quorate_types::{ClusterId, Deadline, Endpoint, FailureReason, HostId, NowInSeconds};
+use quorate_types::{ClusterId, Deadline, Endpoint, Epoch, FailureReason, HostId, NowInSeconds};
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
@@ -38,6 +39,7 @@ struct PeerHandlerInner<W: World> {
     writer: Writer<W>,
     lwt: LwtService<W>,
     counter_service: CounterService<W>,
+    backups: BackupService<W>,
     system_tables: SystemTables<W>,
 }
 
@@ -62,6 +64,7 @@ impl<W: World> PeerHandler<W> {
         writer: &Writer<W>,
         lwt: &LwtService<W>,
         counter_service: &CounterService<W>,
+        backups: &BackupService<W>,
         system_tables: &SystemTables<W>,
     ) -> Self {
         Self(Arc::new(PeerHandlerInner {
@@ -72,6 +75,7 @@ impl<W: World> PeerHandler<W> {
             writer: writer.clone(),
             lwt: lwt.clone(),
             counter_service: counter_service.clone(),
+            backups: backups.clone(),
             system_tables: system_tables.clone(),
         }))
     }
@@ -188,6 +192,24 @@ impl<W: World> PeerHandler<W> {
         }
     }
 
+    async fn backup_status(
+        &self,
+        from: HostId,
+        epoch: Epoch,
+        archive_until_secs: u32,
+    ) -> PeerReply {
+        let known = self
+            .metadata_service()
+            .wait_for_plan_epoch(from, epoch)
+            .await;
+        match known {
+            Ok(()) => PeerReply::BackupStatus(Box::new(
+                self.0.backups.local_status(archive_until_secs).await,
+            )),
+            Err(failure) => failed(failure),
+        }
+    }
+
     /// Throttles streaming and repair, so that client requests take priority.
     async fn wait_for_clients(&self, bytes: usize) {
         let wait = self.latencies().pace(self.now(), bytes);
@@ -298,6 +320,7 @@ impl<W: World> PeerHandler<W> {
             PeerRequest::Metadata(request) => {
                 self.metadata_service().answer_metadata(request).await
             }
+            PeerRequest::BackupStatus(epoch, secs) => self.backup_status(from, epoch, secs).await,
             PeerRequest::MetadataSnapshot => self.metadata_service().metadata_snapshot(),
             PeerRequest::Lwt(message) => match self.lwt().handle_lwt_message(from, message).await {
                 Ok(reply) => PeerReply::Lwt(reply.encode()),

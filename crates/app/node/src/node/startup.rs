@@ -27,6 +27,7 @@ use crate::membership::metadata_log::{CommitError, LoadError, MetadataService};
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
+use crate::services::backup::BackupService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::movement::{LayoutChange, MovementService, SILENCE};
 use crate::services::recovery::{Recovery, RecoveryService};
@@ -171,6 +172,7 @@ struct StartupInner<W: World> {
     batch_replayer: BatchReplayer<W>,
     counter_service: CounterService<W>,
     views: ViewService<W>,
+    backups: BackupService<W>,
     repairer: RepairService<W>,
     tombstone_gc: TombstoneGc<W>,
     movements: MovementService<W>,
@@ -204,6 +206,7 @@ impl<W: World> Startup<W> {
         batch_replayer: &BatchReplayer<W>,
         counter_service: &CounterService<W>,
         views: &ViewService<W>,
+        backups: &BackupService<W>,
         repairer: &RepairService<W>,
         tombstone_gc: &TombstoneGc<W>,
         movements: &MovementService<W>,
@@ -221,6 +224,7 @@ impl<W: World> Startup<W> {
             batch_replayer: batch_replayer.clone(),
             counter_service: counter_service.clone(),
             views: views.clone(),
+            backups: backups.clone(),
             repairer: repairer.clone(),
             tombstone_gc: tombstone_gc.clone(),
             movements: movements.clone(),
@@ -409,6 +413,7 @@ impl<W: World> Startup<W> {
         self.world()
             .spawn(PeerProgress::persist_periodically(self.gossiper().clone()));
         self.world().spawn(Recovery::run(self.recovery().clone()));
+        self.world().spawn(self.0.backups.clone().archive_log());
         let mut heartbeats = HeartbeatWatch {
             begun: self.now(),
             ..HeartbeatWatch::default()
@@ -451,6 +456,7 @@ impl<W: World> Startup<W> {
         self.world().spawn(self.repairer().clone().repair_rounds());
         self.world().spawn(self.views().clone().build_views());
         self.world().spawn(self.views().clone().clean_views());
+        self.world().spawn(self.0.backups.clone().follow_jobs());
         if self.config().authentication {
             // No client can log in until the role exists.
             self.access().clone().create_initial_superuser().await;

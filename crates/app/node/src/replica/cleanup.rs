@@ -5,7 +5,6 @@ use super::storage_error::StorageError;
 use crate::World;
 use crate::membership::metadata_log::{ListenerError, MetadataListener};
 use bytes::Bytes;
-use futures_util::TryFutureExt;
 use futures_util::future::{BoxFuture, try_join_all};
 use quorate_cluster::Metadata;
 use quorate_engine::{Engine, EngineError};
@@ -64,6 +63,7 @@ impl<W: World> LocalReplica<W> {
         if !gained.is_empty() {
             self.clear(gained).await?;
             self.inner().counter_listener.ranges_cleared(self.world());
+            self.begin_diversion(metadata);
         }
         let cleared = CleanupState {
             gained_for: movement.id,
@@ -94,6 +94,10 @@ impl<W: World> MetadataListener for LocalReplica<W> {
         &'a self,
         metadata: &'a Metadata,
     ) -> BoxFuture<'a, Result<(), ListenerError>> {
-        Box::pin(self.clear_gained(metadata).map_err(ListenerError::from))
+        Box::pin(async move {
+            self.clear_gained(metadata).await?;
+            self.log_changed_catalog(metadata).await;
+            Ok(())
+        })
     }
 }

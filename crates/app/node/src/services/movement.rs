@@ -11,6 +11,7 @@ mod error;
 mod guard;
 mod layout;
 mod liveness;
+mod streaming;
 
 pub(crate) use quorate_cluster::SILENCE;
 pub use quorate_cluster::{LayoutChange, MovementPlan, NodePlan};
@@ -31,12 +32,11 @@ use error::MovementError;
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::{
-    Assignment, Metadata, MissingParticipants, Movement, MovementChange, MovementStep, Replica,
-    ReplicaSet, TableSchema, Takeovers, Transformation,
+    Assignment, Metadata, MissingParticipants, Movement, MovementChange, MovementStep, ReplicaSet,
+    TableSchema, Takeovers, Transformation,
 };
-use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_types::{Deadline, Epoch, HostId, RequestError, TableId, TokenRange};
+use quorate_types::{Epoch, HostId, RequestError, TokenRange};
 use std::future::pending;
 use std::ops::Deref;
 use std::pin::pin;
@@ -44,14 +44,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The size of a streamed page in bytes.
-const PAGE_BYTES: u32 = 256 << 10;
-/// The number of streamed partitions that are written concurrently.
-const WRITES_AT_ONCE: usize = 256;
-/// The size above which a page is written one mutation at a time. Only a large row makes a page this large.
-const CONCURRENT_BYTES_MAX: usize = 1 << 20;
-/// The timeout for reading one page from a source.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of ranges that are streamed or repaired concurrently.
 const RANGES_AT_ONCE: usize = 4;
 /// How long a node that has left keeps serving, so that drivers can be notified and move to other nodes.
@@ -255,6 +247,9 @@ impl<W: World> MovementService<W> {
         }
         let mut last_logged = None;
         loop {
+            if let Err(error) = self.replica().drain_diverted().await {
+                tracing::warn!(%error, "failed to delete the writes of an aborted bootstrap; will retry");
+            }
             let hints = self.engine().hint_summary().into_iter();
             let hints: u64 = hints.map(|backlog| backlog.hints).sum();
             match self.batch_replayer().has_stored_batches().await {
@@ -327,6 +322,10 @@ impl<W: World> MovementService<W> {
         if done.transpose()?.is_none() {
             return Ok(());
         }
+        self.replica()
+            .drain_diverted()
+            .await
+            .map_err(StorageError::Engine)?;
         let report = Transformation::Movement(MovementChange::Report {
             movement,
             step,
@@ -363,101 +362,6 @@ impl<W: World> MovementService<W> {
         let keyspace = metadata.keyspace(&table.keyspace)?;
         let set = metadata.replicas(keyspace, range.end());
         Ok(Some((metadata, set)))
-    }
-
-    /// Streams a range from any of its replicas, retrying as often as necessary.
-    async fn stream_range(
-        &self,
-        movement: Epoch,
-        table: &TableSchema,
-        range: TokenRange,
-    ) -> Result<(), MovementError> {
-        let mut after = None;
-        let step = (movement, MovementStep::Copying);
-        while let Some((metadata, set)) = self.moving(step, table, range)? {
-            if is_paused(&metadata) {
-                self.wait_while_paused().await;
-                continue;
-            }
-            if set
-                .natural
-                .iter()
-                .all(|one| metadata.is_declared_dead(one.host_id))
-            {
-                // All replicas are dead, so there is no data to stream.
-                return Ok(());
-            }
-            let planned = (table.id, metadata.epoch);
-            match self.stream_page(&set, planned, range, after.clone()).await {
-                Ok(None) => return Ok(()),
-                Ok(position) => after = position,
-                Err(why) => self.report_failure(table, &why).await,
-            }
-        }
-        Ok(())
-    }
-
-    /// Streams the next page, and returns the position at which it ended.
-    async fn stream_page(
-        &self,
-        set: &ReplicaSet,
-        (table, epoch): (TableId, Epoch),
-        range: TokenRange,
-        after: Option<Position>,
-    ) -> Result<Option<Position>, MovementError> {
-        let now = self.expiry_time();
-        let command = ReadCommand {
-            after,
-            ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, PAGE_BYTES)
-        };
-        let page = self.read_page(&set.natural, &command).await?;
-        let bytes = page.bytes();
-        let pieces = |copied| self.split_mutation(Mutation::of_copy(table, epoch, copied));
-        let pieces: Vec<Mutation> = page.partitions.into_iter().flat_map(pieces).collect();
-        let writes = pieces
-            .into_iter()
-            .map(|piece| self.replica().apply_here(piece.into()));
-        // Leave space in the commit log's queue for clients' writes. Together, the pieces of a large row could
-        // overflow that queue at every attempt.
-        let at_once = if bytes > CONCURRENT_BYTES_MAX {
-            1
-        } else {
-            WRITES_AT_ONCE
-        };
-        let written = stream::iter(writes).buffer_unordered(at_once);
-        let written = written.try_collect::<()>().await;
-        written.map_err(StorageError::Engine)?;
-        self.progress_tracker().record_page(
-            table,
-            range,
-            [&command.after, &page.stopped_at],
-            bytes,
-        );
-        Ok(page.stopped_at)
-    }
-
-    /// Reads a page from the first replica that replies.
-    async fn read_page(
-        &self,
-        sources: &[Arc<Replica>],
-        command: &ReadCommand,
-    ) -> Result<DataReply, MovementError> {
-        let mut failed = MovementError::NoSource;
-        let is_up = self.liveness_check();
-        for source in sources.iter().filter(|source| is_up(source.host_id)) {
-            let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
-            match self
-                .replica()
-                .read_from(source.host_id, command, deadline)
-                .await
-            {
-                Ok(page) => return Ok(page),
-                Err(failure) => {
-                    failed = MovementError::Replica(self.name_peer_in(source.host_id, failure));
-                }
-            }
-        }
-        Err(failed)
     }
 
     /// Repairs a range across its current and pending replicas.

@@ -16,9 +16,10 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::fence::Cause;
 use crate::membership::gossip::Gossiper;
-use crate::membership::metadata_log::{MetadataService, VoteRecovery};
+use crate::membership::metadata_log::{MetadataService, VoteRecovery, engine_snapshots};
 use crate::replica::LocalReplica;
 use crate::replica::storage_error::StorageError;
+use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
@@ -53,6 +54,7 @@ struct RecoveryServiceInner<W: World> {
     replica: LocalReplica<W>,
     counter_service: CounterService<W>,
     comparer: RangeComparer<W>,
+    epoch_at_start: Epoch,
 }
 
 impl<W: World> Deref for RecoveryService<W> {
@@ -79,6 +81,7 @@ impl<W: World> RecoveryService<W> {
             replica: replica.clone(),
             counter_service: counter_service.clone(),
             comparer: comparer.clone(),
+            epoch_at_start: context.epoch(),
         }))
     }
 
@@ -128,6 +131,7 @@ impl<W: World> Recovery<W> {
     async fn recover_everything(&mut self, attempt: u64) {
         let service = self.service.clone();
         self.persist_fence().await;
+        self.discard_late_snapshots().await;
         for host in &service.config().lost_for_good {
             if service.has_left(*host) {
                 tracing::warn!(%host, "--accept-data-loss names a node that is not in the cluster");
@@ -150,9 +154,30 @@ impl<W: World> Recovery<W> {
             self.wait(reason).await;
         }
         service.fence().restore_votes(attempt);
+        let staging = service.current_metadata().staging_schemas();
         let tables = service.tables("", "").into_iter().map(|table| table.id);
         self.repair(tables.collect()).await;
+        if !staging.is_empty() {
+            while let Err(reason) = invalidate_restore_checkpoint(service.world()).await {
+                self.wait(reason).await;
+            }
+            // The restore starts over, unless it was published meanwhile on this node's earlier report.
+            self.repair(staging.iter().map(|table| table.id).collect())
+                .await;
+        }
         self.finish(attempt).await;
+    }
+
+    /// Deletes the snapshots that this node has exported since it started. It may have done so before it learned of
+    /// its loss, and they would then lack writes or hold deleted rows.
+    async fn discard_late_snapshots(&self) {
+        let _log = self.service.metadata_service().log().lock().await;
+        let mut snapshots = engine_snapshots(&self.service.current_metadata());
+        let count = snapshots.len();
+        snapshots.retain(|snapshot| snapshot.epoch <= self.service.0.epoch_at_start);
+        if snapshots.len() < count {
+            self.service.engine().set_snapshots(snapshots).await;
+        }
     }
 
     async fn rebuild(&mut self, table: TableId) {

@@ -3,9 +3,8 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::membership::metadata_log::engine_tables;
 use crate::replica::LocalReplica;
-use quorate_cluster::{TableSchema, is_system_keyspace};
+use quorate_cluster::{TableSchema, is_system_keyspace, system_tables};
 use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport};
 use quorate_repair::SweepSchedule;
 use quorate_types::TokenRange;
@@ -60,6 +59,9 @@ impl<W: World> TombstoneGc<W> {
             let all = TokenRange::FULL;
             return vec![(all, self.replica().purge_before(&metadata, table, all))];
         }
+        if metadata.backups.holds_tombstones() {
+            return Vec::new();
+        }
         let ranges = metadata.ranges_of(table).into_iter();
         let mine = ranges.filter(|(_, replicas)| replicas.contains(self.me()));
         mine.map(|(range, _)| (range, self.replica().purge_before(&metadata, table, range)))
@@ -77,7 +79,9 @@ impl<W: World> TombstoneGc<W> {
             now: self.expiry_time(),
             purge_before_secs,
             is_still_valid: Arc::new(move || {
-                service.replica().purge_before(&service.peek(), &of, range) >= purge_before_secs
+                let metadata = service.peek();
+                (is_system_keyspace(&of.keyspace) || !metadata.backups.holds_tombstones())
+                    && service.replica().purge_before(&metadata, &of, range) >= purge_before_secs
             }),
         };
         self.engine().sweep(table.id, range, policy).await
@@ -137,7 +141,10 @@ impl<W: World> TombstoneGc<W> {
         let mark = self.engine().write_mark(table.id, range).await?;
         if let Some(last_write) = schedule.begin((table.id, range), mark, || self.expiry_time()) {
             self.sweep_range(table, range, purge_before_secs).await?;
-            schedule.finish((table.id, range), last_write, purge_before_secs, self.now());
+            // A backup may have stopped the sweep.
+            if !self.current_metadata().backups.holds_tombstones() {
+                schedule.finish((table.id, range), last_write, purge_before_secs, self.now());
+            }
         }
         Ok(())
     }
@@ -149,7 +156,7 @@ impl<W: World> TombstoneGc<W> {
             self.world().sleep(self.config().sweep_interval).await;
             let now = self.now();
             let mut due = Vec::new();
-            for table in engine_tables(&self.current_metadata()) {
+            for table in [self.tables("", ""), system_tables()].concat() {
                 let gc_grace_secs = table.options.gc_grace_secs();
                 for (range, cutoff) in self.sweepable(&table) {
                     if schedule.is_due((table.id, range), cutoff, gc_grace_secs, now) {

@@ -118,6 +118,7 @@ fn convert(name: &str, value: Value) -> anyhow::Result<Value> {
     let shown = match &value {
         // The setting may be a secret.
         _ if kind == Kind::Text => "not a string".to_owned(),
+        _ if kind == Kind::Table => "not a table".to_owned(),
         Value::String(text) => format!("'{text}'"),
         Value::Array(_) => "a list".to_owned(),
         Value::Table(_) => "a table".to_owned(),
@@ -154,6 +155,7 @@ fn fits(name: &str, value: Value) -> bool {
 enum Kind {
     Text,
     List,
+    Table,
     Integer,
     Float,
     Boolean,
@@ -206,7 +208,8 @@ impl Kind {
         Ok(match default {
             _ if name.ends_with("_ms") => Self::Duration,
             _ if name.contains("_bytes") => Self::Size,
-            Value::String(_) | Value::Datetime(_) | Value::Table(_) => Self::Text,
+            Value::String(_) | Value::Datetime(_) => Self::Text,
+            Value::Table(_) => Self::Table,
             Value::Array(_) => Self::List,
             Value::Integer(_) => Self::Integer,
             Value::Float(_) => Self::Float,
@@ -218,6 +221,7 @@ impl Kind {
         match self {
             Self::Text => "text in double quotes",
             Self::List => "a list of strings, such as [\"10.0.0.1\", \"10.0.0.2\"]",
+            Self::Table => "a TOML table, such as { main = { url = \"file:///backups\" } }",
             Self::Integer => "a non-negative integer",
             Self::Float => "a number",
             Self::Boolean => "true or false",
@@ -234,6 +238,7 @@ impl Kind {
             (Self::List, Value::Array(elements)) => elements.iter().all(Value::is_str),
             (Self::Integer | Self::Size | Self::Duration, Value::Integer(number)) => *number >= 0,
             (Self::Float, Value::Float(_) | Value::Integer(_))
+            | (Self::Table, Value::Table(_))
             | (Self::Boolean, Value::Boolean(_)) => true,
             _ => false,
         }
@@ -248,6 +253,7 @@ impl Kind {
                 let parts = parts.filter(|part| !part.is_empty());
                 Some(Value::Array(parts.map(Value::from).collect()))
             }
+            Self::Table => text.trim().parse().ok().filter(Value::is_table),
             Self::Integer => quantity(text, &[]).map(Value::Integer),
             Self::Float => text.parse::<f64>().ok().map(Value::Float),
             Self::Boolean => text.parse::<bool>().ok().map(Value::Boolean),

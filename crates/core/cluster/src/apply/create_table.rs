@@ -15,7 +15,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// The maximum number of tables. Each costs every node memory and an open file, and slows every schema change.
-const TABLES_MAX: usize = 1_000;
+pub(super) const TABLES_MAX: usize = 1_000;
 /// A table's name is at most this long.
 const TABLE_NAME_CHARS_MAX: usize = 222;
 
@@ -76,7 +76,7 @@ impl Metadata {
 
     /// Rejects an ID that is in use, because two tables with one ID would share their rows.
     pub(super) fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
-        let own = system_tables();
+        let own = [system_tables(), self.staging_schemas()].concat();
         let mut others = own.iter().chain(self.table_by_id(id));
         match others.find(|other| other.id == id) {
             None => Ok(()),
@@ -103,7 +103,7 @@ impl TableSchema {
     /// Builds the schema for a CREATE TABLE, or returns the reason for refusing it. Column IDs follow the order of
     /// `SELECT *`.
     pub fn from_definition(definition: &TableDefinition, epoch: Epoch) -> Result<Self, Refused> {
-        check_name(definition)?;
+        check_name(&definition.keyspace, &definition.name)?;
         let declared = declared_columns(definition)?;
         let (id, options) = id_and_options(definition)?;
         let mut columns = primary_key_columns(definition, &declared)?;
@@ -142,8 +142,7 @@ impl TableSchema {
     }
 }
 
-fn check_name(definition: &TableDefinition) -> Result<(), Refused> {
-    let (keyspace, name) = (&definition.keyspace, &definition.name);
+pub(super) fn check_name(keyspace: &str, name: &str) -> Result<(), Refused> {
     if !is_plain_name(name) {
         return Err(Refused::Config(format!(
             "{keyspace}.{name}: Table name must not be empty or not contain non-alphanumeric-underscore characters (got \"{name}\")"

@@ -185,7 +185,7 @@ impl Metadata {
         Ok(self.grant_unchecked(role, resource, permissions.iter().copied()))
     }
 
-    fn grant_unchecked(
+    pub(super) fn grant_unchecked(
         &mut self,
         role: &str,
         resource: &Resource,
@@ -282,6 +282,9 @@ impl Metadata {
                 | Change::TruncatePrepared(_)
                 | Change::TruncateCancelled(_)
                 | Change::ViewBuilt
+                | Change::Backups
+                | Change::JobStarted(_)
+                | Change::Restored
                 | Change::TypeCreated { .. }
                 | Change::TypeAltered { .. }
                 | Change::TypeDropped { .. },
@@ -337,7 +340,7 @@ impl Metadata {
         Ok(())
     }
 
-    fn exists(&self, resource: &Resource) -> bool {
+    pub(crate) fn exists(&self, resource: &Resource) -> bool {
         match resource {
             Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
             Resource::Function(name) => self.routines.contains_key(name),

@@ -1,5 +1,6 @@
 //! Tests of transformations: their effects, and the message of every refusal.
 
+mod backups;
 mod movements;
 mod nodes;
 mod roles;

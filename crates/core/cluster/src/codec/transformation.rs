@@ -1,6 +1,6 @@
 //! The encoding of transformations.
 
-use super::wire::{Coded, Reader, coded_struct};
+use super::wire::{Coded, Reader, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
     ColumnDefinition, MovementChange, NodeChange, Property, RoleChange, SchemaChange, TableChange,
@@ -10,43 +10,10 @@ use crate::{
 /// The code of [`Transformation::Authored`].
 const AUTHORED: u8 = 18;
 
-/// An enum as a code byte, then the fields of the variant in the order given. Variants that wrap
-/// another such enum are written as that one, whose codes are a range of their own.
-macro_rules! coded_enum {
-    (
-        $name:ident, $what:literal {
-            $($code:literal => $variant:ident { $($field:ident),* }),* $(,)?
-        } $($codes:pat => $wrapper:ident),*
-    ) => {
-        impl Coded for $name {
-            fn write(&self, out: &mut Vec<u8>) {
-                match self {
-                    $(Self::$variant { $($field),* } => {
-                        let code: u8 = $code;
-                        code.write(out);
-                        $($field.write(out);)*
-                    })*
-                    $(Self::$wrapper(wrapped) => wrapped.write(out),)*
-                }
-            }
-
-            fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
-                $(if let Some($codes) = reader.peek() {
-                    return Coded::read(reader).map(Self::$wrapper);
-                })*
-                match u8::read(reader)? {
-                    $($code => Ok(Self::$variant { $($field: Coded::read(reader)?),* }),)*
-                    code => corrupt(format!("unknown {} {code}", $what)),
-                }
-            }
-        }
-    };
-}
-
 coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement, 45..=48 => View);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement, 45..=48 => View, 51..=60 => Backup);
 
 coded_enum!(NodeChange, "node change" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },

@@ -93,6 +93,40 @@ macro_rules! coded_struct {
     };
 }
 
+/// An enum as a code byte, then the fields of the variant in the order given. Variants that wrap
+/// another such enum are written as that one, whose codes are a range of their own.
+macro_rules! coded_enum {
+    (
+        $name:ident, $what:literal {
+            $($code:literal => $variant:ident { $($field:ident),* }),* $(,)?
+        } $($codes:pat => $wrapper:ident),*
+    ) => {
+        impl Coded for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Self::$variant { $($field),* } => {
+                        let code: u8 = $code;
+                        code.write(out);
+                        $($field.write(out);)*
+                    })*
+                    $(Self::$wrapper(wrapped) => wrapped.write(out),)*
+                }
+            }
+
+            fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+                $(if let Some($codes) = reader.peek() {
+                    return Coded::read(reader).map(Self::$wrapper);
+                })*
+                match u8::read(reader)? {
+                    $($code => Ok(Self::$variant { $($field: Coded::read(reader)?),* }),)*
+                    code => corrupt(format!("unknown {} {code}", $what)),
+                }
+            }
+        }
+    };
+}
+
+pub(super) use coded_enum;
 pub(super) use coded_struct;
 
 /// Encodes a newtype as the value that it wraps.

@@ -142,6 +142,11 @@ impl Versions {
         replaces
     }
 
+    /// Records all the writes that `other` summarizes.
+    pub fn include(&mut self, other: &Self) {
+        *self = Self::with(self.columns | other.columns, self.newest.max(other.newest));
+    }
+
     /// Encodes the summary, to be stored with the rows so that it survives a restart.
     pub const fn to_bytes(&self) -> [u8; 16] {
         (((self.columns.0 as u128) << 64) | (self.newest as u64 as u128)).to_be_bytes()

@@ -5,10 +5,10 @@ use crate::bugs::InjectedBug;
 use crate::disk::Disk;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
-use quorate_data::EncodedMutation;
-use quorate_engine::{EngineError, Hint, PurgePolicy, SweepReport};
+use quorate_data::{EncodedMutation, PartitionData};
+use quorate_engine::{EngineError, Hint, LogRecord, PurgePolicy, SweepReport};
 use quorate_types::sync::lock;
-use quorate_types::{HostId, TableId, TokenRange};
+use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -24,11 +24,21 @@ pub(super) enum QueueKind {
 /// A change to the disk.
 pub(super) enum Effect {
     Write(EncodedMutation),
+    /// Only waits for a sync.
+    Sync,
     /// Truncates a table.
     Truncate(Arc<TableSchema>),
     Clear(TableId, Vec<TokenRange>),
     /// Empties a table together with its corrupt file.
     Discard(TableId),
+    /// Replaces the contents of a table with an export, and sets `found` if the export exists.
+    Import {
+        snapshot: Epoch,
+        source: TableId,
+        target: (TableId, Epoch),
+        found: Arc<Mutex<bool>>,
+    },
+    Ingest((TableId, Epoch), Vec<PartitionData>),
     Sweep {
         table: TableId,
         range: TokenRange,
@@ -98,22 +108,36 @@ impl Effect {
     /// because no node can start without them.
     pub(super) fn needs_disk_space(&self) -> bool {
         match self {
-            Self::Write(_) | Self::StoreHint { .. } => true,
+            Self::Write(_) | Self::Ingest(..) | Self::StoreHint { .. } => true,
             Self::Blob(name, _) => name != "generation" && name != "lineage",
             Self::Truncate(_)
             | Self::Clear(..)
             | Self::Discard(_)
+            | Self::Import { .. }
             | Self::Sweep { .. }
             | Self::DeleteHints { .. }
+            | Self::Sync
             | Self::Flush(_) => false,
         }
     }
 
     pub(super) fn apply_effect(self, disk: &mut Disk) -> Result<(), EngineError> {
         match self {
-            Self::Write(mutation) => disk.apply(&mutation)?,
+            Self::Write(mutation) => {
+                disk.held_log
+                    .append(LogRecord::Mutation(mutation.bytes().clone()));
+                disk.apply(&mutation)?;
+            }
+            Self::Sync => {}
             Self::Truncate(schema) => disk.follow(&schema),
             Self::Clear(table, ranges) => disk.clear(table, &ranges),
+            Self::Import {
+                snapshot,
+                source,
+                target,
+                found,
+            } => *lock(&found) = disk.import(snapshot, source, target)?,
+            Self::Ingest(target, partitions) => disk.ingest(target, partitions)?,
             Self::Discard(table) => {
                 disk.clear(table, &[TokenRange::FULL]);
                 disk.corrupt.remove(&table);
@@ -227,6 +251,7 @@ impl SimEngine {
         }
         lock(&self.0.state).queues.of(kind).completed_syncs += 1;
         let jobs = std::mem::take(&mut lock(&self.0.state).queues.of(kind).syncing);
+        self.log_clock();
         self.record(&jobs);
         if self.0.injected != Some(InjectedBug::OverlookWrites) {
             self.note_written(&jobs);

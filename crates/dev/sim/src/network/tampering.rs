@@ -3,7 +3,7 @@
 use crate::bugs::InjectedBug;
 use crate::world::SimWorld;
 use bytes::Bytes;
-use quorate_cluster::{NodeChange, Transformation};
+use quorate_cluster::{NodeChange, Task, Transformation};
 use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
 use quorate_gossip::Message;
 use quorate_internode::{PeerRequest, RangeCommand};
@@ -11,7 +11,7 @@ use quorate_node::{Node, World};
 use quorate_paxos::Request;
 use quorate_repair::WatermarkReport;
 use quorate_request::Frontend;
-use quorate_types::NowInSeconds;
+use quorate_types::{NowInSeconds, TokenRange};
 use std::time::Duration;
 
 /// Modifies a request for the node `asked`, if `bug` applies to it.
@@ -71,6 +71,9 @@ pub(super) fn tamper(
                 *bytes = ReadCommand { epoch, ..command }.encode();
             }
         }
+        (InjectedBug::BackUpOneReplica, PeerRequest::Read(bytes) | PeerRequest::Compare(bytes)) => {
+            hide_rows_from_backup(bytes, asked);
+        }
         (InjectedBug::TakeLateRepairs, PeerRequest::Repair { read_at, .. }) => {
             *read_at = NowInSeconds(now_secs);
         }
@@ -111,6 +114,27 @@ pub(super) fn tamper(
             _ => {}
         },
         _ => {}
+    }
+}
+
+/// Makes a peer return no rows for a page of a running backup.
+fn hide_rows_from_backup(bytes: &mut Bytes, asked: &Node<SimWorld>) {
+    let metadata = asked.current_metadata();
+    if metadata
+        .backups
+        .jobs
+        .values()
+        .any(|job| matches!(job.task, Task::Backup { .. }))
+        && let Ok(mut command) = ReadCommand::decode(bytes.clone())
+        && command.limits.tombstones == u32::MAX
+        && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_))
+    {
+        // Keep only the last token of the range, so that the peer is still its replica.
+        let end = command.target.tokens().end();
+        if let Some(range) = TokenRange::new(end.value() - 1, end) {
+            command.target = ReadTarget::Range(range);
+            *bytes = command.encode();
+        }
     }
 }
 

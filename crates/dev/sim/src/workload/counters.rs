@@ -15,12 +15,12 @@ use uuid::{Timestamp, Uuid};
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.counts (pk int PRIMARY KEY, n counter)";
 /// The number of counters.
-const COUNTERS: i64 = 3;
+pub(super) const COUNTERS: i64 = 3;
 /// The maximum number of attempts for an increment with an idempotency key.
 const ATTEMPTS: u32 = 4;
 const SELECT: &str = "SELECT pk, n FROM ks.counts";
 
-const fn cell_address(counter: i64) -> Register {
+pub(super) const fn cell_address(counter: i64) -> Register {
     Register {
         table: usize::MAX,
         partition: counter,

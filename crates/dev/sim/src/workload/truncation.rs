@@ -15,11 +15,11 @@ use std::time::Duration;
 /// The CREATE statement of the table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.emptied (pk int, c bigint, PRIMARY KEY (pk, c))";
-const PARTITIONS: u64 = 2;
+pub(super) const PARTITIONS: u64 = 2;
 /// The mean time between truncations.
 const PAUSE_MICROS: f64 = 1_500_000.0;
 
-const fn cell_address(partition: i64, row: i64) -> Register {
+pub(super) const fn cell_address(partition: i64, row: i64) -> Register {
     Register {
         table: usize::MAX,
         partition,

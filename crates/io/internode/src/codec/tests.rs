@@ -134,6 +134,7 @@ fn requests() -> Vec<PeerRequest> {
         PeerRequest::Read(value.clone()),
         PeerRequest::ReadDigest(value),
         PeerRequest::MetadataSnapshot,
+        PeerRequest::BackupStatus(Epoch(7), 9),
         PeerRequest::Increment {
             mutation: Bytes::from_static(b"increment"),
             level: ConsistencyLevel::LocalQuorum,
@@ -223,6 +224,17 @@ fn replies() -> Vec<PeerReply> {
         PeerReply::Compared(RowDigest(6), Some(value.clone())),
         PeerReply::Data(value.clone()),
         PeerReply::Digest(RowDigest(u128::MAX - 5)),
+        PeerReply::BackupStatus(Box::new(crate::BackupStatus {
+            archived_secs: Some(9),
+            archive_obstacle: "slow".to_owned(),
+            snapshots: [(Epoch(7), [(TableId(Uuid::from_u128(3)), 9)].into())].into(),
+            jobs: vec![crate::JobProgress {
+                job: Epoch(8),
+                done: 1,
+                total: 2,
+                ..Default::default()
+            }],
+        })),
         PeerReply::MetadataSnapshot(None),
         PeerReply::MetadataSnapshot(Some(value)),
         PeerReply::Failed {

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use quorate_cluster::{ColumnDefinition, Property, TableDefinition, TableSchema};
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget, Row,
-    Slice,
+    Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, PartitionData, ReadCommand,
+    ReadTarget, Row, Slice,
 };
-use quorate_engine::Engine;
+use quorate_engine::{Engine, EngineError, Ingestion, SnapshotRequest};
 use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
@@ -76,6 +76,15 @@ pub(crate) fn truncate(engine: &DiskEngine, epoch: u64) {
         _ => schema,
     });
     block_on(engine.set_tables(emptied.collect())).unwrap();
+}
+
+/// An automatic snapshot of one table.
+pub(crate) fn snapshot_request(epoch: u64, table: u128, truncated: u64) -> SnapshotRequest {
+    SnapshotRequest {
+        epoch: Epoch(epoch),
+        is_automatic: true,
+        tables: vec![(table_id(table), Epoch(truncated))],
+    }
 }
 
 /// A small engine: little memory, small segments.
@@ -189,4 +198,17 @@ pub(crate) fn value(engine: &DiskEngine, table: u128, key: &[u8], c: i32) -> Opt
         CellState::Live(value) | CellState::Expiring(value, _) => Some(value.clone()),
         CellState::Tombstone { .. } => None,
     }
+}
+
+/// Ingests some pages in one ingestion.
+pub(crate) fn ingest_pages(
+    engine: &DiskEngine,
+    target: (TableId, Epoch),
+    pages: impl IntoIterator<Item = Vec<PartitionData>>,
+) -> Result<(), EngineError> {
+    let mut ingestion = engine.ingest(target);
+    for page in pages {
+        block_on(ingestion.add(page))?;
+    }
+    block_on(ingestion.finish())
 }

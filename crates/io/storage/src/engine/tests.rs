@@ -18,8 +18,10 @@ mod corruption;
 mod crash;
 mod failures;
 mod indexes;
+mod log_hold;
 mod lost_writes;
 mod model;
+mod snapshots;
 mod sweeps;
 
 /// Turns a hang into a failure. No test depends on its value.
@@ -349,28 +351,6 @@ fn the_log_stays_below_its_cap() {
     for round in 0..40 {
         assert_eq!(value(&engine, 1, &[round], 49).unwrap(), [9; 8_000][..]);
     }
-}
-
-#[test]
-fn snapshot_excludes_later_writes() {
-    let dir = temp_dir();
-    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
-    apply(&engine, insert(1, b"k", 1, b"before", 1));
-    let snapshot = engine.snapshot("monday").unwrap();
-    apply(&engine, insert(1, b"k", 1, b"after", 2));
-    for refused in ["monday", "", "../x"] {
-        assert!(engine.snapshot(refused).is_err(), "{refused}");
-    }
-    let other = tempfile::tempdir().unwrap();
-    fs::rename(snapshot.join("rocksdb"), other.path().join("rocksdb")).unwrap();
-    let (restored, _) = open(other.path(), &[schema(1, 0)]);
-    assert_eq!(value(&restored, 1, b"k", 1).unwrap(), "before");
-    assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "after");
-    // The snapshot's positions refer to another log. New writes must still survive a crash.
-    apply(&restored, insert(1, b"k", 1, b"newer", 3));
-    drop(restored);
-    let (restored, _) = open(other.path(), &[schema(1, 0)]);
-    assert_eq!(value(&restored, 1, b"k", 1).unwrap(), "newer");
 }
 
 #[test]

@@ -4,7 +4,8 @@
 
 use crate::membership::metadata_log::records::EntryHeader;
 use quorate_cluster::{
-    Change, LegacyEntry, MovementChange, NodeChange, RoleChange, SchemaChange, Transformation,
+    BackupChange, Change, JobOutcome, LegacyEntry, MovementChange, NodeChange, RoleChange,
+    SchemaChange, Transformation,
 };
 use quorate_types::Epoch;
 use std::collections::BTreeSet;
@@ -51,10 +52,14 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
         Some(Transformation::Schema(SchemaChange::DropIndex { keyspace, name, .. })) => {
             format!("dropped index {keyspace}.{name}")
         }
-        Some(Transformation::View(_)) => describe_change(change, "materialized view"),
-        Some(Transformation::Schema(_) | Transformation::Authored { .. }) | None => {
-            describe_change(change, "table")
+        Some(Transformation::Backup(backup)) if *change != Change::Restored => {
+            describe_backup(backup)
         }
+        Some(Transformation::View(_)) => describe_change(change, "materialized view"),
+        Some(
+            Transformation::Schema(_) | Transformation::Backup(_) | Transformation::Authored { .. },
+        )
+        | None => describe_change(change, "table"),
     }
 }
 
@@ -80,10 +85,54 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::RoutineCreated(kind, name) => format!("created {} {name}", kind.name()),
         Change::RoutineReplaced(kind, name) => format!("replaced {} {name}", kind.name()),
         Change::RoutineDropped(kind, name) => format!("dropped {} {name}", kind.name()),
+        Change::Backups | Change::JobStarted(_) => "changed snapshots or jobs".to_owned(),
+        Change::Restored => "published the restored tables".to_owned(),
         Change::ViewBuilt => "recorded the build progress of a materialized view".to_owned(),
         Change::TypeCreated { keyspace, name } => format!("created type {keyspace}.{name}"),
         Change::TypeAltered { keyspace, name } => format!("altered type {keyspace}.{name}"),
         Change::TypeDropped { keyspace, name } => format!("dropped type {keyspace}.{name}"),
+    }
+}
+
+fn describe_backup(change: &BackupChange) -> String {
+    match change {
+        BackupChange::CreateSnapshot { name, .. } => format!("created snapshot {name}"),
+        BackupChange::DateSnapshots { .. } => {
+            "recorded the creation times of automatic snapshots".to_owned()
+        }
+        BackupChange::DropSnapshots { .. } => "dropped snapshots".to_owned(),
+        BackupChange::StartJob {
+            failure: Some(failure),
+            ..
+        } => format!("a scheduled backup failed: {failure}"),
+        BackupChange::StartJob { job, .. } => format!("started a {} job", job.task.kind()),
+        BackupChange::PauseJob {
+            job,
+            is_paused: true,
+        } => format!("paused job {job}"),
+        BackupChange::PauseJob { job, .. } => format!("resumed job {job}"),
+        BackupChange::FinishJob {
+            job,
+            outcome,
+            message,
+            ..
+        } => match outcome {
+            JobOutcome::Succeeded => format!("job {job} succeeded: {message}"),
+            JobOutcome::Failed => format!("job {job} failed: {message}"),
+            JobOutcome::Cancelled => format!("cancelled job {job}"),
+        },
+        BackupChange::ReportRestore { report } => {
+            format!("node {} finished a step of the restore", report.host)
+        }
+        BackupChange::RestartRestore { .. } => {
+            "restarted the restore because a node lost data".to_owned()
+        }
+        BackupChange::SetArchive { repository, .. } => {
+            format!("changed the commit log archive of repository {repository}")
+        }
+        BackupChange::SetSchedule { repository, .. } => {
+            format!("changed the backup schedule of repository {repository}")
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_cluster::Access;
 use quorate_data::paxos_state::write_promise;
+use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_types::{Ballot, ConsistencyLevel, Token};
 
 const DAY: u32 = 86_400;
@@ -224,9 +225,13 @@ fn the_pieces_of_a_large_row_are_queued_one_at_a_time() {
         });
         let metadata = node.current_metadata();
         let replicas = metadata.replicas_in(table, range.end()).unwrap();
-        let streamed =
-            node.movements()
-                .stream_page(&replicas, (table, metadata.epoch), range, None);
+        let command = ReadCommand::all_of(
+            (table, metadata.epoch),
+            ReadTarget::Copy(range),
+            node.movements().expiry_time(),
+            1,
+        );
+        let streamed = node.movements().log_page(&replicas.natural, &command);
         select(pin!(streamed), cluster.sleep(RETRY_PAUSE)).await;
         assert_eq!(node.engine().stalled(), 1);
     });

@@ -13,6 +13,7 @@
 //!   data.
 
 mod corruption;
+mod merged_page;
 mod watermarks;
 
 use crate::World;
@@ -60,6 +61,8 @@ pub(crate) enum RepairTrigger {
     Requested,
     /// Post-streaming repair in a range movement.
     PostStreaming,
+    /// The repair of a staging table in a restore.
+    Restore,
 }
 
 /// The size and duration of the local read of a page.
@@ -88,8 +91,10 @@ impl<W: World> RepairSession<'_, W> {
         } else {
             self.compare(left).await
         };
-        if self.trigger == RepairTrigger::PostStreaming
-            && let Err(failure) = self.confirm(&baseline, range, RangeCommand::GetState).await
+        if matches!(
+            self.trigger,
+            RepairTrigger::PostStreaming | RepairTrigger::Restore
+        ) && let Err(failure) = self.confirm(&baseline, range, RangeCommand::GetState).await
         {
             // CM2
             *left = Some(range);
@@ -270,7 +275,7 @@ impl<W: World> RepairSession<'_, W> {
                     let pause = throttle_pause(own.took + self.comparer.now().since(compared_at));
                     self.comparer.world().sleep(pause).await;
                 }
-                RepairTrigger::Requested => {}
+                RepairTrigger::Requested | RepairTrigger::Restore => {}
                 RepairTrigger::PostStreaming => {
                     let page = [&command.after, &stopped_at];
                     self.comparer

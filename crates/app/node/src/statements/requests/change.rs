@@ -69,6 +69,9 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
         | Change::TableTruncated { .. }
         | Change::TruncatePrepared(_)
         | Change::TruncateCancelled(_)
+        | Change::Backups
+        | Change::JobStarted(_)
+        | Change::Restored
         | Change::ViewBuilt => {
             return None;
         }

@@ -3,6 +3,7 @@
 
 use super::*;
 use quorate_types::Epoch;
+use std::path::PathBuf;
 
 /// Flips a bit in the `nth` occurrence of `pattern` in a directory's files, in name order. `nth` counts from 0, and a
 /// value that is too large selects the last occurrence.
@@ -189,7 +190,8 @@ fn interrupted_truncation_is_finished_at_startup() {
     let state = &engine.inner.state;
     run_on_writer(state, &engine.inner.writer, |_| Ok(())).unwrap();
     let truncation = crate::truncation_file::Truncation {
-        position: state.log.applied_to(),
+        position: run_on_writer(state, &engine.inner.writer, |context| Ok(context.position))
+            .unwrap(),
         epoch: Epoch(1),
     };
     state.truncations.record(table_id(1), truncation).unwrap();

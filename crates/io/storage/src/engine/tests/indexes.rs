@@ -248,3 +248,20 @@ fn truncation_during_a_build_leaves_a_complete_index() {
     until_built(&engine);
     assert_eq!([0, 1].map(|value| find(&engine, value)), [(1_000, true); 2]);
 }
+
+#[test]
+fn import_omits_index_entries_and_the_index_can_be_rebuilt() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[indexed()]);
+    write(&engine, 0..100, |key| key as u8 % 10, 1);
+    until_built(&engine);
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    block_on(engine.set_tables(vec![truncated(&schema(1, 0), 1)])).unwrap();
+    assert!(
+        block_on(engine.import_snapshot(Epoch(5), table_id(1), (table_id(1), Epoch(1)))).unwrap()
+    );
+    assert_eq!(entries(&engine), 0);
+    block_on(engine.set_tables(vec![truncated(&indexed(), 1)])).unwrap();
+    until_built(&engine);
+    assert_eq!(find(&engine, 3), (10, true));
+}

@@ -1,5 +1,5 @@
 //! Compares the engine with the simulator's in-memory table over random histories. Flushes, compactions, sweeps,
-//! crashes, restarts, truncations and a lost log must not make their reads differ.
+//! crashes, restarts, truncations, restores and a lost log must not make their reads differ.
 
 use super::*;
 use bytes::Bytes;
@@ -8,8 +8,8 @@ use quorate_data::key::{header_suffix, row_suffix, static_suffix};
 use quorate_data::memory::MemoryTable;
 use quorate_data::reconcile::{SweepVerdict, sweep};
 use quorate_data::{
-    Bound, EncodedMutation, Expiring, Liveness, Mutation, Position, ReadTarget, Row, Slice,
-    Tombstone, partition,
+    Bound, EncodedMutation, Expiring, Liveness, Mutation, PartitionData, Position, ReadTarget, Row,
+    Slice, Tombstone, partition,
 };
 use quorate_types::{Epoch, NowInSeconds, Token};
 
@@ -28,6 +28,11 @@ enum Step {
     Close,
     LoseLog,
     Truncate,
+    Export,
+    /// Imports the last export, and optionally crashes.
+    Import(bool),
+    /// Ingests the changes in two parts, optionally repeating each after a crash.
+    Ingest(Vec<Change>, bool),
     /// Clears the token of one partition, or the whole ring.
     Clear(Option<u8>),
 }
@@ -116,6 +121,9 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Close),
         1 => Just(Step::LoseLog),
         1 => Just(Step::Truncate),
+        2 => Just(Step::Export),
+        2 => any::<bool>().prop_map(Step::Import),
+        2 => (proptest::collection::vec(change(), 1..30), any::<bool>()).prop_map(|(changes, crashes)| Step::Ingest(changes, crashes)),
         1 => proptest::option::weighted(0.8, 0u8..4).prop_map(Step::Clear),
     ]
 }
@@ -132,6 +140,9 @@ struct Harness {
     purged_before: u32,
     /// The number of truncations, which is also the epoch of new writes.
     truncations: u64,
+    /// The number of exports, which is also the epoch of the last one.
+    exports: u64,
+    exported: MemoryTable,
 }
 
 impl Harness {
@@ -146,6 +157,8 @@ impl Harness {
             epoch: 0,
             purged_before: 0,
             truncations: 1,
+            exports: 0,
+            exported: MemoryTable::default(),
         }
     }
 
@@ -199,12 +212,61 @@ impl Harness {
                 truncate(self.engine(), self.truncations);
                 self.model = MemoryTable::default();
             }
+            Step::Export => {
+                self.exports += 1;
+                let table = self.engine().inner.state.table(table_id(1)).unwrap();
+                let request = snapshot_request(self.exports, 1, table.truncated().0);
+                block_on(self.engine().set_snapshots(vec![request]));
+                self.exported = self.model.clone();
+            }
+            Step::Import(crashes) => {
+                let target = (table_id(1), Epoch(self.truncations));
+                let found = block_on(self.engine().import_snapshot(
+                    Epoch(self.exports),
+                    table_id(1),
+                    target,
+                ));
+                assert_eq!(found, Ok(self.exports > 0));
+                self.model = self.exported.clone();
+                if crashes {
+                    self.reopen();
+                }
+            }
+            Step::Ingest(changes, crashes) => self.ingest(&changes, crashes),
             Step::Clear(partition) => {
                 let token = |partition| TokenRange::only(Token::of_key(&[partition]));
                 let range = partition.map_or(TokenRange::FULL, token);
                 block_on(self.engine().clear(table_id(1), vec![range])).unwrap();
                 self.model.clear(range);
             }
+        }
+    }
+
+    fn ingest(&mut self, changes: &[Change], crashes: bool) {
+        let mut mutations: Vec<_> = changes.iter().map(|change| self.mutation(change)).collect();
+        mutations.sort_by_key(Mutation::token);
+        let target = (table_id(1), Epoch(self.truncations));
+        for call in mutations.chunks(mutations.len() * 3 / 4 + 1) {
+            let mut partitions = Vec::new();
+            for mutation in call {
+                self.model.apply(mutation);
+                // Omit the header that precedes a range tombstone: the engine must add it.
+                let entries = mutation.entries.last().cloned().into_iter().collect();
+                partitions.push(PartitionData {
+                    key: mutation.key.clone(),
+                    entries,
+                });
+            }
+            if crashes {
+                ingest_pages(self.engine(), target, [partitions.clone()]).unwrap();
+                self.reopen();
+            }
+            ingest_pages(
+                self.engine(),
+                target,
+                partitions.chunks(5).map(<[_]>::to_vec),
+            )
+            .unwrap();
         }
     }
 

@@ -57,7 +57,7 @@ impl<W: World> RepairSession<'_, W> {
         Ok(bisection.into_suspects())
     }
 
-    fn without(&self, skipped: HostId) -> Self {
+    pub(super) fn without(&self, skipped: HostId) -> Self {
         Self {
             hosts: self
                 .hosts

@@ -1,0 +1,57 @@
+//! Writes many mutations through the commit log, and leaves space in its queue for clients.
+
+use super::LocalReplica;
+use crate::World;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_cluster::batches_table_id;
+use quorate_data::EncodedMutation;
+use quorate_engine::{Engine, EngineError};
+use quorate_types::TokenRange;
+
+/// The maximum number and size of the mutations that are written concurrently. Without the second limit, the pieces of a
+/// large row could overflow the queue at every attempt.
+const WRITES_AT_ONCE: usize = 256;
+const BYTES_AT_ONCE: usize = 256 << 10;
+
+impl<W: World> LocalReplica<W> {
+    /// Applies mutations locally. Those whose table has since been dropped or truncated are skipped.
+    pub(crate) async fn apply_all(
+        &self,
+        mutations: Vec<EncodedMutation>,
+    ) -> Result<(), EngineError> {
+        let mut rest = mutations.into_iter().peekable();
+        while let Some(first) = rest.next() {
+            let mut bytes = first.bytes().len();
+            let mut group = vec![first];
+            while let Some(next) = rest.next_if(|next| bytes + next.bytes().len() <= BYTES_AT_ONCE)
+            {
+                bytes += next.bytes().len();
+                group.push(next);
+            }
+            let writes = stream::iter(group).map(|mutation| self.apply_unless_obsolete(mutation));
+            writes
+                .buffer_unordered(WRITES_AT_ONCE)
+                .try_collect::<()>()
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_unless_obsolete(&self, mutation: EncodedMutation) -> Result<(), EngineError> {
+        match self.apply_here(mutation).await {
+            Err(EngineError::Stale(_)) => Ok(()),
+            Err(EngineError::UnknownTable(id)) if !self.current_metadata().stores_table(id) => {
+                Ok(())
+            }
+            applied => applied,
+        }
+    }
+
+    /// Makes all acknowledged writes durable, whatever the sync mode.
+    pub(crate) async fn sync_log(&self) -> Result<(), EngineError> {
+        self.engine()
+            .write_mark(batches_table_id(), TokenRange::FULL)
+            .await
+            .map(drop)
+    }
+}

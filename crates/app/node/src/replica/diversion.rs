@@ -1,0 +1,185 @@
+//! Diverts writes while a new node streams its ranges, because bulk ingestion is fast only into an empty table.
+//!
+//! The writes are stored as hints for this node itself, which makes them durable, but they never expire. The node serves
+//! no reads yet. Paxos reads its state from the table, so an LWT ends the diversion for its table.
+//!
+//! # Invariants
+//!
+//! * **DV1** A node applies all diverted writes before it reports that it has streamed its ranges. The repair that
+//!   follows may pass a row before the current replicas have received the same write.
+//! * **DV2** Diversion begins only when a node first learns of its bootstrap. After a restart, the node may not know that
+//!   it has already reported.
+
+use super::LocalReplica;
+use crate::World;
+use quorate_cluster::{Level, Metadata, MovementStep};
+use quorate_data::EncodedMutation;
+use quorate_engine::{Engine, EngineError, Hint};
+use quorate_types::TableId;
+use quorate_types::sync::lock;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+
+/// The size of the diverted writes that are read at once.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// The approximate size of a hint beyond its mutation.
+const HINT_OVERHEAD_BYTES: u64 = 32;
+
+/// The tables whose writes are diverted.
+#[derive(Default)]
+pub(super) struct Diversion {
+    /// Whether `tables` may have any, so that ordinary writes take no lock.
+    is_active: AtomicBool,
+    tables: Mutex<BTreeSet<TableId>>,
+    /// The size of the writes that may still be diverted. Unlike rows, they are neither compacted nor compressed.
+    bytes_left: AtomicU64,
+    /// Held for reading by each write that is being diverted.
+    in_flight: Arc<RwLock<()>>,
+}
+
+impl Diversion {
+    /// Returns a guard if this write must be diverted.
+    #[inline]
+    pub(super) fn admit(&self, mutation: &EncodedMutation) -> Option<OwnedRwLockReadGuard<()>> {
+        if !self.is_active.load(Ordering::Acquire) {
+            return None;
+        }
+        let mut tables = lock(&self.tables);
+        if mutation.has_paxos_state() {
+            tables.remove(&mutation.table);
+        }
+        tables.get(&mutation.table)?;
+        let bytes = mutation.bytes().len() as u64 + HINT_OVERHEAD_BYTES;
+        if self.bytes_left.fetch_sub(bytes, Ordering::Relaxed) < bytes {
+            tables.clear();
+            return None;
+        }
+        self.in_flight.clone().try_read_owned().ok()
+    }
+}
+
+impl<W: World> LocalReplica<W> {
+    /// Begins the diversion, if this node is about to stream its first ranges (**DV2**).
+    pub(super) fn begin_diversion(&self, metadata: &Metadata) {
+        let is_new = metadata
+            .nodes
+            .get(&self.me())
+            .is_some_and(|node| !node.state.owns_ranges());
+        let streams = metadata.movement.as_ref().is_some_and(|movement| {
+            movement.step == MovementStep::Copying && movement.waits_for.contains(&self.me())
+        });
+        // An earlier release would not apply the writes after a downgrade.
+        if is_new && streams && metadata.level >= Level::BACKUPS {
+            let diversion = &self.inner().diversion;
+            let mut tables: BTreeSet<_> =
+                metadata.ranges_gained_by(self.me()).into_keys().collect();
+            tables.retain(|id| has_no_indexes(metadata, *id));
+            diversion
+                .bytes_left
+                .store(self.diverted_bytes_max(), Ordering::Relaxed);
+            *lock(&diversion.tables) = tables;
+            diversion.is_active.store(true, Ordering::Release);
+        }
+    }
+
+    fn diverted_bytes_max(&self) -> u64 {
+        self.world().free_bytes().map_or(u64::MAX, |free| free / 4)
+    }
+
+    /// Returns whether the next streamed rows of a table should be ingested. If not, its writes are no longer diverted.
+    pub(crate) async fn keeps_diverting(&self, table: TableId) -> Result<bool, EngineError> {
+        // Draining needs disk space, so it must happen before the streamed rows use that up.
+        if self
+            .engine()
+            .hint_summary()
+            .iter()
+            .any(|hints| hints.target == self.me() && hints.bytes > self.diverted_bytes_max())
+        {
+            self.drain_diverted().await?;
+        }
+        let mut tables = lock(&self.inner().diversion.tables);
+        if !has_no_indexes(&self.current_metadata(), table) {
+            tables.remove(&table);
+        }
+        Ok(tables.contains(&table))
+    }
+
+    #[cold]
+    pub(super) fn divert(
+        &self,
+        mutation: &EncodedMutation,
+        guard: OwnedRwLockReadGuard<()>,
+        on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
+    ) {
+        let hint = Hint {
+            created_millis: self.write_millis(),
+            gc_grace_secs: 0,
+            mutation: mutation.bytes().clone(),
+        };
+        let stored = self.engine().store_hint(self.me(), hint);
+        self.world().spawn(async move {
+            on_complete(stored.await);
+            drop(guard);
+        });
+    }
+
+    /// Ends the diversion and applies the diverted writes (**DV1**). A node whose bootstrap was aborted discards them.
+    pub(crate) async fn drain_diverted(&self) -> Result<(), EngineError> {
+        let (diversion, engine) = (&self.inner().diversion, self.engine());
+        lock(&diversion.tables).clear();
+        diversion.is_active.store(false, Ordering::Release);
+        let _draining = diversion.in_flight.write().await;
+        while engine
+            .hint_summary()
+            .iter()
+            .any(|hints| hints.target == self.me() && hints.hints > 0)
+        {
+            let page = engine.hints(self.me(), PAGE_BYTES).await?;
+            let Some(&(end, _)) = page.last() else { break };
+            if !self.has_left(self.me()) {
+                let mutations = page
+                    .into_iter()
+                    .map(|(_, hint)| EncodedMutation::decode(hint.mutation));
+                let mutations = mutations
+                    .collect::<Result<_, _>>()
+                    .map_err(|error| EngineError::Io(error.to_string()))?;
+                self.apply_all(mutations).await?;
+                self.sync_log().await?;
+            }
+            engine.hints_delivered(self.me(), end).await?;
+        }
+        Ok(())
+    }
+}
+
+fn has_no_indexes(metadata: &Metadata, table: TableId) -> bool {
+    metadata
+        .table_by_id(table)
+        .is_some_and(|table| table.indexes.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_data::Mutation;
+    use quorate_types::Epoch;
+
+    #[test]
+    fn diversion_ends_at_its_limit_even_if_nothing_is_streamed() {
+        let table = TableId(uuid::Uuid::nil());
+        let diversion = Diversion {
+            is_active: true.into(),
+            tables: Mutex::new([table].into()),
+            bytes_left: 2_500.into(),
+            ..Diversion::default()
+        };
+        let mutation = Mutation::new(table, Epoch(1), vec![0; 1_000].into()).into();
+        assert_eq!(
+            [(); 4].map(|()| diversion.admit(&mutation).is_some()),
+            [true, true, false, false]
+        );
+    }
+}

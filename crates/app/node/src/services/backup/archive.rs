@@ -1,0 +1,364 @@
+//! Uploads this node's commit log while the archive is on. Writes never wait for it.
+//!
+//! # Invariants
+//!
+//! * **AR1** An object starts where another ends only if this node has acknowledged no write in between. After any loss,
+//!   the archive continues from the current end of the log, which leaves a visible gap.
+
+use super::progress::LOG_INTERVAL;
+use super::{BackupError, BackupService, RETRY_PAUSE};
+use crate::World;
+use crate::context::NodeContext;
+use bytes::{Buf, Bytes};
+use futures_util::future::select;
+use quorate_backup::{LogBuilder, LogName, LogPoint, REPLAY_MARGIN_SECS};
+use quorate_cluster::{Archive, Metadata, batches_table_id};
+use quorate_data::Mutation;
+use quorate_engine::{Engine, LogRecord};
+use quorate_repository::{Repository, RepositoryAccess};
+use quorate_types::sync::lock;
+use quorate_types::{Epoch, Monotonic};
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+
+/// The blob with the start of the next object: `Archive::since` (8), time (4) and position (8).
+const BLOB: &str = "archive";
+
+/// An object is uploaded when it spans this much time or this much of the log.
+const OBJECT_SECS: u32 = 30;
+const OBJECT_BYTES: usize = 8 << 20;
+
+/// The interval at which the log is read.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The longest wait for a requested upload.
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The state of this node's archive.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ArchiveState {
+    /// The time of the oldest write that may still be waiting for its upload.
+    pub(crate) pending_since_secs: Option<u32>,
+    /// The number of gaps since this node started.
+    pub(crate) gaps: u64,
+    /// The end of the last object that was uploaded since then.
+    pub(super) archived_secs: Option<u32>,
+    /// The time up to which the log should be uploaded without delay.
+    wanted_secs: u32,
+    pub(super) obstacle: String,
+}
+
+/// The reason why the archive cannot continue where it ended.
+struct Gap(&'static str);
+
+struct Archiver<'a, W: World> {
+    service: &'a BackupService<W>,
+    archive: &'a Archive,
+    /// The losses of writes that precede the current object.
+    losses: u64,
+    last_logged: Option<Monotonic>,
+    /// Kept until an upload fails, because it caches connections and temporary credentials.
+    access: Option<RepositoryAccess>,
+}
+
+impl<W: World> BackupService<W> {
+    /// Runs until the node stops.
+    pub(crate) async fn archive_log(self) {
+        let since = |metadata: &Metadata| {
+            metadata
+                .backups
+                .archive
+                .as_ref()
+                .map(|archive| archive.since)
+        };
+        loop {
+            let metadata = self.context().current_metadata();
+            let changed = self.until(|now| since(now) != since(&metadata));
+            if let Some(archive) = &metadata.backups.archive {
+                let archiver = Archiver {
+                    service: &self,
+                    archive,
+                    losses: 0,
+                    last_logged: None,
+                    access: None,
+                };
+                select(pin!(changed), Box::pin(archiver.run())).await;
+                let mut state = lock(&self.0.archive);
+                *state = ArchiveState {
+                    gaps: state.gaps,
+                    ..ArchiveState::default()
+                };
+            } else {
+                self.context().engine().hold_log(None);
+                changed.await;
+            }
+        }
+    }
+
+    pub(crate) fn archive_state(&self) -> ArchiveState {
+        lock(&self.0.archive).clone()
+    }
+
+    /// Has the log uploaded up to a time, and waits for that for at most [`FLUSH_TIMEOUT`].
+    pub(super) async fn flush_archive(&self, until_secs: u32) {
+        let (context, begun) = (self.context(), self.context().now());
+        while self.archive_state().archived_secs.unwrap_or(0) < until_secs
+            && context.now().since(begun) < FLUSH_TIMEOUT
+        {
+            lock(&self.0.archive).wanted_secs = until_secs;
+            context.world().sleep(POLL_INTERVAL / 5).await;
+        }
+    }
+}
+
+impl<W: World> Archiver<'_, W> {
+    fn context(&self) -> &NodeContext<W> {
+        self.service.context()
+    }
+
+    fn now_secs(&self) -> u32 {
+        (self.context().world().unix_micros() / 1_000_000) as u32
+    }
+
+    fn is_owner(&self) -> bool {
+        let metadata = self.context().current_metadata();
+        metadata
+            .nodes
+            .get(&self.context().me())
+            .is_some_and(|node| node.state.owns_ranges())
+    }
+
+    async fn run(mut self) {
+        let mut saved = self.load_cursor();
+        lock(&self.service.0.archive).pending_since_secs =
+            Some(saved.map_or(self.now_secs(), |saved| saved.secs));
+        loop {
+            match self.begin(saved).await {
+                Ok(from) => {
+                    let Err(Gap(reason)) = self.follow(from).await;
+                    tracing::warn!(
+                        reason,
+                        "this node's commit log archive has a gap; take a new backup"
+                    );
+                    lock(&self.service.0.archive).gaps += 1;
+                    saved = None;
+                }
+                Err(error) => self.wait(&error).await,
+            }
+        }
+    }
+
+    /// Logs the current catalog, which a crash may have prevented, and returns the point from which to archive.
+    async fn begin(&mut self, saved: Option<LogPoint>) -> Result<LogPoint, BackupError> {
+        let context = self.service.context();
+        if saved.is_none() {
+            // After a restart, the records that have caused the gap might look valid.
+            context.world().persist_blob(BLOB, Bytes::new()).await?;
+            while context.cluster_time().is_none() {
+                context.world().sleep(POLL_INTERVAL / 5).await;
+            }
+            self.check_clock(0)
+                .map_err(|Gap(reason)| BackupError::Unavailable(reason.to_owned()))?;
+            self.losses = context.fence().losses();
+        }
+        context.engine().hold_log(Some(0));
+        let (position, is_owner) = {
+            let _log = self.service.0.metadata_service.log().lock().await;
+            (
+                context
+                    .engine()
+                    .log_catalog(context.current_metadata().archive_catalog().encode())
+                    .await?,
+                self.is_owner(),
+            )
+        };
+        // A new node has missed nothing, even if its bootstrap ends within this second.
+        let secs = self.now_secs().saturating_sub(u32::from(!is_owner));
+        let from = saved.unwrap_or(LogPoint { secs, position });
+        self.save_cursor(from).await?;
+        Ok(from)
+    }
+
+    /// Reads and uploads the log until there is a gap.
+    async fn follow(&mut self, from: LogPoint) -> Result<Infallible, Gap> {
+        let (context, state) = (self.service.context(), &self.service.0.archive);
+        let (mut object, mut bytes, mut read_at) = (LogBuilder::new(context.me(), from), 0, None);
+        let is_due = |object: &LogBuilder, secs: u32| {
+            let (from, state) = (object.name().from.secs, lock(state));
+            secs >= from.saturating_add(OBJECT_SECS)
+                || secs > from
+                    && secs >= state.wanted_secs
+                    && state.archived_secs < Some(state.wanted_secs)
+        };
+        loop {
+            self.check(&object)?;
+            let progress = Some((context.engine().log_position(), context.epoch()));
+            let is_idle =
+                read_at == progress && !object.has_catalog() && !is_due(&object, self.now_secs());
+            // A node learns whether it has lost writes before it serves clients.
+            if is_idle || self.is_owner() && !context.is_serving() {
+                context.world().sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            let page = match context.engine().read_log(object.name().to.position).await {
+                Ok(page) => page.ok_or(Gap(
+                    "part of the commit log was deleted or corrupted before its upload",
+                ))?,
+                Err(error) => {
+                    self.wait(&error.into()).await;
+                    continue;
+                }
+            };
+            let metadata = context.current_metadata();
+            for (record, after) in page.records {
+                let ends_second =
+                    matches!(record, LogRecord::Clock(secs) if secs > object.name().to.secs);
+                if bytes >= OBJECT_BYTES || ends_second && object.has_catalog() {
+                    self.upload(&mut object).await?;
+                    bytes = 0;
+                }
+                bytes += self.add(&metadata, &mut object, record)?;
+                object.advance(after);
+            }
+            if page.is_last {
+                read_at = progress;
+                if is_due(&object, object.name().to.secs) {
+                    self.upload(&mut object).await?;
+                    bytes = 0;
+                }
+                context.world().sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Adds a record to an object, unless no restore needs it. Returns the size of a mutation.
+    fn add(
+        &self,
+        metadata: &Metadata,
+        object: &mut LogBuilder,
+        record: LogRecord,
+    ) -> Result<usize, Gap> {
+        match record {
+            LogRecord::Clock(secs)
+                if secs < object.name().to.secs.saturating_sub(REPLAY_MARGIN_SECS)
+                    || secs > self.now_secs().saturating_add(REPLAY_MARGIN_SECS) =>
+            {
+                return Err(Gap("this node's clock has jumped"));
+            }
+            LogRecord::Clock(secs) => object.set_clock(secs),
+            LogRecord::Catalog(bytes) => {
+                let catalog = Metadata::decode(&bytes)
+                    .map_err(|_| Gap("a schema in the commit log is corrupt"))?;
+                object.set_catalog(bytes, catalog.epoch, catalog.layout.changed);
+                // If this node has just left the cluster, it will soon be stopped.
+                lock(&self.service.0.archive).wanted_secs = object.name().to.secs.saturating_add(1);
+            }
+            LogRecord::Mutation(bytes) => {
+                let (id, ..) = Mutation::peek(&bytes)
+                    .map_err(|_| Gap("a mutation in the commit log is corrupt"))?;
+                if id != batches_table_id()
+                    && metadata
+                        .table_by_id(id)
+                        .is_none_or(|table| table.view.is_none())
+                {
+                    object.add_mutation(&bytes);
+                }
+                return Ok(bytes.len());
+            }
+        }
+        Ok(0)
+    }
+
+    /// **AR1**
+    fn check(&self, object: &LogBuilder) -> Result<(), Gap> {
+        if self.context().fence().losses() != self.losses {
+            Err(Gap("this node has lost writes"))
+        } else if self.service.0.comparer.replica().take_missing_catalog() {
+            Err(Gap("a schema change could not be logged"))
+        } else {
+            self.check_clock(object.name().to.secs)
+        }
+    }
+
+    /// A clock that is behind would date a harmful write before the time to restore.
+    fn check_clock(&self, last_secs: u32) -> Result<(), Gap> {
+        if self.context().is_clock_within(REPLAY_MARGIN_SECS) == Some(false)
+            || last_secs.saturating_sub(self.now_secs()) > REPLAY_MARGIN_SECS
+        {
+            return Err(Gap(
+                "this node's clock has jumped, or differs from the others by more than a minute",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Finishes an object and uploads it, however long that takes.
+    async fn upload(&mut self, object: &mut LogBuilder) -> Result<(), Gap> {
+        self.check(object)?;
+        let (name, content) = object.finish();
+        while let Err(error) = self.store(&name, content.clone()).await {
+            self.wait(&error).await;
+        }
+        let mut state = lock(&self.service.0.archive);
+        state.archived_secs = Some(name.to.secs);
+        state.obstacle.clear();
+        Ok(())
+    }
+
+    async fn store(&mut self, name: &LogName, content: Bytes) -> Result<(), BackupError> {
+        let access = self
+            .access
+            .take()
+            .map_or_else(|| self.service.access(&self.archive.repository), Ok)?;
+        // Opening notices a directory that is no longer mounted, and a repository that another cluster has adopted.
+        let (repository, cluster) = (
+            Repository::open(access.clone()).await?,
+            self.context().current_metadata().cluster_id,
+        );
+        repository.check_owner(cluster)?;
+        repository.write_log(cluster, name, content).await?;
+        self.access = Some(access);
+        self.save_cursor(name.to).await
+    }
+
+    fn load_cursor(&self) -> Option<LogPoint> {
+        let mut bytes = self.context().world().load_blob(BLOB).ok()??;
+        let since = Epoch(bytes.try_get_u64().ok()?);
+        let point = LogPoint {
+            secs: bytes.try_get_u32().ok()?,
+            position: bytes.try_get_u64().ok()?,
+        };
+        (since == self.archive.since).then_some(point)
+    }
+
+    /// Records the start of the next object, and releases the log before it.
+    async fn save_cursor(&self, point: LogPoint) -> Result<(), BackupError> {
+        let bytes = [
+            &self.archive.since.0.to_be_bytes()[..],
+            &point.secs.to_be_bytes(),
+            &point.position.to_be_bytes(),
+        ]
+        .concat();
+        self.context()
+            .world()
+            .persist_blob(BLOB, Bytes::from(bytes))
+            .await?;
+        self.context().engine().hold_log(Some(point.position));
+        lock(&self.service.0.archive).pending_since_secs = Some(point.secs);
+        Ok(())
+    }
+
+    async fn wait(&mut self, error: &BackupError) {
+        let context = self.service.context();
+        lock(&self.service.0.archive).obstacle = error.to_string();
+        if self
+            .last_logged
+            .is_none_or(|last| context.now().since(last) >= LOG_INTERVAL)
+        {
+            self.last_logged = Some(context.now());
+            tracing::warn!(%error, "failed to archive the commit log; will retry");
+        }
+        context.world().sleep(RETRY_PAUSE).await;
+    }
+}

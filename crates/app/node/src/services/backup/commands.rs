@@ -1,0 +1,525 @@
+//! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
+//! its ID without waiting for it.
+
+use super::point_in_time::{ArchiveReader, catalog_of, time};
+use super::{BackupError, BackupService};
+use crate::World;
+use crate::context::world::random_bytes;
+use quorate_backup::{Manifest, Retention};
+use quorate_cluster::{
+    BackupChange, Change, Job, JobOutcome, Metadata, RestoreOptions, RestorePlan, RestoreSource,
+    RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
+};
+use quorate_gossip::ApplicationState;
+use quorate_repository::Repository;
+use quorate_types::{Epoch, HostId, TableId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// A request to restore tables.
+#[derive(Debug, Clone)]
+pub struct RestoreRequest {
+    /// The snapshot or backup.
+    pub from: RestoreFrom,
+    /// The objects to restore, and their new names.
+    pub options: RestoreOptions,
+    /// Whether to make all checks but start no job.
+    pub is_dry_run: bool,
+}
+
+/// The snapshot or backup that an operator has named.
+#[derive(Debug, Clone)]
+pub enum RestoreFrom {
+    /// A snapshot.
+    Snapshot {
+        /// Its name, or `None` for the newest automatic snapshot of the selection (undrop).
+        name: Option<String>,
+        /// Whether to proceed if too few replicas still have it.
+        allows_partial: bool,
+    },
+    /// A backup.
+    Backup {
+        /// The repository's name.
+        repository: String,
+        /// The backup's ID, or `None` for the newest.
+        backup: Option<String>,
+        /// Whether to extend all expiry times by the age of the backup.
+        shifts_ttl: bool,
+        /// The time to restore, in seconds since 1970. Only writes before it are restored.
+        at_secs: Option<u32>,
+    },
+}
+
+/// A restore that has passed its checks.
+#[derive(Debug, Clone)]
+pub struct RestorePreview {
+    /// The ID of the job, or `None` for a dry run.
+    pub job: Option<Epoch>,
+    /// The source, as `snapshot NAME` or `backup REPOSITORY/ID`.
+    pub source: String,
+    /// For a restore that ignores the commit log archive, the latest time that it could have restored.
+    pub archived_until_secs: Option<u32>,
+    /// The tables to create, each with its size in bytes in the repository, or in the snapshot on all nodes.
+    pub tables: Vec<(StagingTable, u64)>,
+}
+
+/// A snapshot or backup that has been found.
+struct ResolvedSource {
+    source: RestoreSource,
+    description: String,
+    catalog: Metadata,
+    archived_until_secs: Option<u32>,
+    /// For a backup, the stored size of each table.
+    bytes: BTreeMap<TableId, u64>,
+}
+
+impl<W: World> BackupService<W> {
+    /// Takes a snapshot. Nodes that are down take theirs when they return.
+    pub async fn create_snapshot(
+        &self,
+        name: String,
+        selection: Selection,
+        ttl_secs: Option<u32>,
+    ) -> Result<(), BackupError> {
+        let now_secs = self.now_secs();
+        self.commit(BackupChange::CreateSnapshot {
+            name,
+            selection,
+            now_secs,
+            ttl_secs,
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Deletes a snapshot on all nodes.
+    pub async fn drop_snapshot(&self, name: &str) -> Result<(), BackupError> {
+        let epochs = [snapshot_named(&*self.latest_metadata().await, name)?].into();
+        self.commit(BackupChange::DropSnapshots { epochs })
+            .await
+            .map(drop)
+    }
+
+    /// Creates a repository, or rewraps its master key with the configured keys. `adopts` takes the repository over
+    /// from another cluster.
+    pub async fn init_repository(
+        &self,
+        name: &str,
+        encrypts: bool,
+        adopts: bool,
+    ) -> Result<Repository, BackupError> {
+        let cluster = self.context().current_metadata().cluster_id;
+        Ok(Repository::init(self.access(name)?, cluster, encrypts, adopts).await?)
+    }
+
+    /// Starts a backup. Returns the IDs of the job and of the backup.
+    pub async fn start_backup(
+        &self,
+        repository: &str,
+        selection: Selection,
+    ) -> Result<(Epoch, String), BackupError> {
+        let (backup, task) = self.new_backup(repository, selection);
+        let change = self.start_of(task);
+        // Check first, so that a refused backup leaves nothing in the repository.
+        self.latest_metadata()
+            .await
+            .apply(&Transformation::Backup(change.clone()))?;
+        self.begin_backup(repository, &backup).await?;
+        Ok((self.start(change).await?, backup))
+    }
+
+    /// Starts the verification of a backup, or of the newest one.
+    pub async fn start_verify(
+        &self,
+        repository: &str,
+        backup: Option<String>,
+        is_deep: bool,
+    ) -> Result<Epoch, BackupError> {
+        let backup = backup_id(&self.open(repository).await?, repository, backup).await?;
+        self.start(self.start_of(Task::Verify {
+            repository: repository.to_owned(),
+            backup,
+            is_deep,
+        }))
+        .await
+    }
+
+    /// Starts to delete the backups that a retention policy does not keep.
+    pub async fn start_prune(
+        &self,
+        repository: &str,
+        keep: &Retention,
+    ) -> Result<Epoch, BackupError> {
+        self.open_owned(repository).await?;
+        self.start(self.start_of(Task::Prune {
+            repository: repository.to_owned(),
+            keep: keep.to_string(),
+        }))
+        .await
+    }
+
+    /// Sets or removes the schedule of a repository. [`Schedule::since_secs`] is filled in here.
+    pub async fn set_schedule(
+        &self,
+        repository: &str,
+        mut schedule: Option<Schedule>,
+    ) -> Result<(), BackupError> {
+        if let Some(schedule) = &mut schedule {
+            schedule.keep.as_deref().map(parse_retention).transpose()?;
+            schedule.since_secs = self.now_secs();
+            self.open_owned(repository).await?;
+        } else if !self
+            .latest_metadata()
+            .await
+            .backups
+            .repositories
+            .contains_key(repository)
+        {
+            self.access(repository)?;
+        }
+        self.commit(BackupChange::SetSchedule {
+            repository: repository.to_owned(),
+            schedule,
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Pauses or resumes a job.
+    pub async fn pause_job(&self, job: Epoch, is_paused: bool) -> Result<(), BackupError> {
+        self.commit(BackupChange::PauseJob { job, is_paused })
+            .await
+            .map(drop)
+    }
+
+    /// Cancels a job. A restore's staging tables are deleted.
+    pub async fn cancel_job(&self, job: Epoch) -> Result<(), BackupError> {
+        match self
+            .finish_job(job, JobOutcome::Cancelled, String::new())
+            .await?
+        {
+            Change::None => Err(BackupError::invalid(format!("job {job} is not running"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a restore, and starts it unless it is a dry run.
+    pub async fn restore(&self, request: RestoreRequest) -> Result<RestorePreview, BackupError> {
+        let (metadata, options) = (self.latest_metadata().await, &request.options);
+        let mut found = self.resolve(&metadata, request.from, options).await?;
+        let plan = RestorePlan {
+            source: found.source.clone(),
+            catalog: metadata
+                .restore_catalog(&found.catalog, &found.description, options)?
+                .encode(),
+            seed: Uuid::from_bytes(random_bytes(self.context().world())),
+            replaces: options.replaces,
+            adds_roles: options.adds_roles,
+        };
+        let change = self.start_of(Task::Restore {
+            plan,
+            state: RestoreState::default(),
+        });
+        let (started, _) = metadata.apply(&Transformation::Backup(change.clone()))?;
+        let tables = started
+            .backups
+            .restore()
+            .map_or_else(Vec::new, |(.., state)| state.tables.clone());
+        if let RestoreSource::Snapshot {
+            epoch,
+            allows_partial,
+        } = found.source
+        {
+            let reports = self.ask_nodes(&metadata).await;
+            if !allows_partial {
+                found.catalog.check_covers(&tables, |table, host| {
+                    reports.has(host, epoch, table.source).unwrap_or(true)
+                })?;
+            }
+            found.bytes = tables
+                .iter()
+                .map(|table| (table.source, reports.bytes(epoch, table.source)))
+                .collect();
+        }
+        let size = |table: &StagingTable| found.bytes.get(&table.source).copied().unwrap_or(0);
+        let tables: Vec<_> = tables
+            .iter()
+            .map(|table| (table.clone(), size(table)))
+            .collect();
+        if matches!(found.source, RestoreSource::Backup { .. }) {
+            self.check_disk_space(&metadata, &tables)?;
+        }
+        let job = if request.is_dry_run {
+            None
+        } else {
+            Some(self.start(change).await?)
+        };
+        Ok(RestorePreview {
+            job,
+            source: found.description,
+            archived_until_secs: found.archived_until_secs,
+            tables,
+        })
+    }
+
+    async fn resolve(
+        &self,
+        metadata: &Metadata,
+        from: RestoreFrom,
+        options: &RestoreOptions,
+    ) -> Result<ResolvedSource, BackupError> {
+        match from {
+            RestoreFrom::Snapshot { .. } if options.adds_roles => Err(BackupError::invalid(
+                "a snapshot holds no roles; --roles needs a backup",
+            )),
+            RestoreFrom::Snapshot {
+                name,
+                allows_partial,
+            } => {
+                let newest = || {
+                    Some(
+                        metadata
+                            .backups
+                            .snapshot_to_undrop(&options.selection)?
+                            .1
+                            .name
+                            .clone(),
+                    )
+                };
+                let name = name.or_else(newest).ok_or_else(|| BackupError::invalid(format!(
+                    "there is no snapshot from a DROP or TRUNCATE of {}; name a table as KEYSPACE.TABLE, or see `quorate admin snapshot list`",
+                    options.selection
+                )))?;
+                let epoch = snapshot_named(metadata, &name)?;
+                Ok(ResolvedSource {
+                    source: RestoreSource::Snapshot {
+                        epoch,
+                        allows_partial,
+                    },
+                    description: format!("snapshot {name}"),
+                    catalog: metadata.snapshot_catalog(epoch)?,
+                    bytes: BTreeMap::new(),
+                    archived_until_secs: None,
+                })
+            }
+            RestoreFrom::Backup {
+                repository,
+                backup,
+                shifts_ttl,
+                at_secs,
+            } => {
+                let opened = self.open(&repository).await?;
+                let (backup, manifest) =
+                    choose_backup((&repository, &opened), backup, &options.selection, at_secs)
+                        .await?;
+                let (mut catalog, mut replay) = (catalog_of(&manifest)?, None);
+                let mut archived_until_secs = None;
+                let mut description = format!("backup {repository}/{backup}");
+                if let Some(at_secs) = at_secs {
+                    let planned = self
+                        .plan_replay(
+                            (&repository, &opened),
+                            &manifest,
+                            &options.selection,
+                            at_secs,
+                        )
+                        .await?;
+                    (catalog, replay) = (planned.0, Some(planned.1));
+                    description = format!("{description} at {}", time(at_secs));
+                } else if let Ok(Some(until)) = ArchiveReader::new(&opened)
+                    .restorable_until(&manifest)
+                    .await
+                {
+                    archived_until_secs = Some(until);
+                }
+                let age = self
+                    .now_secs()
+                    .saturating_sub(at_secs.unwrap_or(manifest.header.started_secs));
+                Ok(ResolvedSource {
+                    description,
+                    archived_until_secs,
+                    source: RestoreSource::Backup {
+                        repository,
+                        backup,
+                        ttl_shift_secs: if shifts_ttl { age } else { 0 },
+                        replay,
+                    },
+                    catalog,
+                    bytes: manifest
+                        .tables
+                        .iter()
+                        .map(|table| (table.version.id, table.stored_bytes()))
+                        .collect(),
+                })
+            }
+        }
+    }
+
+    /// Rejects a restore that certainly does not fit. Table files are less compressed than the repository, so one that
+    /// passes can still run out of space.
+    fn check_disk_space(
+        &self,
+        metadata: &Metadata,
+        tables: &[(StagingTable, u64)],
+    ) -> Result<(), BackupError> {
+        let mut needed: BTreeMap<HostId, u64> = BTreeMap::new();
+        for (table, bytes) in tables {
+            for (range, replicas) in metadata.staging_ranges(table) {
+                for replica in replicas.natural.iter() {
+                    *needed.entry(replica.host_id).or_default() +=
+                        (*bytes as f64 * range.fraction()) as u64;
+                }
+            }
+        }
+        for (host, bytes) in needed {
+            if let Some(free) = self.context().gossiped_number(host, ApplicationState::Free)
+                && free < bytes
+            {
+                return Err(BackupError::invalid(format!(
+                    "node {} would receive at least {bytes} bytes, but has only {free} bytes of disk space available",
+                    self.context().named(host)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    async fn latest_metadata(&self) -> Arc<Metadata> {
+        self.0.metadata_service.catch_up().await;
+        self.context().current_metadata()
+    }
+
+    /// Returns the ID and the task of a new backup. IDs sort by their start time.
+    pub(super) fn new_backup(&self, repository: &str, selection: Selection) -> (String, Task) {
+        let time = time(self.now_secs());
+        // The epoch orders the backups that start within one second, and the random part keeps them distinct.
+        let (epoch, random) = (
+            self.context().epoch().0 as u16,
+            self.context().world().random() as u16,
+        );
+        let backup = format!(
+            "{}-{epoch:04x}{random:04x}",
+            time.strftime("%Y%m%dT%H%M%SZ")
+        );
+        (
+            backup.clone(),
+            Task::Backup {
+                repository: repository.to_owned(),
+                backup,
+                selection,
+                tables: Vec::new(),
+            },
+        )
+    }
+
+    /// Writes the marker by which the other nodes check that they see the same repository.
+    pub(super) async fn begin_backup(
+        &self,
+        repository: &str,
+        backup: &str,
+    ) -> Result<(), BackupError> {
+        Ok(self.open_owned(repository).await?.begin(backup).await?)
+    }
+
+    pub(super) fn new_job(&self, task: Task) -> Job {
+        Job {
+            task,
+            started_secs: self.now_secs(),
+            is_scheduled: false,
+            is_paused: false,
+        }
+    }
+
+    fn start_of(&self, task: Task) -> BackupChange {
+        BackupChange::StartJob {
+            job: Arc::new(self.new_job(task)),
+            failure: None,
+        }
+    }
+
+    async fn start(&self, change: BackupChange) -> Result<Epoch, BackupError> {
+        match self.commit(change).await? {
+            Change::JobStarted(job) => Ok(job),
+            _ => Err(BackupError::Interrupted),
+        }
+    }
+}
+
+pub(super) fn parse_retention(text: &str) -> Result<Retention, BackupError> {
+    text.parse::<Retention>()
+        .map_err(|error| BackupError::invalid(error.to_string()))
+}
+
+fn snapshot_named(metadata: &Metadata, name: &str) -> Result<Epoch, BackupError> {
+    let found = metadata
+        .backups
+        .snapshot_named(name)
+        .map(|(epoch, _)| epoch);
+    found.ok_or_else(|| BackupError::invalid(format!("snapshot '{name}' does not exist")))
+}
+
+/// Returns `wanted` if it is a complete backup, or the newest backup if none is named.
+async fn backup_id(
+    repository: &Repository,
+    name: &str,
+    wanted: Option<String>,
+) -> Result<String, BackupError> {
+    let mut ids = repository.backup_ids().await?;
+    match wanted {
+        Some(id) if ids.contains(&id) => Ok(id),
+        Some(id) => Err(BackupError::invalid(format!(
+            "repository '{name}' has no complete backup '{id}'"
+        ))),
+        None => ids.pop().ok_or_else(|| {
+            BackupError::invalid(format!("repository '{name}' has no complete backup"))
+        }),
+    }
+}
+
+/// Returns the named backup, or else the newest one whose scope includes the selection. If none does, it returns the newest
+/// of a smaller scope, unless that would leave out what another backup has. The backup must have ended before `at_secs`.
+async fn choose_backup(
+    (name, repository): (&str, &Repository),
+    wanted: Option<String>,
+    selection: &Selection,
+    at_secs: Option<u32>,
+) -> Result<(String, Manifest), BackupError> {
+    let mut ids = repository.backup_ids().await?;
+    if wanted.is_some() || ids.is_empty() {
+        ids = vec![backup_id(repository, name, wanted).await?];
+    }
+    let (mut newest, mut scopes) = (None, Vec::<Selection>::new());
+    for id in ids.into_iter().rev() {
+        let manifest = repository.manifest(&id).await?;
+        if at_secs.is_some_and(|at_secs| manifest.header.ended_secs >= at_secs) {
+            continue;
+        }
+        let scope = Selection::of_text(&manifest.header.scope);
+        if scope.covers(selection) {
+            return Ok((id, manifest));
+        }
+        if selection.covers(&scope) && !scopes.iter().any(|newer| newer.covers(&scope)) {
+            scopes.push(scope);
+            newest.get_or_insert((id, manifest));
+        }
+    }
+    let problem = match newest {
+        Some(found) if scopes.len() == 1 => return Ok(found),
+        Some(_) => format!(
+            "there are separate backups of {}; restore each by name",
+            scopes
+                .iter()
+                .map(Selection::to_string)
+                .collect::<Vec<_>>()
+                .join(", ")
+        ),
+        None if at_secs.is_some() => {
+            "--at must be later than the end of a backup of these tables".to_owned()
+        }
+        None => format!("there is no such backup of {selection}"),
+    };
+    Err(BackupError::invalid(format!(
+        "{problem}; see `quorate admin backup list {name}`"
+    )))
+}

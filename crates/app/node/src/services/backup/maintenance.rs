@@ -1,0 +1,59 @@
+//! The verification and pruning jobs, which one node runs alone. Each returns a summary of its result.
+
+use super::commands::parse_retention;
+use super::point_in_time::{KEEP_SECS_DEFAULT, catalog_of};
+use super::{BackupError, Worker};
+use crate::World;
+
+impl<W: World> Worker<W> {
+    pub(super) async fn verify(
+        &self,
+        repository: &str,
+        backup: &str,
+        is_deep: bool,
+    ) -> Result<String, BackupError> {
+        let repository = self.service.open(repository).await?;
+        let manifest = repository.manifest(backup).await?;
+        let cluster = catalog_of(&manifest)?.cluster_id;
+        self.progress
+            .begin(0, manifest.raw_bytes(), self.context().now());
+        repository
+            .verify(&manifest, is_deep, |bytes| {
+                self.progress.advance(bytes, bytes);
+            })
+            .await?;
+        let summary = if is_deep {
+            repository
+                .verify_log(cluster, manifest.header.started_secs)
+                .await?;
+            "all rows were read back"
+        } else {
+            "all objects are present"
+        };
+        Ok(format!(
+            "backup {backup} of {}: {summary}",
+            manifest.header.describe_scope()
+        ))
+    }
+
+    pub(super) async fn prune(&self, repository: &str, keep: &str) -> Result<String, BackupError> {
+        let (window_start, now_secs) = (
+            self.service.window_start_secs(repository),
+            self.service.now_secs(),
+        );
+        let repository = self.service.open_owned(repository).await?;
+        let report = repository
+            .prune(&parse_retention(keep)?, window_start, now_secs, false)
+            .await?;
+        let log_objects = repository
+            .prune_log(window_start.unwrap_or(now_secs.saturating_sub(KEEP_SECS_DEFAULT)))
+            .await?;
+        Ok(format!(
+            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}",
+            report.kept.len(),
+            report.removed.len(),
+            report.objects_deleted + log_objects,
+            report.objects_pending
+        ))
+    }
+}

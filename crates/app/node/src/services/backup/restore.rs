@@ -1,0 +1,113 @@
+//! This node's share of a restore. `quorate_cluster` defines the steps and publishes the tables.
+//!
+//! # Invariants
+//!
+//! * **RS1** A node records a step as finished before it reports it, and never repeats it. A second import would undo
+//!   the repairs of the next step, or even replace a published table.
+//! * **RS2** A node that has reported work of which it has no record starts the restore over.
+
+mod checkpoint;
+mod from_backup;
+mod from_log;
+mod from_snapshot;
+
+pub(crate) use checkpoint::invalidate_restore_checkpoint;
+
+use super::{BackupError, Worker};
+use crate::World;
+use checkpoint::Checkpoint;
+use quorate_cluster::{
+    BackupChange, Metadata, RestorePlan, RestoreReport, RestoreSource, RestoreState, RestoreStep,
+};
+
+/// One step of a restore on this node.
+struct Step<'a, W: World> {
+    worker: &'a Worker<W>,
+    metadata: &'a Metadata,
+    state: &'a RestoreState,
+    checkpoint: Checkpoint,
+}
+
+impl<W: World> Worker<W> {
+    /// Performs and reports the current step, unless this node has already done so.
+    pub(super) async fn restore(
+        &self,
+        metadata: &Metadata,
+        plan: &RestorePlan,
+        state: &RestoreState,
+    ) -> Result<(), BackupError> {
+        let (world, me) = (self.context().world(), self.context().me());
+        let is_owner = metadata
+            .nodes
+            .get(&me)
+            .is_some_and(|node| node.state.owns_ranges());
+        if metadata.movement.is_some() || !is_owner {
+            return Ok(());
+        }
+        let _guard = self.service.0.restore_lock.lock().await;
+        let (attempt, checkpoint) = (state.attempt, Checkpoint::load(world, state.attempt));
+        let (steps_before, has_reported) = (state.step as u8, !state.waits_for.contains(&me));
+        if checkpoint.steps_done < steps_before + u8::from(has_reported) {
+            // RS2
+            return self
+                .service
+                .commit(BackupChange::RestartRestore { attempt })
+                .await
+                .map(drop);
+        }
+        if has_reported {
+            return Ok(());
+        }
+        let mut step = Step {
+            worker: self,
+            metadata,
+            state,
+            checkpoint,
+        };
+        if step.checkpoint.steps_done == steps_before {
+            step.perform(&plan.source).await?;
+            (step.checkpoint.steps_done, step.checkpoint.items_done) = (steps_before + 1, 0);
+            step.checkpoint.persist(world).await?; // RS1
+        }
+        let report = RestoreReport {
+            attempt,
+            step: state.step,
+            host: me,
+            missing: step.checkpoint.missing,
+            expired_cells: step.checkpoint.expired_cells,
+            now_secs: self.service.now_secs(),
+        };
+        self.service
+            .commit(BackupChange::ReportRestore { report })
+            .await
+            .map(drop)
+    }
+}
+
+impl<W: World> Step<'_, W> {
+    async fn perform(&mut self, source: &RestoreSource) -> Result<(), BackupError> {
+        match (source, self.state.step) {
+            (
+                RestoreSource::Backup {
+                    repository,
+                    backup,
+                    ttl_shift_secs,
+                    replay,
+                },
+                _,
+            ) => {
+                self.load_backup(repository, backup, *ttl_shift_secs, replay.as_ref())
+                    .await
+            }
+            (RestoreSource::Snapshot { epoch, .. }, RestoreStep::Loading) => {
+                self.import_snapshot(*epoch).await
+            }
+            (RestoreSource::Snapshot { epoch, .. }, RestoreStep::Repairing) => {
+                self.repair_from_former_replicas(*epoch).await
+            }
+            (RestoreSource::Snapshot { epoch, .. }, RestoreStep::Cleaning) => {
+                self.delete_former_ranges(*epoch).await
+            }
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! The only step of a restore from a backup: downloads the chunks that overlap this node's ranges, and ingests its rows.
+//! A point-in-time restore then continues in `from_log.rs`.
+
+use super::Step;
+use crate::World;
+use crate::services::backup::BackupError;
+use quorate_backup::{Chunk, Manifest, shift_expiry};
+use quorate_cluster::LogReplay;
+use quorate_data::{CorruptFragment, PartitionData};
+use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
+use quorate_repository::Repository;
+use quorate_types::{TableId, TokenRange};
+
+/// The origin of the rows.
+pub(super) struct Source {
+    pub(super) repository: Repository,
+    /// The time that is restored.
+    pub(super) as_of_secs: u32,
+    pub(super) ttl_shift_secs: u32,
+}
+
+/// A chunk that this node needs.
+struct Download<'m> {
+    table: TableId,
+    chunk: &'m Chunk,
+    /// The ranges to keep, each with whether this node is its first replica.
+    ranges: Vec<(TokenRange, bool)>,
+}
+
+impl<W: World> Step<'_, W> {
+    pub(super) async fn load_backup(
+        &mut self,
+        repository: &str,
+        backup: &str,
+        ttl_shift_secs: u32,
+        replay: Option<&LogReplay>,
+    ) -> Result<(), BackupError> {
+        let repository = self.worker.service.open(repository).await?;
+        let manifest = repository.manifest(backup).await?;
+        let as_of_secs = replay.map_or(manifest.header.started_secs, |replay| replay.until_secs);
+        let source = Source {
+            repository,
+            as_of_secs,
+            ttl_shift_secs,
+        };
+        let downloads = self.downloads(&manifest, replay)?;
+        self.ingest_chunks(&source, &downloads).await?;
+        match replay {
+            Some(replay) => {
+                self.replay_log(&source, &manifest, replay, downloads.len())
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    async fn ingest_chunks(
+        &mut self,
+        source: &Source,
+        downloads: &[Download<'_>],
+    ) -> Result<(), BackupError> {
+        let (worker, attempt) = (self.worker, self.state.attempt);
+        let bytes_of = |count| {
+            downloads
+                .iter()
+                .take(count)
+                .map(|download| download.chunk.bytes)
+                .sum()
+        };
+        worker.progress.begin(
+            bytes_of(self.checkpoint.items_done),
+            bytes_of(usize::MAX),
+            worker.context().now(),
+        );
+        while let Some(first) = downloads.get(self.checkpoint.items_done) {
+            let (mut ingestion, mut bytes) =
+                (worker.context().engine().ingest((first.table, attempt)), 0);
+            while let Some(download) = downloads.get(self.checkpoint.items_done)
+                && download.table == first.table
+                && bytes < INGESTION_BYTES
+            {
+                let (partitions, expired) = worker
+                    .interruptible(Some(attempt), self.download(source, download))
+                    .await?;
+                ingestion.add(partitions).await?;
+                bytes += download.chunk.bytes;
+                self.checkpoint.items_done += 1;
+                self.checkpoint.expired_cells += expired;
+                worker
+                    .progress
+                    .advance(download.chunk.bytes, download.chunk.bytes);
+            }
+            ingestion.finish().await?;
+            self.checkpoint.persist(worker.context().world()).await?;
+            worker.progress.clear_obstacle();
+        }
+        Ok(())
+    }
+
+    /// Returns the chunks to load. The list is the same throughout an attempt, so the checkpoint can count them.
+    fn downloads<'m>(
+        &self,
+        manifest: &'m Manifest,
+        replay: Option<&LogReplay>,
+    ) -> Result<Vec<Download<'m>>, BackupError> {
+        let (me, mut downloads) = (self.worker.context().me(), Vec::new());
+        for table in &self.state.tables {
+            if replay.is_some_and(|replay| replay.without_base.contains(&table.source)) {
+                continue;
+            }
+            let saved = manifest
+                .tables
+                .iter()
+                .find(|saved| saved.version.id == table.source);
+            let saved = saved.ok_or_else(|| {
+                BackupError::invalid(format!("the manifest lacks table {}", table.source))
+            })?;
+            let owned =
+                self.metadata
+                    .staging_ranges(table)
+                    .into_iter()
+                    .filter_map(|(range, replicas)| {
+                        Some((
+                            range,
+                            replicas
+                                .natural
+                                .iter()
+                                .position(|replica| replica.host_id == me)?
+                                == 0,
+                        ))
+                    });
+            let owned: Vec<_> = owned.collect();
+            for (tokens, chunk) in saved.chunks() {
+                let ranges: Vec<_> = owned
+                    .iter()
+                    .filter_map(|(range, is_first)| Some((range.intersection(tokens)?, *is_first)))
+                    .collect();
+                if !ranges.is_empty() {
+                    downloads.push(Download {
+                        table: table.id,
+                        chunk,
+                        ranges,
+                    });
+                }
+            }
+        }
+        Ok(downloads)
+    }
+
+    /// Returns this node's partitions of a chunk, and the expired cells that it counts. Each cell is counted by its first
+    /// replica.
+    async fn download(
+        &self,
+        source: &Source,
+        download: &Download<'_>,
+    ) -> Result<(Vec<PartitionData>, u64), BackupError> {
+        let Source {
+            ref repository,
+            as_of_secs,
+            ttl_shift_secs,
+        } = *source;
+        let all = repository.read_chunk(download.chunk).await?;
+        let (ranges, now) = (download.ranges.clone(), self.worker.context().expiry_time());
+        let selected = repository.offload(move || {
+            let (mut kept, mut expired) = (Vec::new(), 0);
+            for (token, mut partition) in all {
+                if let Some((_, is_first)) = ranges.iter().find(|(range, _)| range.contains(token))
+                {
+                    if *is_first || ttl_shift_secs > 0 {
+                        expired +=
+                            shift_expiry(&mut partition.entries, as_of_secs, ttl_shift_secs, now)?
+                                * u64::from(*is_first);
+                    }
+                    kept.push(partition);
+                }
+            }
+            Ok((kept, expired))
+        });
+        selected.await.map_err(|error: CorruptFragment| {
+            BackupError::invalid(format!("{}: {error}", download.chunk.base.name()))
+        })
+    }
+}

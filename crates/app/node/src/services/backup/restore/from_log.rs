@@ -1,0 +1,136 @@
+//! Replays the archived commit logs of all nodes into this node's ranges of the staging tables. Merging is commutative
+//! and idempotent, so neither the order nor the copies from other replicas matter.
+
+use super::Step;
+use super::from_backup::Source;
+use crate::World;
+use crate::services::backup::BackupError;
+use crate::services::backup::point_in_time::catalog_of;
+use bytes::Bytes;
+use quorate_backup::{LogIndex, Manifest, shift_expiry};
+use quorate_cluster::LogReplay;
+use quorate_data::Mutation;
+use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
+use std::collections::BTreeMap;
+
+/// The number of mutations that are decoded at once.
+const MUTATIONS_AT_ONCE: usize = 1_024;
+
+/// The staging table for the writes of an archived table.
+struct Target {
+    id: TableId,
+    since: Epoch,
+    /// This node's ranges, in token order.
+    ranges: Vec<TokenRange>,
+}
+
+impl<W: World> Step<'_, W> {
+    /// The checkpoint counts the objects after the `chunks` of the backup.
+    pub(super) async fn replay_log(
+        &mut self,
+        source: &Source,
+        manifest: &Manifest,
+        replay: &LogReplay,
+        chunks: usize,
+    ) -> Result<(), BackupError> {
+        let (worker, cluster) = (self.worker, catalog_of(manifest)?.cluster_id);
+        let replica = worker.service.0.comparer.replica();
+        let index = LogIndex::new(
+            &source.repository.log_names(cluster).await?,
+            manifest.header.started_secs,
+            replay.until_secs,
+        );
+        let names = index.into_planned(replay).ok_or_else(|| BackupError::invalid("objects below log/ in the repository were deleted or added during the restore; start it again"))?;
+        let (targets, done) = (self.targets(replay), self.checkpoint.items_done - chunks);
+        worker
+            .progress
+            .begin(done as u64, replay.objects, replica.now());
+        for name in names.iter().skip(done) {
+            let read = async { Ok(source.repository.read_log(cluster, name).await?) };
+            let contents = worker.interruptible(Some(self.state.attempt), read).await?;
+            for group in contents.mutations.chunks(MUTATIONS_AT_ONCE) {
+                let mut pieces = Vec::new();
+                for (secs, bytes) in group {
+                    if *secs < replay.until_secs
+                        && let Some(mutation) = self.rewrite(source, &targets, bytes)?
+                    {
+                        pieces.extend(replica.split_mutation(mutation).into_iter().map(Into::into));
+                    }
+                }
+                replica.apply_all(pieces).await?;
+                worker
+                    .progress
+                    .advance(0, group.iter().map(|(_, bytes)| bytes.len() as u64).sum());
+            }
+            self.checkpoint.items_done += 1;
+            if !contents.mutations.is_empty() {
+                replica.sync_log().await?;
+                self.checkpoint.persist(replica.world()).await?;
+            }
+            worker.progress.advance(1, 0);
+            worker.progress.clear_obstacle();
+        }
+        Ok(())
+    }
+
+    fn targets(&self, replay: &LogReplay) -> BTreeMap<TableId, Target> {
+        let targets = self.state.tables.iter().map(|table| {
+            let ranges = self.metadata.staging_ranges(table).into_iter();
+            let owned =
+                ranges.filter(|(_, replicas)| replicas.is_natural(self.worker.context().me()));
+            let since = replay.since.get(&table.source).copied().unwrap_or_default();
+            (
+                table.source,
+                Target {
+                    id: table.id,
+                    since,
+                    ranges: owned.map(|(range, _)| range).collect(),
+                },
+            )
+        });
+        targets.collect()
+    }
+
+    /// Returns a mutation as it applies to its staging table, or `None` if this node does not need it.
+    fn rewrite(
+        &self,
+        source: &Source,
+        targets: &BTreeMap<TableId, Target>,
+        bytes: &Bytes,
+    ) -> Result<Option<Mutation>, BackupError> {
+        let (table, _, token) = Mutation::peek(bytes).map_err(corrupt)?;
+        let is_owned = |Target { ranges, .. }: &&Target| {
+            ranges
+                .get(ranges.partition_point(|range| range.end() < token))
+                .is_some_and(|range| range.contains(token))
+        };
+        let Some(target) = targets.get(&table).filter(is_owned) else {
+            return Ok(None);
+        };
+        let mut mutation = Mutation::decode(bytes.clone()).map_err(corrupt)?;
+        if mutation.has_paxos_state() {
+            mutation.entries.pop();
+        }
+        if mutation.epoch < target.since || mutation.entries.is_empty() {
+            return Ok(None);
+        }
+        if source.ttl_shift_secs > 0 {
+            shift_expiry(
+                &mut mutation.entries,
+                source.as_of_secs,
+                source.ttl_shift_secs,
+                NowInSeconds(0),
+            )
+            .map_err(corrupt)?;
+        }
+        Ok(Some(Mutation {
+            table: target.id,
+            epoch: self.state.attempt,
+            ..mutation
+        }))
+    }
+}
+
+fn corrupt(error: impl std::fmt::Display) -> BackupError {
+    BackupError::invalid(format!("the commit log archive is invalid: {error}"))
+}

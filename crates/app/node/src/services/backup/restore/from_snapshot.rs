@@ -1,0 +1,180 @@
+//! The three steps of a restore from a snapshot: import, repair and cleanup.
+
+use super::Step;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::services::backup::BackupError;
+use crate::services::repair::session::{RepairSession, RepairTrigger};
+use quorate_cluster::{Metadata, ReplicaSet, StagingTable};
+use quorate_engine::{Engine, EngineError};
+use quorate_types::{Epoch, FailureReason, HostId, TokenRange};
+use std::time::Duration;
+
+/// The interval at which the progress of the repair is made durable.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A range with the same replicas throughout, both at the time of the snapshot and now.
+struct Piece {
+    range: TokenRange,
+    former: ReplicaSet,
+    current: ReplicaSet,
+}
+
+impl<W: World> Step<'_, W> {
+    /// Imports this node's exports, without the ranges that it did not own. Rows there may be leftovers whose
+    /// tombstones have been purged.
+    pub(super) async fn import_snapshot(&mut self, snapshot: Epoch) -> Result<(), BackupError> {
+        let (context, progress) = (self.worker.context(), &self.worker.progress);
+        let catalog = self.metadata.snapshot_catalog(snapshot)?;
+        progress.begin(0, self.state.tables.len() as u64, context.now());
+        for table in &self.state.tables {
+            let imported = context.engine().import_snapshot(
+                snapshot,
+                table.source,
+                (table.id, self.state.attempt),
+            );
+            let is_imported = match imported.await {
+                Err(error @ (EngineError::Corrupt { .. } | EngineError::Io(_))) => {
+                    tracing::warn!(table = table.name, %error, "failed to import a snapshot; using those of the other replicas");
+                    context.engine().discard(table.id).await?;
+                    false
+                }
+                imported => imported?,
+            };
+            if is_imported {
+                self.clear(&catalog, table, |piece| {
+                    !piece.former.is_natural(context.me())
+                })
+                .await?;
+            } else {
+                self.checkpoint.missing.insert(table.id);
+            }
+            progress.advance(1, 0);
+        }
+        Ok(())
+    }
+
+    /// Repairs the ranges of which this node is the first replica. Former replicas are only read.
+    pub(super) async fn repair_from_former_replicas(
+        &mut self,
+        snapshot: Epoch,
+    ) -> Result<(), BackupError> {
+        let (context, progress) = (self.worker.context(), &self.worker.progress);
+        let catalog = self.metadata.snapshot_catalog(snapshot)?;
+        let mut work = Vec::new();
+        for table in &self.state.tables {
+            let mut pieces = self.pieces(&catalog, table);
+            pieces.retain(|piece| {
+                piece
+                    .current
+                    .natural
+                    .first()
+                    .is_some_and(|first| first.host_id == context.me())
+            });
+            work.extend(pieces.into_iter().map(|piece| (table, piece)));
+        }
+        progress.begin(
+            self.checkpoint.items_done as u64,
+            work.len() as u64,
+            context.now(),
+        );
+        let mut last_persisted = context.now();
+        for (table, piece) in work.iter().skip(self.checkpoint.items_done) {
+            self.worker
+                .interruptible(Some(self.state.attempt), self.repair(table, piece))
+                .await?;
+            self.checkpoint.items_done += 1;
+            // An estimate from the size of the local files, which hold this node's share of the ring.
+            let share =
+                piece.current.natural.len() as f64 / self.metadata.present_nodes().count() as f64;
+            let local_bytes = context.engine().table_stats(table.id).bytes_on_disk as f64;
+            progress.advance(1, (local_bytes * piece.range.fraction() / share) as u64);
+            progress.clear_obstacle();
+            if context.now().since(last_persisted) >= CHECKPOINT_INTERVAL {
+                self.checkpoint.persist(context.world()).await?;
+                last_persisted = context.now();
+            }
+        }
+        Ok(())
+    }
+
+    async fn repair(&self, table: &StagingTable, piece: &Piece) -> Result<(), BackupError> {
+        let hosts_of = |set: &ReplicaSet| -> Vec<HostId> {
+            set.natural.iter().map(|replica| replica.host_id).collect()
+        };
+        let mut read_only = hosts_of(&piece.former);
+        read_only.retain(|host| {
+            !piece.current.is_natural(*host)
+                && !table.missing_on.contains(host)
+                && !self.worker.context().has_left(*host)
+        });
+        let session = RepairSession {
+            comparer: &self.worker.service.0.comparer,
+            table: table.id,
+            epoch: self.metadata.epoch,
+            hosts: [hosts_of(&piece.current), read_only.clone()].concat(),
+            read_only,
+            trigger: RepairTrigger::Restore,
+        };
+        let repaired = session.repair(&mut Some(piece.range), None).await;
+        repaired.map(drop).map_err(|failure: PeerFailure| {
+            if failure.is_corruption() || failure.reason == FailureReason::DiskFull {
+                BackupError::Replica(failure.message)
+            } else {
+                failure.into()
+            }
+        })
+    }
+
+    /// Deletes the imported ranges that this node no longer owns.
+    pub(super) async fn delete_former_ranges(&self, snapshot: Epoch) -> Result<(), BackupError> {
+        let (catalog, me) = (
+            self.metadata.snapshot_catalog(snapshot)?,
+            self.worker.context().me(),
+        );
+        for table in &self.state.tables {
+            self.clear(&catalog, table, |piece| {
+                piece.former.is_natural(me) && !piece.current.is_natural(me)
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn clear(
+        &self,
+        catalog: &Metadata,
+        table: &StagingTable,
+        is_cleared: impl Fn(&Piece) -> bool,
+    ) -> Result<(), EngineError> {
+        let pieces = self.pieces(catalog, table).into_iter().filter(is_cleared);
+        let ranges: Vec<TokenRange> = pieces.map(|piece| piece.range).collect();
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        self.worker.context().engine().clear(table.id, ranges).await
+    }
+
+    /// Divides the ring at the tokens of both the snapshot's ring and the current one.
+    fn pieces(&self, catalog: &Metadata, table: &StagingTable) -> Vec<Piece> {
+        let former_ranges = catalog.ranges_by_id(table.source);
+        let mut pieces = Vec::new();
+        for (range, current) in self.metadata.staging_ranges(table) {
+            let first =
+                former_ranges.partition_point(|(former, _)| former.end().value() <= range.start());
+            pieces.extend(
+                former_ranges
+                    .iter()
+                    .skip(first)
+                    .map_while(|(former_range, former)| {
+                        Some(Piece {
+                            range: former_range.intersection(range)?,
+                            former: former.clone(),
+                            current: current.clone(),
+                        })
+                    }),
+            );
+        }
+        pieces
+    }
+}

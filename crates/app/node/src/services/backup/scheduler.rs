@@ -1,0 +1,131 @@
+//! Starts scheduled backups, and dates and expires snapshots. Only the first live node acts.
+
+use super::{BackupError, BackupService};
+use crate::World;
+use futures_util::future::{join, join_all};
+use quorate_cluster::{BackupChange, Job, Metadata, Schedule};
+use quorate_types::Epoch;
+use quorate_types::sync::lock;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval at which schedules are checked.
+const SCHEDULE_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which snapshots are dated and expired. Each may take a metadata entry.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_mins(1);
+
+/// Returns whether the cluster has a snapshot or a repository.
+pub(super) fn has_work(metadata: &Metadata) -> bool {
+    !metadata.backups.snapshots.is_empty() || !metadata.backups.repositories.is_empty()
+}
+
+impl<W: World> BackupService<W> {
+    /// Runs until the node stops. A store that hangs must not delay the expiry of snapshots.
+    pub(super) async fn run_scheduler(self) {
+        let world = self.context().world();
+        let snapshots = async {
+            loop {
+                world.sleep(SNAPSHOT_INTERVAL).await;
+                if let Err(error) = self.maintain_snapshots().await {
+                    tracing::warn!(%error, "failed to date or expire snapshots; will retry");
+                }
+            }
+        };
+        let schedules = async {
+            loop {
+                self.start_due_backups().await;
+                world.sleep(SCHEDULE_INTERVAL).await;
+            }
+        };
+        join(snapshots, schedules).await;
+    }
+
+    pub(super) fn note_undated_snapshots(&self, metadata: &Metadata) {
+        let mut undated = lock(&self.0.undated);
+        let snapshots = metadata.backups.snapshots.iter();
+        let epochs = snapshots.filter(|(_, snapshot)| snapshot.created_secs.is_none());
+        let seen = |epoch| {
+            undated
+                .get(epoch)
+                .copied()
+                .unwrap_or_else(|| self.context().now())
+        };
+        *undated = epochs.map(|(epoch, _)| (*epoch, seen(epoch))).collect();
+    }
+
+    /// Returns the times at which this node learned of the snapshots that have no creation time yet.
+    pub(super) fn provisional_dates(&self) -> BTreeMap<Epoch, u32> {
+        let (now, now_secs) = (self.context().now(), self.now_secs());
+        let undated = lock(&self.0.undated);
+        let dated = undated.iter().map(|(epoch, seen)| {
+            (
+                *epoch,
+                now_secs.saturating_sub(now.since(*seen).as_secs() as u32),
+            )
+        });
+        dated.collect()
+    }
+
+    async fn maintain_snapshots(&self) -> Result<(), BackupError> {
+        // A wrong clock must neither expire a snapshot nor give it a date that has already expired.
+        let Some(now) = self.context().cluster_time().filter(|_| self.is_leader()) else {
+            return Ok(());
+        };
+        let times = self.provisional_dates();
+        if !times.is_empty() {
+            self.commit(BackupChange::DateSnapshots { times }).await?;
+        }
+        let epochs = self
+            .context()
+            .current_metadata()
+            .backups
+            .expired_snapshots(now.0);
+        if !epochs.is_empty() {
+            self.commit(BackupChange::DropSnapshots { epochs }).await?;
+        }
+        Ok(())
+    }
+
+    async fn start_due_backups(&self) {
+        let metadata = self.context().current_metadata();
+        let started = metadata.backups.repositories.iter().map(|(repository, state)| async move {
+            if let Some(schedule) = &state.schedule
+                && state.is_due(self.now_secs())
+                && self.is_leader()
+                && let Err(error) = self.start_scheduled(repository, schedule).await
+            {
+                tracing::warn!(repository, %error, "failed to start a scheduled backup; will retry");
+            }
+        });
+        join_all(started).await;
+    }
+
+    async fn start_scheduled(
+        &self,
+        repository: &str,
+        schedule: &Schedule,
+    ) -> Result<(), BackupError> {
+        let metadata = self.context().current_metadata();
+        let (backup, task) = self.new_backup(repository, schedule.selection.clone());
+        // Let the previous run finish its verification and pruning, which would otherwise never run.
+        let is_busy = metadata
+            .backups
+            .jobs
+            .values()
+            .any(|job| job.is_scheduled && job.task.repository() == Some(repository));
+        if is_busy || metadata.backups.conflicting_job(&task).is_some() {
+            return Ok(());
+        }
+        let failure = match self.begin_backup(repository, &backup).await {
+            Err(error) if error.is_transient() => return Err(error),
+            begun => begun.err().map(|error| error.to_string()),
+        };
+        let job = Arc::new(Job {
+            is_scheduled: true,
+            ..self.new_job(task)
+        });
+        self.commit(BackupChange::StartJob { job, failure }).await?;
+        Ok(())
+    }
+}

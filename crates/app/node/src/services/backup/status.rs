@@ -1,0 +1,259 @@
+//! Collects the state of snapshots and jobs from all nodes, for the admin API.
+
+use super::archive::FLUSH_TIMEOUT;
+use super::{BackupError, BackupService};
+use crate::World;
+use futures_util::future::join_all;
+use quorate_cluster::{Job, Metadata, RestoreStep, Snapshot, Task};
+use quorate_engine::Engine;
+use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, Epoch, HostId, TableId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The timeout for a peer's status.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A snapshot and its presence on the nodes.
+#[derive(Debug, Clone)]
+pub struct SnapshotStatus {
+    /// The snapshot.
+    pub snapshot: Arc<Snapshot>,
+    /// Its creation time in seconds since 1970, which is provisional for up to a minute.
+    pub created_secs: u32,
+    /// The size of its files on the nodes that replied. Live tables may share these files.
+    pub bytes: u64,
+    /// Whether it can be restored.
+    pub state: SnapshotState,
+}
+
+/// The completeness of a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SnapshotState {
+    /// Enough replicas of every range have it.
+    Restorable,
+    /// The answer depends on nodes that did not reply.
+    Unknown,
+    /// Too few replicas of some range have it.
+    Partial,
+}
+
+/// A running job and its progress on all nodes.
+#[derive(Debug, Clone)]
+pub struct JobStatus {
+    /// The job's ID.
+    pub id: Epoch,
+    /// The job.
+    pub job: Arc<Job>,
+    /// The name of the current step of a restore, or empty for other jobs.
+    pub step: &'static str,
+    /// The finished fraction of that step, from 0 to 1.
+    pub fraction: f64,
+    /// The bytes processed per second by all nodes.
+    pub bytes_per_second: f64,
+    /// The time that the slowest node still needs for the step, if known.
+    pub time_left: Option<Duration>,
+    /// The reasons why nodes cannot proceed.
+    pub obstacles: Vec<String>,
+}
+
+/// The status of each node that owns ranges, or `None` if it did not reply.
+pub(super) struct NodeReports(pub(super) BTreeMap<HostId, Option<BackupStatus>>);
+
+impl NodeReports {
+    /// Returns whether a node has a table of a snapshot, or `None` if it did not reply.
+    pub(super) fn has(&self, host: HostId, snapshot: Epoch, table: TableId) -> Option<bool> {
+        let Some(status) = self.0.get(&host) else {
+            return Some(false);
+        };
+        let tables = status.as_ref()?.snapshots.get(&snapshot);
+        Some(tables.is_some_and(|tables| tables.contains_key(&table)))
+    }
+
+    /// Returns the size of a table of a snapshot on all nodes.
+    pub(super) fn bytes(&self, snapshot: Epoch, table: TableId) -> u64 {
+        let statuses = self.0.values().flatten();
+        statuses
+            .filter_map(|status| status.snapshots.get(&snapshot)?.get(&table))
+            .sum()
+    }
+
+    fn state(&self, metadata: &Metadata, epoch: Epoch) -> Result<SnapshotState, BackupError> {
+        let catalog = metadata.snapshot_catalog(epoch)?;
+        let is_covered = |if_unknown| {
+            let mut tables = catalog.base_tables();
+            tables.all(|table| {
+                catalog.is_covered(table.id, |host| {
+                    self.has(host, epoch, table.id).unwrap_or(if_unknown)
+                })
+            })
+        };
+        Ok(if is_covered(false) {
+            SnapshotState::Restorable
+        } else if is_covered(true) {
+            SnapshotState::Unknown
+        } else {
+            SnapshotState::Partial
+        })
+    }
+}
+
+impl<W: World> BackupService<W> {
+    /// Returns the state of this node, after it has tried to archive its log up to a time.
+    pub(crate) async fn local_status(&self, archive_until_secs: u32) -> BackupStatus {
+        self.flush_archive(archive_until_secs).await;
+        let archive = self.archive_state();
+        let stored = self.context().engine().stored_snapshots().into_iter();
+        let now = self.context().now();
+        BackupStatus {
+            archived_secs: archive.archived_secs,
+            archive_obstacle: archive.obstacle,
+            snapshots: stored
+                .map(|snapshot| (snapshot.epoch, snapshot.tables))
+                .collect(),
+            jobs: lock(&self.0.running)
+                .values()
+                .map(|progress| progress.report(now))
+                .collect(),
+        }
+    }
+
+    pub(super) async fn ask_nodes(&self, metadata: &Metadata) -> NodeReports {
+        self.ask_nodes_to_archive(metadata, 0).await
+    }
+
+    pub(super) async fn ask_nodes_to_archive(
+        &self,
+        metadata: &Metadata,
+        until_secs: u32,
+    ) -> NodeReports {
+        let (context, epoch) = (self.context(), metadata.epoch);
+        let deadline = Deadline(
+            context
+                .now()
+                .after(STATUS_TIMEOUT + FLUSH_TIMEOUT * u32::from(until_secs > 0)),
+        );
+        let owners = metadata
+            .nodes
+            .values()
+            .filter(|node| node.state.owns_ranges());
+        let hosts: Vec<HostId> = owners.map(|node| node.host_id).collect();
+        let asked = hosts.into_iter().map(|host| async move {
+            if host == context.me() {
+                return (host, Some(self.local_status(until_secs).await));
+            }
+            if context.is_peer_up(host)
+                && let Ok(PeerReply::BackupStatus(status)) = context
+                    .ask_peer(host, PeerRequest::BackupStatus(epoch, until_secs), deadline)
+                    .await
+            {
+                return (host, Some(*status));
+            }
+            (host, None)
+        });
+        NodeReports(join_all(asked).await.into_iter().collect())
+    }
+
+    /// Returns all snapshots, oldest first. The nodes in `without` count as having left the cluster.
+    pub async fn snapshots(&self, without: &[HostId]) -> Result<Vec<SnapshotStatus>, BackupError> {
+        let metadata = self.context().current_metadata();
+        // Below format level 4 there are none, and the peers may not know the request.
+        if metadata.backups.snapshots.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut reports = self.ask_nodes(&metadata).await;
+        reports.0.retain(|host, _| !without.contains(host));
+        let dates = self.provisional_dates();
+        let statuses = metadata.backups.snapshots.iter().map(|(epoch, snapshot)| {
+            Ok(SnapshotStatus {
+                snapshot: snapshot.clone(),
+                created_secs: snapshot
+                    .created_secs
+                    .or(dates.get(epoch).copied())
+                    .unwrap_or_else(|| self.now_secs()),
+                bytes: snapshot
+                    .tables
+                    .iter()
+                    .map(|table| reports.bytes(*epoch, table.id))
+                    .sum(),
+                state: reports.state(&metadata, *epoch)?,
+            })
+        });
+        statuses.collect()
+    }
+
+    /// Returns the progress of the jobs that are running in `metadata`.
+    pub async fn running_jobs(&self, metadata: &Metadata) -> Vec<JobStatus> {
+        if metadata.backups.jobs.is_empty() {
+            return Vec::new();
+        }
+        let reports = self.ask_nodes(metadata).await;
+        let jobs = metadata.backups.jobs.iter();
+        jobs.map(|(id, job)| self.job_status(metadata, *id, job, &reports))
+            .collect()
+    }
+
+    fn job_status(
+        &self,
+        metadata: &Metadata,
+        id: Epoch,
+        job: &Arc<Job>,
+        reports: &NodeReports,
+    ) -> JobStatus {
+        let mut status = JobStatus {
+            id,
+            job: job.clone(),
+            step: "",
+            fraction: 0.0,
+            bytes_per_second: 0.0,
+            time_left: None,
+            obstacles: Vec::new(),
+        };
+        let (mut done, mut total) = (0, 0);
+        for (host, report) in &reports.0 {
+            let mut jobs = report.iter().flat_map(|report| &report.jobs);
+            let Some(progress) = jobs.find(|progress| progress.job == id) else {
+                continue;
+            };
+            (done, total) = (done + progress.done, total + progress.total);
+            if !job.is_paused && progress.done < progress.total {
+                status.bytes_per_second +=
+                    progress.bytes as f64 / progress.elapsed.as_secs_f64().max(0.1);
+                status.time_left = status.time_left.max(progress.time_left);
+            }
+            if !progress.obstacle.is_empty() {
+                status.obstacles.push(format!(
+                    "node {}: {}",
+                    self.context().named(*host),
+                    progress.obstacle
+                ));
+            }
+        }
+        status.fraction = done as f64 / total.max(1) as f64;
+        if let Task::Restore { state, .. } = &job.task {
+            status.step = match state.step {
+                RestoreStep::Loading => "loading",
+                RestoreStep::Repairing => "repairing",
+                RestoreStep::Cleaning => "cleaning",
+            };
+            if metadata.movement.is_some() {
+                status
+                    .obstacles
+                    .push("waiting for the range movement to finish".to_owned());
+            }
+            for host in state
+                .waits_for
+                .iter()
+                .filter(|host| !self.context().is_peer_up(**host))
+            {
+                let name = self.context().named(*host);
+                status.obstacles.push(format!(
+                    "waiting for node {name}, which is down; start, replace or remove it"
+                ));
+            }
+        }
+        status
+    }
+}

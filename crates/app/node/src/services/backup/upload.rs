@@ -1,0 +1,351 @@
+//! This node's share of a backup: the ranges of which it is the first live replica and that no part covers yet.
+
+use super::{BackupError, RETRY_PAUSE, Worker};
+use crate::services::repair::session::{RepairSession, RepairTrigger};
+use crate::{Condition, World};
+use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
+use quorate_cluster::{Metadata, ReplicaSet, SavedTable, Selection};
+use quorate_data::{DataReply, Position, ReadTarget, Slice};
+use quorate_engine::Engine;
+use quorate_repository::{Parts, RangeWriter, Repository};
+use quorate_types::{HostId, TokenRange};
+
+/// The number of recent backups that are searched for one with the same scope, to upload deltas against.
+const PREVIOUS_SEARCHED_MAX: usize = 32;
+/// The number of attempts to read a page, before the unfinished part is given up.
+const PAGE_ATTEMPTS: u32 = 3;
+/// The work of an empty table, in bytes.
+const TABLE_WORK_MIN: u64 = 1 << 20;
+
+/// The parameters of a backup job.
+pub(super) struct BackupTask<'a> {
+    pub(super) repository: &'a str,
+    pub(super) backup: &'a str,
+    pub(super) selection: &'a Selection,
+    pub(super) tables: &'a [SavedTable],
+    pub(super) started_secs: u32,
+}
+
+/// The state that a node keeps between its passes over a backup.
+pub(super) struct Upload {
+    repository: Repository,
+    previous: Option<Manifest>,
+    parts: Parts,
+}
+
+impl<W: World> Worker<W> {
+    /// Makes one pass. Returns a summary if this node has completed the backup.
+    pub(super) async fn back_up(
+        &self,
+        task: &BackupTask<'_>,
+        upload: &mut Option<Upload>,
+    ) -> Result<Option<String>, BackupError> {
+        let upload = match upload {
+            Some(upload) => upload,
+            None => upload.insert(self.open_upload(task).await?),
+        };
+        upload
+            .repository
+            .refresh_parts(task.backup, &mut upload.parts)
+            .await?;
+        let metadata = self.context().current_metadata();
+        let (work, mut obstacle) = self.assigned_ranges(&metadata, task, &upload.parts);
+        for (table, range) in work {
+            match self.upload_range(upload, task.backup, table, range).await {
+                // Other ranges may have enough replicas.
+                Err(error @ BackupError::Unavailable(_)) => obstacle = Some(error),
+                uploaded => uploaded?,
+            }
+        }
+        if let Some(obstacle) = obstacle {
+            return Err(obstacle);
+        }
+        let Some(manifest) = self
+            .service
+            .is_leader()
+            .then(|| self.manifest(&metadata, task, &upload.parts))
+            .flatten()
+        else {
+            return Ok(None);
+        };
+        upload.repository.commit(task.backup, &manifest).await?;
+        Ok(Some(match &manifest.header.omitted[..] {
+            [] => String::new(),
+            omitted => format!("dropped or truncated meanwhile: {}", omitted.join(", ")),
+        }))
+    }
+
+    async fn open_upload(&self, task: &BackupTask<'_>) -> Result<Upload, BackupError> {
+        let repository = self.service.open_owned(task.repository).await?;
+        if !repository.has_begun(task.backup).await? {
+            return Err(BackupError::NotShared(task.repository.to_owned()));
+        }
+        let mut upload = Upload {
+            repository,
+            previous: None,
+            parts: Parts::default(),
+        };
+        let metadata = self.context().current_metadata();
+        // After a failed verification, any reused object could be the corrupt one.
+        if metadata
+            .backups
+            .repositories
+            .get(task.repository)
+            .is_some_and(|state| state.failed.contains("verify"))
+        {
+            return Ok(upload);
+        }
+        for id in upload
+            .repository
+            .backup_ids()
+            .await?
+            .into_iter()
+            .rev()
+            .take(PREVIOUS_SEARCHED_MAX)
+        {
+            match upload.repository.manifest(&id).await {
+                Ok(manifest) if manifest.header.scope == task.selection.to_string() => {
+                    upload.previous = Some(manifest);
+                    break;
+                }
+                Err(error) if !error.is_bad_object() => return Err(error.into()),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(upload)
+    }
+
+    /// Returns the ranges that this node must still upload, and the obstacle if some range has too few live replicas.
+    fn assigned_ranges<'t>(
+        &self,
+        metadata: &Metadata,
+        task: &BackupTask<'t>,
+        parts: &Parts,
+    ) -> (Vec<(&'t SavedTable, TokenRange)>, Option<BackupError>) {
+        let (mut work, mut obstacle, mut total, mut left) = (Vec::new(), None, 0, 0);
+        for table in task
+            .tables
+            .iter()
+            .filter(|table| is_current(metadata, table))
+        {
+            let (gaps, weight) = (parts.coverage.gaps(version(table)), self.weight(table));
+            for (range, replicas) in metadata.ranges_by_id(table.id) {
+                let missing: Vec<_> = gaps
+                    .iter()
+                    .filter_map(|gap| gap.intersection(range))
+                    .collect();
+                match self.sources(table, &replicas) {
+                    Ok(hosts) if hosts.first() == Some(&self.context().me()) => {
+                        total += share(weight, range);
+                        left += missing
+                            .iter()
+                            .map(|range| share(weight, *range))
+                            .sum::<u64>();
+                        work.extend(missing.into_iter().map(|range| (table, range)));
+                    }
+                    Err(error) if !missing.is_empty() && self.service.is_leader() => {
+                        obstacle = Some(error);
+                    }
+                    Ok(_) | Err(_) => {}
+                }
+            }
+        }
+        self.progress
+            .begin(total.saturating_sub(left), total, self.context().now());
+        (work, obstacle)
+    }
+
+    /// Estimates the work of a whole table from its local size.
+    fn weight(&self, table: &SavedTable) -> u64 {
+        let stats = self.context().engine().table_stats(table.id);
+        stats.bytes_on_disk + stats.memtable_bytes + TABLE_WORK_MIN
+    }
+
+    /// Returns the replicas to read. Those with a corrupt file are left out if the others suffice.
+    fn sources(
+        &self,
+        table: &SavedTable,
+        replicas: &ReplicaSet,
+    ) -> Result<Vec<HostId>, BackupError> {
+        let (context, is_up) = (self.context(), self.context().liveness_check());
+        let (live, down): (Vec<_>, Vec<_>) = replicas
+            .natural
+            .iter()
+            .map(|replica| replica.host_id)
+            .partition(|host| is_up(*host));
+        let intact = live
+            .iter()
+            .copied()
+            .filter(|host| !context.has_condition(*host, Condition::CorruptFile))
+            .collect();
+        let sufficient = [intact, live]
+            .into_iter()
+            .find(|hosts| replicas.intersects_every_quorum(|host| hosts.contains(&host)));
+        sufficient.ok_or_else(|| {
+            let down: Vec<String> = down.into_iter().map(|host| context.named(host)).collect();
+            BackupError::Unavailable(format!(
+                "too few replicas of {} are up; waiting for {}",
+                table.full_name(),
+                down.join(", ")
+            ))
+        })
+    }
+
+    async fn upload_range(
+        &self,
+        upload: &Upload,
+        backup: &str,
+        table: &SavedTable,
+        range: TokenRange,
+    ) -> Result<(), BackupError> {
+        let mut writer = RangeWriter::new(
+            &upload.repository,
+            backup,
+            version(table),
+            range,
+            upload.previous.as_ref(),
+        );
+        let (context, weight) = (self.context(), self.weight(table));
+        let (mut after, mut failures) = (None::<Position>, 0);
+        loop {
+            let (page, all_replicas) = match self.read_page(table, range, after.clone()).await {
+                Err(BackupError::Unavailable(_)) if failures + 1 < PAGE_ATTEMPTS => {
+                    failures += 1;
+                    context.world().sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                read => read?,
+            };
+            let bytes = page.bytes();
+            if writer.push(page.partitions, all_replicas).await? {
+                self.progress.clear_obstacle();
+            }
+            let start = after.map_or(range.start(), |after| after.token.value());
+            let covered = TokenRange::new(
+                start,
+                page.stopped_at
+                    .as_ref()
+                    .map_or(range.end(), |end| end.token),
+            );
+            self.progress.advance(
+                covered.map_or(0, |covered| share(weight, covered)),
+                bytes as u64,
+            );
+            (after, failures) = (page.stopped_at, 0);
+            if after.is_none() {
+                writer.finish().await?;
+                self.progress.clear_obstacle();
+                return Ok(());
+            }
+            let pause = context.latencies().pace(context.now(), bytes);
+            if !pause.is_zero() {
+                context.world().sleep(pause).await;
+            }
+        }
+    }
+
+    /// Reads the next page from the current replicas. Also returns whether all of them were read.
+    async fn read_page(
+        &self,
+        table: &SavedTable,
+        range: TokenRange,
+        after: Option<Position>,
+    ) -> Result<(DataReply, bool), BackupError> {
+        let metadata = self.context().current_metadata();
+        let is_undivided = metadata
+            .ranges()
+            .iter()
+            .any(|whole| whole.intersection(range) == Some(range));
+        let replicas = metadata
+            .replicas_in(table.id, range.end())
+            .filter(|_| is_undivided && is_current(&metadata, table));
+        let replicas = replicas.ok_or(BackupError::Interrupted)?;
+        let hosts = self.sources(table, &replicas)?;
+        if !hosts.contains(&self.context().me()) || self.context().fence().is_raised() {
+            return Err(BackupError::Interrupted);
+        }
+        let all_replicas = hosts.len() == replicas.natural.len();
+        let session = RepairSession {
+            comparer: &self.service.0.comparer,
+            table: table.id,
+            epoch: metadata.epoch,
+            hosts,
+            read_only: Vec::new(),
+            trigger: RepairTrigger::Requested,
+        };
+        let mut command = session.command(ReadTarget::Range(range));
+        // This leaves out the hidden rows that hold the idempotency keys of counter updates.
+        (command.slices, command.after) = (vec![Slice::everything()], after);
+        match session.read_merged(&command).await {
+            Err(failure) if failure.is_corruption() && replicas.natural.len() == 1 => {
+                Err(BackupError::Replica(failure.message))
+            }
+            page => Ok((page?, all_replicas)),
+        }
+    }
+
+    /// Returns the manifest, or `None` if ranges are still missing.
+    fn manifest(
+        &self,
+        metadata: &Metadata,
+        task: &BackupTask<'_>,
+        parts: &Parts,
+    ) -> Option<Manifest> {
+        let (mut tables, mut omitted) = (Vec::new(), Vec::new());
+        for table in task.tables {
+            let Some(replicas) = metadata.replicas_in(table.id, quorate_types::Token::MAX) else {
+                omitted.push(table.full_name());
+                continue;
+            };
+            let parts = match parts.coverage.cover(version(table)) {
+                Some(parts) => parts,
+                None if is_current(metadata, table) && !replicas.natural.is_empty() => return None,
+                // The table was truncated, or has no replicas and so no rows.
+                None => {
+                    omitted.push(table.full_name());
+                    vec![Part {
+                        start: i64::MIN,
+                        end: i64::MAX,
+                        all_replicas: true,
+                        chunks: Vec::new(),
+                    }]
+                }
+            };
+            tables.push(TableBackup {
+                version: version(table),
+                name: table.full_name(),
+                parts,
+            });
+        }
+        let catalog = metadata.catalog(task.selection, |table| {
+            tables.iter().any(|saved| saved.version.id == table.id)
+        });
+        let header = Header {
+            cluster_name: metadata.cluster_name.clone(),
+            scope: task.selection.to_string(),
+            started_secs: task.started_secs,
+            ended_secs: self.service.now_secs(),
+            omitted,
+            catalog: catalog.encode(),
+        };
+        Some(Manifest { header, tables })
+    }
+}
+
+const fn version(table: &SavedTable) -> TableVersion {
+    TableVersion {
+        id: table.id,
+        truncated: table.truncated,
+    }
+}
+
+/// Returns whether a table has been neither dropped nor truncated since the backup started.
+fn is_current(metadata: &Metadata, table: &SavedTable) -> bool {
+    metadata
+        .table_by_id(table.id)
+        .is_some_and(|live| live.truncated == table.truncated)
+}
+
+fn share(weight: u64, range: TokenRange) -> u64 {
+    (weight as f64 * range.fraction()) as u64
+}

@@ -1,0 +1,51 @@
+//! `quorate verify-backup`: checks a backup without a running cluster.
+
+use crate::settings::Settings;
+use anyhow::Context;
+use clap::Args;
+use quorate_cluster::Metadata;
+use quorate_repository::Repository;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// The arguments of `quorate verify-backup`.
+#[derive(Args)]
+pub(crate) struct VerifyArgs {
+    /// REPOSITORY/ID, or REPOSITORY for its newest backup
+    backup: String,
+    /// Path of a configuration file that declares the repository
+    #[arg(long, env = "QUORATE_CONFIG")]
+    config: Option<PathBuf>,
+    /// Also download, decrypt and decode all data, and the commit log that was archived since the backup
+    #[arg(long)]
+    deep: bool,
+}
+
+pub(crate) async fn run(args: VerifyArgs) -> anyhow::Result<ExitCode> {
+    let (name, id) = args.backup.split_once('/').unwrap_or((&args.backup, ""));
+    let repositories =
+        Settings::load(args.config.as_deref(), std::env::vars(), &[])?.repositories()?;
+    let settings = repositories.get(name).with_context(|| format!("repository '{name}' is not configured; pass --config with a file that has a [repositories.{name}] section"))?;
+    let repository = Repository::open(settings.open(name)?).await?;
+    let found = repository
+        .backup_ids()
+        .await?
+        .into_iter()
+        .rfind(|other| id.is_empty() || other == id);
+    let id = found.with_context(|| format!("there is no complete backup in '{}'", args.backup))?;
+    let manifest = repository.manifest(&id).await?;
+    let cluster = Metadata::decode(&manifest.header.catalog)?.cluster_id;
+    repository.verify(&manifest, args.deep, |_| ()).await?;
+    if args.deep {
+        repository
+            .verify_log(cluster, manifest.header.started_secs)
+            .await?;
+    }
+    writeln!(
+        std::io::stdout(),
+        "Backup {name}/{id} of {} passed the verification",
+        manifest.header.describe_scope()
+    )?;
+    Ok(ExitCode::SUCCESS)
+}

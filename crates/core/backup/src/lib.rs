@@ -1,0 +1,21 @@
+//! The backup format (`docs/formats/backup.md`) and the decisions about backups that need no I/O.
+//!
+//! The rows of a table are cut into *chunks* of a few MiB, and chunks into *blocks* of a few KiB. A [`Part`] lists the
+//! chunks of one token range, and a [`Manifest`] lists the parts of a complete backup. `quorate_repository` compresses,
+//! encrypts and stores all of these.
+
+pub mod base64_field;
+pub mod blocks;
+mod coverage;
+mod expiry;
+mod log_index;
+mod log_object;
+mod manifest;
+mod retention;
+
+pub use coverage::Coverage;
+pub use expiry::shift_expiry;
+pub use log_index::{LogIndex, Period, REPLAY_MARGIN_SECS};
+pub use log_object::{LogBuilder, LogContents, LogName, LogPoint};
+pub use manifest::{Chunk, Header, Manifest, ObjectRef, Part, TableBackup, TableVersion};
+pub use retention::{InvalidRetention, Retention, log_needed_since};

@@ -1,0 +1,210 @@
+//! Manifests and parts, which are stored as JSON. A field may be added with a default, but never renamed.
+
+use crate::base64_field;
+use bytes::Bytes;
+use quorate_types::{Epoch, TableId, Token, TokenRange};
+use serde::{Deserialize, Serialize};
+use std::iter;
+use uuid::Uuid;
+
+/// The description of a complete backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Everything but the rows.
+    pub header: Header,
+    /// The rows of each table.
+    pub tables: Vec<TableBackup>,
+}
+
+/// The origin and schema of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Header {
+    /// The name of the cluster.
+    pub cluster_name: String,
+    /// The selected keyspace or table, or empty for all. Retention applies to each scope separately.
+    pub scope: String,
+    /// The start time in seconds since 1970.
+    pub started_secs: u32,
+    /// The end time in seconds since 1970.
+    pub ended_secs: u32,
+    /// The tables whose rows are missing because they were dropped or truncated meanwhile.
+    pub omitted: Vec<String>,
+    /// The schema and roles, as encoded cluster metadata.
+    #[serde(with = "base64_field")]
+    pub catalog: Bytes,
+}
+
+/// A table between two truncations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "(Uuid, u64)", into = "(Uuid, u64)")]
+pub struct TableVersion {
+    /// The table's ID.
+    pub id: TableId,
+    /// The epoch of its last truncation.
+    pub truncated: Epoch,
+}
+
+/// The rows of one table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableBackup {
+    /// The table.
+    pub version: TableVersion,
+    /// Its name with its keyspace, for messages.
+    pub name: String,
+    /// The parts in token order. They cover the ring exactly once.
+    pub parts: Vec<Part>,
+}
+
+/// The rows of one token range.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The token before the range.
+    pub start: i64,
+    /// The last token of the range.
+    pub end: i64,
+    /// Whether every page was read from all replicas.
+    pub all_replicas: bool,
+    /// The chunks in token order. Rows outside the range are ignored.
+    pub chunks: Vec<Chunk>,
+}
+
+/// A few MiB of consecutive entries, stored as a base object and at most one delta.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chunk {
+    /// The token of the first entry.
+    pub first: i64,
+    /// The token of the last entry.
+    pub last: i64,
+    /// The hash of the last entry's key, which tells the chunks of one large partition apart.
+    pub anchor: u64,
+    /// The uncompressed size.
+    pub bytes: u64,
+    /// The SHA-256 hash of the hashes of its blocks.
+    #[serde(with = "base64_field")]
+    pub digest: Bytes,
+    /// The object with the blocks of this or an earlier backup.
+    pub base: ObjectRef,
+    /// The object with the hashes of those blocks.
+    pub index: ObjectRef,
+    /// The object with the differences from the base.
+    pub delta: Option<ObjectRef>,
+    /// The number of uploads since and including the base.
+    pub uploads: u64,
+    /// Their total uncompressed size.
+    pub uploaded_bytes: u64,
+}
+
+/// An object in the repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectRef {
+    /// Its random ID.
+    pub id: Uuid,
+    /// Its stored size.
+    pub bytes: u64,
+}
+
+impl Header {
+    /// Returns the scope for a message.
+    pub fn describe_scope(&self) -> &str {
+        if self.scope.is_empty() {
+            "all keyspaces"
+        } else {
+            &self.scope
+        }
+    }
+}
+
+impl Manifest {
+    /// Returns the uncompressed size of all rows.
+    pub fn raw_bytes(&self) -> u64 {
+        self.chunks().map(|chunk| chunk.bytes).sum()
+    }
+
+    /// Returns the size of all objects that the backup needs, including those that it shares with others.
+    pub fn stored_bytes(&self) -> u64 {
+        self.tables.iter().map(TableBackup::stored_bytes).sum()
+    }
+
+    /// Returns whether every page was read from all replicas.
+    pub fn all_replicas_answered(&self) -> bool {
+        self.tables
+            .iter()
+            .flat_map(|table| &table.parts)
+            .all(|part| part.all_replicas)
+    }
+
+    /// Returns the chunks of all tables.
+    pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
+        self.tables
+            .iter()
+            .flat_map(|table| &table.parts)
+            .flat_map(|part| &part.chunks)
+    }
+}
+
+impl TableBackup {
+    /// Returns the chunks in token order, each with the tokens that it contributes.
+    pub fn chunks(&self) -> Vec<(TokenRange, &Chunk)> {
+        let clipped = self.parts.iter().flat_map(|part| {
+            part.chunks.iter().filter_map(|chunk| {
+                let start = part.start.max(chunk.first.saturating_sub(1));
+                Some((
+                    TokenRange::new(start, Token::new(part.end.min(chunk.last)))?,
+                    chunk,
+                ))
+            })
+        });
+        clipped.collect()
+    }
+
+    /// Returns the size of the table's objects.
+    pub fn stored_bytes(&self) -> u64 {
+        let chunks = self.parts.iter().flat_map(|part| &part.chunks);
+        chunks
+            .flat_map(Chunk::objects)
+            .map(|object| object.bytes)
+            .sum()
+    }
+
+    /// Returns whether the parts cover the ring exactly once.
+    pub fn covers_ring(&self) -> bool {
+        let starts = self.parts.iter().map(|part| part.start).chain([i64::MAX]);
+        let ends = iter::once(i64::MIN).chain(self.parts.iter().map(|part| part.end));
+        starts.eq(ends) && self.parts.iter().all(|part| part.start < part.end)
+    }
+}
+
+impl Chunk {
+    /// Returns the objects that the chunk refers to.
+    pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        [&self.base, &self.index].into_iter().chain(&self.delta)
+    }
+
+    /// Returns whether a delta of this size is better than a new base of `bytes`. Deltas are cumulative, so a new base
+    /// pays once a delta exceeds the average upload.
+    pub const fn prefers_delta(&self, delta_bytes: u64, bytes: u64) -> bool {
+        delta_bytes.saturating_mul(self.uploads) < self.uploaded_bytes && delta_bytes < bytes / 2
+    }
+}
+
+impl ObjectRef {
+    /// Returns the object's name in the store.
+    pub fn name(&self) -> String {
+        format!("data/{}", self.id)
+    }
+}
+
+impl From<(Uuid, u64)> for TableVersion {
+    fn from((id, truncated): (Uuid, u64)) -> Self {
+        Self {
+            id: TableId(id),
+            truncated: Epoch(truncated),
+        }
+    }
+}
+
+impl From<TableVersion> for (Uuid, u64) {
+    fn from(version: TableVersion) -> Self {
+        (version.id.0, version.truncated.0)
+    }
+}

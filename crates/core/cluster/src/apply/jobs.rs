@@ -1,0 +1,204 @@
+//! Starts and ends jobs, and sets backup schedules.
+
+use super::invalid;
+use crate::{
+    BackupChange, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused, Schedule, Task,
+};
+use quorate_types::Epoch;
+use std::sync::Arc;
+
+/// The number of finished jobs that are remembered.
+const HISTORY_MAX: usize = 100;
+/// The maximum length of a finished job's message.
+const MESSAGE_CHARS_MAX: usize = 2_000;
+/// The shortest interval of a schedule.
+const EVERY_SECS_MIN: u32 = 60;
+
+impl Metadata {
+    pub(super) fn change_backups(&mut self, change: &BackupChange) -> Result<Change, Refused> {
+        if self.level < Level::BACKUPS {
+            return invalid(format!(
+                "Snapshots and backups require format level {}: upgrade all nodes, then run `quorate admin finalize`",
+                Level::BACKUPS
+            ));
+        }
+        match change {
+            BackupChange::CreateSnapshot {
+                name,
+                selection,
+                now_secs,
+                ttl_secs,
+            } => self.create_snapshot(name, selection, *now_secs, *ttl_secs),
+            BackupChange::DateSnapshots { times } => Ok(self.date_snapshots(times)),
+            BackupChange::DropSnapshots { epochs } => self.drop_snapshots(epochs),
+            BackupChange::StartJob { job, failure } => {
+                self.start_job(Job::clone(job), failure.clone())
+            }
+            BackupChange::PauseJob { job, is_paused } => match self.backups.jobs.get_mut(job) {
+                None => invalid(format!("job {job} is not running")),
+                Some(job) if job.is_paused == *is_paused => Ok(Change::None),
+                Some(job) => {
+                    Arc::make_mut(job).is_paused = *is_paused;
+                    Ok(Change::Backups)
+                }
+            },
+            BackupChange::FinishJob {
+                job,
+                outcome,
+                message,
+                now_secs,
+            } => Ok(self.finish_job(*job, *outcome, message, *now_secs)),
+            BackupChange::ReportRestore { report } => Ok(self.report_restore(report)),
+            BackupChange::RestartRestore { attempt }
+                if self.backups.restore_attempt() == Some(*attempt) =>
+            {
+                self.restart_restore();
+                Ok(Change::Backups)
+            }
+            BackupChange::RestartRestore { .. } => Ok(Change::None),
+            BackupChange::SetArchive {
+                repository,
+                keep_secs,
+            } => self.set_archive(repository, *keep_secs),
+            BackupChange::SetSchedule {
+                repository,
+                schedule,
+            } => self.set_schedule(repository, schedule.as_ref()),
+        }
+    }
+
+    fn start_job(&mut self, mut job: Job, mut failure: Option<String>) -> Result<Change, Refused> {
+        if let Some(other) = self.backups.conflicting_job(&job.task) {
+            return invalid(format!(
+                "job {other} is still running; wait for it, or cancel it with `quorate admin job cancel {other}`"
+            ));
+        }
+        match &mut job.task {
+            Task::Backup {
+                repository,
+                selection,
+                tables,
+                ..
+            } => {
+                let checked = self.check_selection(selection, "the cluster");
+                if job.is_scheduled {
+                    let state = self.backups.repositories.get_mut(repository);
+                    let Some(state) = state.filter(|state| state.is_due(job.started_secs)) else {
+                        return Ok(Change::None);
+                    };
+                    state.last_scheduled_secs = Some(job.started_secs);
+                    // No client would see a refusal, so record it as a failed job.
+                    failure = failure.or(checked.err().map(|refused| refused.to_string()));
+                } else {
+                    checked?;
+                }
+                *tables = self.saved_tables(selection);
+            }
+            Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
+            Task::Verify { .. } | Task::Prune { .. } => {}
+        }
+        let now_secs = job.started_secs;
+        self.backups.jobs.insert(self.epoch, Arc::new(job));
+        if let Some(failure) = failure {
+            self.finish_job(self.epoch, JobOutcome::Failed, &failure, now_secs);
+        }
+        Ok(Change::JobStarted(self.epoch))
+    }
+
+    pub(super) fn finish_job(
+        &mut self,
+        id: Epoch,
+        outcome: JobOutcome,
+        message: &str,
+        now_secs: u32,
+    ) -> Change {
+        let Some(job) = self.backups.jobs.remove(&id) else {
+            return Change::None;
+        };
+        if self.backups.history.len() >= HISTORY_MAX {
+            self.backups.history.pop_first();
+        }
+        let finished = FinishedJob {
+            kind: job.task.kind().to_owned(),
+            subject: job.task.subject(),
+            started_secs: job.started_secs,
+            ended_secs: now_secs.max(job.started_secs),
+            outcome,
+            message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
+        };
+        self.backups.history.insert(id, Arc::new(finished));
+        // If another job is in the way, the next scheduled backup is verified and followed by pruning instead.
+        if let Some(task) = self.record_outcome(&job, outcome)
+            && self.backups.conflicting_job(&task).is_none()
+        {
+            let next = Job {
+                task,
+                started_secs: now_secs,
+                is_scheduled: true,
+                is_paused: false,
+            };
+            self.backups.jobs.insert(self.epoch, Arc::new(next));
+        }
+        Change::Backups
+    }
+
+    /// Updates the state of a job's repository, and returns the task that follows the job in a schedule.
+    fn record_outcome(&mut self, job: &Job, outcome: JobOutcome) -> Option<Task> {
+        if outcome == JobOutcome::Cancelled || matches!(job.task, Task::Restore { .. }) {
+            return None;
+        }
+        let repository = job.task.repository()?.to_owned();
+        let state = self
+            .backups
+            .repositories
+            .entry(repository.clone())
+            .or_default();
+        if outcome == JobOutcome::Failed {
+            state.failed.insert(job.task.kind().to_owned());
+            return None;
+        }
+        state.failed.remove(job.task.kind());
+        let scheduled = state.schedule.as_ref().map(|schedule| &schedule.selection);
+        if let Task::Backup { selection, .. } = &job.task
+            && scheduled.is_none_or(|scheduled| selection.covers(scheduled))
+        {
+            state.last_backup_secs = Some(job.started_secs);
+        }
+        let schedule = state.schedule.as_ref().filter(|_| job.is_scheduled)?;
+        match &job.task {
+            Task::Backup { backup, .. } => Some(Task::Verify {
+                repository,
+                backup: backup.clone(),
+                is_deep: schedule.verifies_deeply,
+            }),
+            Task::Verify { .. } => Some(Task::Prune {
+                repository,
+                keep: schedule.keep.clone()?,
+            }),
+            Task::Prune { .. } | Task::Restore { .. } => None,
+        }
+    }
+
+    fn set_schedule(
+        &mut self,
+        repository: &str,
+        schedule: Option<&Schedule>,
+    ) -> Result<Change, Refused> {
+        let Some(schedule) = schedule else {
+            // The results go too, so that a retired repository raises no alerts.
+            let removed = self.backups.repositories.remove(repository);
+            return Ok(removed.map_or(Change::None, |_| Change::Backups));
+        };
+        if schedule.every_secs < EVERY_SECS_MIN {
+            return invalid("the interval of a backup schedule must be at least one minute");
+        }
+        self.check_selection(&schedule.selection, "the cluster")?;
+        let state = self
+            .backups
+            .repositories
+            .entry(repository.to_owned())
+            .or_default();
+        state.schedule = Some(schedule.clone());
+        Ok(Change::Backups)
+    }
+}

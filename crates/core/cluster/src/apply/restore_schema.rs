@@ -1,0 +1,204 @@
+//! Adds the keyspaces, types, tables, views, routines, roles and grants of a catalog to the live schema.
+
+use super::create_table::{TABLES_MAX, check_name};
+use super::invalid;
+use super::types::unknown;
+use crate::{Keyspace, Metadata, Refused, Resource, RestorePlan, Role, TableSchema};
+use quorate_types::Epoch;
+use quorate_value::{CqlType, UserType};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Metadata {
+    /// Creates the objects of `catalog`. `attempt` is the truncation epoch of the staging tables. After an error, this
+    /// state must be discarded.
+    pub(super) fn publish_catalog(
+        &mut self,
+        plan: &RestorePlan,
+        catalog: &Self,
+        attempt: Epoch,
+    ) -> Result<(), Refused> {
+        let before = self.clone();
+        for saved in catalog.keyspaces.values() {
+            let mut keyspace = self.keyspace_for(saved)?;
+            add_types(&mut keyspace, saved)?;
+            if plan.replaces {
+                keyspace.tables.retain(|name, table| {
+                    let base = table.view.as_ref().map_or(name, |view| &view.base_name);
+                    saved
+                        .tables
+                        .get(base)
+                        .is_none_or(|saved| saved.view.is_some())
+                });
+            }
+            for table in saved.tables.values() {
+                let table = self.restored_table(table, plan, attempt);
+                self.check_id_is_free(table.id)?;
+                check_names_are_free(&keyspace, &table)?;
+                keyspace.tables.insert(table.name.clone(), Arc::new(table));
+            }
+            keyspace
+                .resolve_user_types(None)
+                .map_err(|name| unknown(&name))?;
+            self.keyspaces
+                .insert(saved.name.clone(), Arc::new(keyspace));
+        }
+        let tables: usize = self
+            .keyspaces
+            .values()
+            .map(|keyspace| keyspace.tables.len())
+            .sum();
+        if tables > TABLES_MAX.max(before.table_count()) {
+            return invalid(format!(
+                "the restore would exceed the limit of {TABLES_MAX} tables"
+            ));
+        }
+        self.add_routines(catalog)?;
+        self.add_roles_and_grants(&before, catalog, plan.adds_roles);
+        self.check_size(&before)
+    }
+
+    /// Returns a copy of the live keyspace with this name, which is created if it is missing.
+    fn keyspace_for(&mut self, saved: &Keyspace) -> Result<Keyspace, Refused> {
+        let (name, options) = (&saved.name, saved.replication.options());
+        match self.create_keyspace(name, Some(&options), saved.durable_writes, true) {
+            Err(Refused::Config(why)) => {
+                return invalid(format!(
+                    "{why}; use --replication to choose the replication of keyspace {name}"
+                ));
+            }
+            created => created?,
+        };
+        let keyspace = self
+            .keyspace(name)
+            .map_err(|missing| Refused::Invalid(missing.to_string()))?;
+        let ranges = self.ring().ranges();
+        let first = ranges
+            .first()
+            .map(|range| self.replicas_by_strategy(&keyspace.replication, range.end()));
+        if !saved.tables.is_empty() && first.is_none_or(|replicas| replicas.natural.is_empty()) {
+            return invalid(format!(
+                "keyspace {name} would have no replicas in this cluster"
+            ));
+        }
+        Ok(Keyspace::clone(keyspace))
+    }
+
+    /// Returns a table with a new identity. Its indexes and views are built again.
+    fn restored_table(
+        &self,
+        saved: &TableSchema,
+        plan: &RestorePlan,
+        attempt: Epoch,
+    ) -> TableSchema {
+        let mut table = saved.clone();
+        (table.id, table.epoch, table.truncated) = (plan.new_id(saved.id), self.epoch, attempt);
+        for (id, index) in (1..).zip(&mut table.indexes) {
+            index.id = Epoch(id);
+        }
+        if let Some(view) = table.view.as_mut().map(Arc::make_mut) {
+            (view.base, view.created, view.built_through) =
+                (plan.new_id(view.base), self.epoch, None);
+        }
+        table
+    }
+
+    /// Adds the routines that are missing. Existing ones stay as they are.
+    fn add_routines(&mut self, catalog: &Self) -> Result<(), Refused> {
+        for (name, routine) in &catalog.routines {
+            self.routines
+                .entry(name.clone())
+                .or_insert_with(|| routine.clone());
+        }
+        self.resolve_routine_types()
+            .map_err(|name| unknown(&name))?;
+        for (name, routine) in &self.routines {
+            if catalog.routines.contains_key(name)
+                && self.return_type_of(routine)? != routine.returns
+            {
+                return invalid(format!(
+                    "aggregate {name} does not match the functions that exist now"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores grants only where the role or the resource is new, so that no revoked permission returns.
+    fn add_roles_and_grants(&mut self, before: &Self, catalog: &Self, adds_roles: bool) {
+        if adds_roles {
+            for (name, saved) in &catalog.roles {
+                let role = Role {
+                    created: self.epoch,
+                    permissions: BTreeMap::new(),
+                    ..Role::clone(saved)
+                };
+                self.roles
+                    .entry(name.clone())
+                    .or_insert_with(|| Arc::new(role));
+            }
+        }
+        for (name, saved) in &catalog.roles {
+            let live = before.roles.get(name);
+            let is_same = catalog.cluster_id == self.cluster_id
+                && live.is_some_and(|live| live.created == saved.created);
+            for (resource, permissions) in &saved.permissions {
+                let is_new = live.is_none() || !before.exists(resource);
+                if (is_same || adds_roles) && is_new && self.exists(resource) {
+                    self.grant_unchecked(name, resource, permissions.iter().copied());
+                }
+            }
+        }
+        // A replaced table may have had views that the restored one lacks (RL2).
+        let after = self.clone();
+        self.remove_grants(|resource| {
+            matches!(resource, Resource::Table { .. }) && !after.exists(resource)
+        });
+    }
+}
+
+/// Adds the missing user types. An existing type must be able to decode the saved values.
+fn add_types(keyspace: &mut Keyspace, saved: &Keyspace) -> Result<(), Refused> {
+    let fields = |user_type: &UserType| -> Vec<(String, String)> {
+        let text = |(name, of): &(String, CqlType)| (name.clone(), of.to_string());
+        user_type.fields.iter().map(text).collect()
+    };
+    for (name, old) in &saved.types {
+        let live = keyspace
+            .types
+            .entry(name.clone())
+            .or_insert_with(|| old.clone());
+        let (live, old) = (fields(live), fields(old));
+        // With another field, equal partition keys would have different tokens.
+        let may_grow = saved.dependents(name, true).next().is_none();
+        if live != old && !(may_grow && live.starts_with(&old)) {
+            return invalid(format!(
+                "type {}.{name} exists with different fields; use --as to restore into another keyspace",
+                saved.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_names_are_free(keyspace: &Keyspace, table: &TableSchema) -> Result<(), Refused> {
+    check_name(&table.keyspace, &table.name)?;
+    if keyspace.tables.contains_key(&table.name) {
+        return invalid(format!(
+            "{} already exists; use --as to restore under another name, or --replace to replace the table",
+            table.full_name()
+        ));
+    }
+    match table
+        .indexes
+        .iter()
+        .find_map(|index| keyspace.index(&index.name))
+    {
+        None => Ok(()),
+        Some((other, index)) => invalid(format!(
+            "index {} already exists on table {}; drop it, or use --as to restore under another name",
+            index.name,
+            other.full_name()
+        )),
+    }
+}

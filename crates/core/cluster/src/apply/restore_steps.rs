@@ -1,0 +1,237 @@
+//! The state machine of a restore.
+//!
+//! ```text
+//!   from a backup:    Loading ──────────────────────────────▶ published
+//!   from a snapshot:  Loading ──▶ Repairing ──▶ Cleaning ───▶ published
+//! ```
+//!
+//! A step ends when every node has reported it. A change of replica placement starts the restore over (**BK2**).
+
+use super::invalid;
+use crate::{
+    Change, JobOutcome, Metadata, Refused, RestorePlan, RestoreReport, RestoreSource, RestoreState,
+    RestoreStep, StagingTable, Task,
+};
+use quorate_types::{Epoch, HostId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Metadata {
+    /// Checks that a restore could be published now, and returns its initial state.
+    pub(super) fn begin_restore(&self, plan: &RestorePlan) -> Result<RestoreState, Refused> {
+        if let RestoreSource::Snapshot { epoch, .. } = plan.source {
+            self.snapshot_catalog(epoch)?;
+        }
+        let catalog = Self::decode(&plan.catalog)?;
+        let mut published = self.clone();
+        published.publish_catalog(plan, &catalog, self.epoch)?;
+        let tables = catalog.base_tables().filter_map(|table| {
+            Some(StagingTable {
+                id: plan.new_id(table.id),
+                source: table.id,
+                keyspace: table.keyspace.clone(),
+                name: table.name.clone(),
+                options: table.options.clone(),
+                replication: published
+                    .keyspaces
+                    .get(&table.keyspace)?
+                    .replication
+                    .clone(),
+                missing_on: BTreeSet::new(),
+            })
+        });
+        Ok(RestoreState {
+            attempt: self.epoch,
+            waits_for: self.owners(),
+            tables: tables.collect(),
+            ..RestoreState::default()
+        })
+    }
+
+    /// Returns the schema and ring of a snapshot.
+    pub fn snapshot_catalog(&self, epoch: Epoch) -> Result<Self, Refused> {
+        match self.backups.snapshots.get(&epoch) {
+            Some(snapshot) => Ok(Self::decode(&snapshot.catalog)?),
+            None => invalid("the snapshot has expired or was dropped"),
+        }
+    }
+
+    fn owners(&self) -> BTreeSet<HostId> {
+        let owners = self.nodes.values().filter(|node| node.state.owns_ranges());
+        owners.map(|node| node.host_id).collect()
+    }
+
+    fn set_restore_state(&mut self, job: Epoch, new: RestoreState) {
+        if let Some(job) = self.backups.jobs.get_mut(&job)
+            && let Task::Restore { state, .. } = &mut Arc::make_mut(job).task
+        {
+            *state = new;
+        }
+    }
+
+    /// Starts the restore over if the replicas of a staging table may have changed.
+    pub(super) fn follow_placement(&mut self) {
+        let Some((.., state)) = self.backups.restore() else {
+            return;
+        };
+        let differs = |table: &StagingTable| {
+            let keyspace = self.keyspaces.get(&table.keyspace);
+            keyspace.is_some_and(|keyspace| keyspace.replication != table.replication)
+        };
+        if self.layout.changed > state.attempt || state.tables.iter().any(differs) {
+            self.restart_restore();
+        }
+    }
+
+    pub(super) fn restart_restore(&mut self) {
+        let Some((job, _, state)) = self.backups.restore() else {
+            return;
+        };
+        let mut tables = state.tables.clone();
+        for table in &mut tables {
+            table.missing_on.clear();
+            if let Some(keyspace) = self.keyspaces.get(&table.keyspace) {
+                table.replication = keyspace.replication.clone();
+            }
+        }
+        let state = RestoreState {
+            attempt: self.epoch,
+            waits_for: self.owners(),
+            tables,
+            ..RestoreState::default()
+        };
+        self.set_restore_state(job, state);
+    }
+
+    pub(super) fn report_restore(&mut self, report: &RestoreReport) -> Change {
+        let Some((job, plan, state)) = self.backups.restore() else {
+            return Change::None;
+        };
+        let (plan, mut state) = (plan.clone(), state.clone());
+        let is_current =
+            (report.attempt, report.step) == (state.attempt, state.step) && self.movement.is_none();
+        if !is_current || !state.waits_for.remove(&report.host) {
+            return Change::None;
+        }
+        state.expired_cells = state.expired_cells.saturating_add(report.expired_cells);
+        for table in state
+            .tables
+            .iter_mut()
+            .filter(|table| report.missing.contains(&table.id))
+        {
+            table.missing_on.insert(report.host);
+        }
+        if !state.waits_for.is_empty() {
+            self.set_restore_state(job, state);
+            return Change::Backups;
+        }
+        let ended = self.end_restore_step(job, &plan, state, report.now_secs);
+        ended.unwrap_or_else(|refused| {
+            self.finish_job(
+                job,
+                JobOutcome::Failed,
+                &refused.to_string(),
+                report.now_secs,
+            )
+        })
+    }
+
+    fn end_restore_step(
+        &mut self,
+        job: Epoch,
+        plan: &RestorePlan,
+        mut state: RestoreState,
+        now_secs: u32,
+    ) -> Result<Change, Refused> {
+        state.step = match (&plan.source, state.step) {
+            (
+                RestoreSource::Snapshot {
+                    epoch,
+                    allows_partial,
+                },
+                RestoreStep::Loading,
+            ) => {
+                if !allows_partial {
+                    let owners = self.owners();
+                    let has = |table: &StagingTable, host| {
+                        owners.contains(&host) && !table.missing_on.contains(&host)
+                    };
+                    self.snapshot_catalog(*epoch)?
+                        .check_covers(&state.tables, has)?;
+                }
+                RestoreStep::Repairing
+            }
+            (_, RestoreStep::Repairing) => RestoreStep::Cleaning,
+            _ => return self.publish_restore(job, plan, &state, now_secs),
+        };
+        state.waits_for = self.owners();
+        self.set_restore_state(job, state);
+        Ok(Change::Backups)
+    }
+
+    /// Checks, for the catalog of a snapshot, that enough of its replicas still have each table.
+    pub fn check_covers(
+        &self,
+        tables: &[StagingTable],
+        has: impl Fn(&StagingTable, HostId) -> bool,
+    ) -> Result<(), Refused> {
+        let lacking = tables
+            .iter()
+            .filter(|table| !self.is_covered(table.source, |host| has(table, host)));
+        match super::first_names(lacking.filter_map(|table| self.table_by_id(table.source))) {
+            None => Ok(()),
+            Some(names) => invalid(format!(
+                "too few replicas still have the snapshot of {names}, because nodes have left or ran out of disk space; \
+                 use --allow-partial to restore the rows that remain"
+            )),
+        }
+    }
+
+    fn publish_restore(
+        &mut self,
+        job: Epoch,
+        plan: &RestorePlan,
+        state: &RestoreState,
+        now_secs: u32,
+    ) -> Result<Change, Refused> {
+        let mut catalog = Self::decode(&plan.catalog)?;
+        if catalog
+            .base_tables()
+            .any(|table| table.indexes.len() as u64 > self.epoch.0)
+        {
+            // Each index needs a past epoch as its ID, and a new cluster may have too few. This entry adds one
+            // without recording the report, so the node reports again.
+            return Ok(Change::Backups);
+        }
+        for table in &state.tables {
+            // The rows may have been placed for a live keyspace that has been dropped since.
+            if let Some(keyspace) = catalog.keyspaces.get_mut(&table.keyspace) {
+                Arc::make_mut(keyspace).replication = table.replication.clone();
+            }
+        }
+        let mut published = self.clone();
+        let mut notes = vec![format!(
+            "restored {}",
+            super::first_names(catalog.base_tables())
+                .as_deref()
+                .unwrap_or("no tables")
+        )];
+        if state.expired_cells > 0 {
+            notes.push(format!(
+                "{} cells have expired since, which --shift-ttl would keep",
+                state.expired_cells
+            ));
+        }
+        if self.backups.archive.is_some() {
+            notes.push(
+                "take a new backup, because the commit log archive lacks the restored rows"
+                    .to_owned(),
+            );
+        }
+        let message = notes.join("; ");
+        published.finish_job(job, JobOutcome::Succeeded, &message, now_secs);
+        published.publish_catalog(plan, &catalog, state.attempt)?;
+        *self = published;
+        Ok(Change::Restored)
+    }
+}

@@ -1,0 +1,409 @@
+//! Tests of snapshots, jobs, schedules and the publication of restores.
+
+use crate::testing::{self, create_keyspace, create_role, create_table, definition, grant, node};
+use crate::*;
+use quorate_types::{Epoch, Permission};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// A cluster of three nodes with the table `k.t`, on which the role `reader` may select.
+struct Cluster(Metadata);
+
+fn current_node(number: u32) -> Node {
+    Node {
+        build: Level::NEWEST.build("test"),
+        ..node(number, "dc1", "r1")
+    }
+}
+
+fn selection(text: &str) -> Selection {
+    let (keyspace, table) = text.split_once('.').unwrap_or((text, ""));
+    Selection {
+        keyspace: keyspace.to_owned(),
+        table: table.to_owned(),
+    }
+}
+
+fn options(selected: &str, renamed: Option<&str>) -> RestoreOptions {
+    RestoreOptions {
+        selection: selection(selected),
+        rename_to: renamed.map(selection),
+        ..RestoreOptions::default()
+    }
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut cluster = Self(testing::cluster_of(
+            "c",
+            (1..=3).map(current_node).collect(),
+        ));
+        cluster.apply(&create_keyspace(
+            "k",
+            &[("class", "SimpleStrategy"), ("replication_factor", "3")],
+        ));
+        cluster.create_table("t");
+        cluster.apply(&create_role("reader", false));
+        cluster.apply(&grant(
+            "reader",
+            Resource::table("k", "t"),
+            &[Permission::Select],
+        ));
+        cluster
+    }
+
+    fn try_apply(&mut self, transformation: &Transformation) -> Result<Change, Refused> {
+        assert_eq!(
+            Transformation::decode(&transformation.encode()).as_ref(),
+            Ok(transformation)
+        );
+        let (next, change) = self.0.apply(transformation)?;
+        assert_eq!(Metadata::decode(&next.encode()).as_ref(), Ok(&next));
+        self.0 = next;
+        Ok(change)
+    }
+
+    fn apply(&mut self, transformation: &Transformation) -> Change {
+        self.try_apply(transformation).unwrap()
+    }
+
+    fn change(&mut self, change: BackupChange) -> Result<Change, Refused> {
+        self.try_apply(&Transformation::Backup(change))
+    }
+
+    fn create_table(&mut self, name: &str) {
+        self.apply(&create_table(definition(name, "a int, b int", "a", "")));
+    }
+
+    fn drop_table(&mut self, name: &str) {
+        let (keyspace, table) = ("k".to_owned(), name.to_owned());
+        self.apply(&Transformation::Schema(SchemaChange::DropTable {
+            keyspace,
+            table,
+            if_exists: false,
+        }));
+    }
+
+    fn truncation(&self) -> Transformation {
+        Transformation::Schema(SchemaChange::Truncate {
+            table: testing::table(&self.0, "t").id,
+        })
+    }
+
+    fn start(
+        &mut self,
+        task: Task,
+        started_secs: u32,
+        is_scheduled: bool,
+    ) -> Result<Change, Refused> {
+        let job = Arc::new(Job {
+            task,
+            started_secs,
+            is_scheduled,
+            is_paused: false,
+        });
+        self.change(BackupChange::StartJob { job, failure: None })
+    }
+
+    fn undrop(&mut self, options: &RestoreOptions) -> Result<Change, Refused> {
+        let (epoch, _) = self
+            .0
+            .backups
+            .snapshot_to_undrop(&options.selection)
+            .unwrap();
+        let catalog = self
+            .0
+            .restore_catalog(&self.0.snapshot_catalog(epoch)?, "it", options)?;
+        let plan = RestorePlan {
+            source: RestoreSource::Snapshot {
+                epoch,
+                allows_partial: false,
+            },
+            catalog: catalog.encode(),
+            seed: Uuid::from_u64_pair(self.0.epoch.0 << 32, 0),
+            replaces: options.replaces,
+            adds_roles: false,
+        };
+        self.start(
+            Task::Restore {
+                plan,
+                state: RestoreState::default(),
+            },
+            0,
+            false,
+        )
+    }
+
+    fn next_report(&self, has_snapshot: bool) -> BackupChange {
+        let (.., state) = self.0.backups.restore().unwrap();
+        let report = RestoreReport {
+            attempt: state.attempt,
+            step: state.step,
+            host: *state.waits_for.first().unwrap(),
+            missing: state
+                .tables
+                .iter()
+                .filter(|_| !has_snapshot)
+                .map(|table| table.id)
+                .collect(),
+            expired_cells: 0,
+            now_secs: 1,
+        };
+        BackupChange::ReportRestore { report }
+    }
+
+    fn finish_restore(&mut self) -> JobOutcome {
+        while self.0.backups.restore().is_some() {
+            assert_ne!(self.change(self.next_report(true)), Ok(Change::None));
+        }
+        self.0.backups.history.values().last().unwrap().outcome
+    }
+
+    fn finish_job(&mut self, outcome: JobOutcome) -> &'static str {
+        let (job, running) = self.0.backups.jobs.first_key_value().unwrap();
+        let (job, kind) = (*job, running.task.kind());
+        self.change(BackupChange::FinishJob {
+            job,
+            outcome,
+            message: String::new(),
+            now_secs: 0,
+        })
+        .unwrap();
+        kind
+    }
+
+    fn may_read(&self, keyspace: &str, table: &str) -> bool {
+        self.0
+            .authorize(
+                "reader",
+                Permission::Select,
+                &Resource::table(keyspace, table),
+            )
+            .is_ok()
+    }
+}
+
+#[test]
+fn undrop_publishes_the_table_and_its_grants_with_the_last_report() {
+    let mut cluster = Cluster::new();
+    let old = testing::table(&cluster.0, "t");
+    cluster.drop_table("t");
+    cluster.undrop(&options("k.t", None)).unwrap();
+    let staged = cluster.0.staging_schemas().pop().unwrap();
+    for _ in 0..9 {
+        assert_eq!(cluster.0.table_count(), 0, "BK1");
+        cluster.change(cluster.next_report(true)).unwrap();
+    }
+    let new = testing::table(&cluster.0, "t");
+    assert_eq!(
+        (new.id, new.truncated, new.columns()),
+        (staged.id, staged.truncated, old.columns())
+    );
+    assert_ne!(new.id, old.id);
+    assert!(cluster.may_read("k", "t"));
+}
+
+#[test]
+fn a_recreated_role_gets_no_old_grants() {
+    let mut cluster = Cluster::new();
+    cluster.drop_table("t");
+    cluster.apply(&testing::drop_role("reader"));
+    cluster.apply(&create_role("reader", false));
+    cluster.undrop(&options("k.t", None)).unwrap();
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    assert!(!cluster.may_read("k", "t"));
+}
+
+#[test]
+fn a_live_table_is_replaced_only_on_request_and_is_snapshotted() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&cluster.truncation());
+    assert!(
+        cluster
+            .undrop(&options("k.t", None))
+            .unwrap_err()
+            .to_string()
+            .contains("--replace")
+    );
+    for bad in ["k.a b", "system.t", "other"] {
+        assert!(cluster.undrop(&options("k.t", Some(bad))).is_err(), "{bad}");
+    }
+    cluster.undrop(&options("k.t", Some("other.u"))).unwrap();
+    cluster.finish_restore();
+    assert!(cluster.may_read("other", "u"));
+
+    let live = testing::table(&cluster.0, "t").id;
+    cluster
+        .undrop(&RestoreOptions {
+            replaces: true,
+            ..options("k.t", None)
+        })
+        .unwrap();
+    cluster.finish_restore();
+    let (_, snapshot) = cluster
+        .0
+        .backups
+        .snapshot_to_undrop(&selection("k.t"))
+        .unwrap();
+    assert_eq!(snapshot.cause, SnapshotCause::Truncate);
+    let snapshot = cluster.0.backups.snapshots.values().last().unwrap();
+    assert_eq!(snapshot.cause, SnapshotCause::Replace);
+    assert!(snapshot.tables.iter().map(|table| table.id).eq([live]));
+}
+
+#[test]
+fn a_restore_fails_if_its_name_is_taken_meanwhile() {
+    let mut cluster = Cluster::new();
+    cluster.drop_table("t");
+    cluster.undrop(&options("k.t", None)).unwrap();
+    cluster.create_table("t");
+    let live = testing::table(&cluster.0, "t");
+    assert_eq!(cluster.finish_restore(), JobOutcome::Failed);
+    assert_eq!(testing::table(&cluster.0, "t"), live);
+}
+
+#[test]
+fn a_restore_needs_the_snapshot_on_two_of_three_replicas() {
+    for (lacking, outcome) in [(1, JobOutcome::Succeeded), (2, JobOutcome::Failed)] {
+        let mut cluster = Cluster::new();
+        cluster.drop_table("t");
+        cluster.undrop(&options("k.t", None)).unwrap();
+        for _ in 0..lacking {
+            cluster.change(cluster.next_report(false)).unwrap();
+        }
+        assert_eq!(cluster.finish_restore(), outcome);
+    }
+}
+
+#[test]
+fn a_change_of_placement_starts_a_restore_over() {
+    let replication = Some(testing::texts(&[
+        ("class", "SimpleStrategy"),
+        ("replication_factor", "2"),
+    ]));
+    for change in [
+        Transformation::Nodes(NodeChange::Join {
+            node: current_node(4),
+            num_tokens: 4,
+        }),
+        Transformation::Schema(SchemaChange::AlterKeyspace {
+            name: "k".to_owned(),
+            replication,
+            durable_writes: None,
+            if_exists: false,
+        }),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.drop_table("t");
+        cluster.undrop(&options("k.t", None)).unwrap();
+        cluster.change(cluster.next_report(true)).unwrap();
+        let stale = cluster.next_report(true);
+        cluster.apply(&change);
+        let (.., state) = cluster.0.backups.restore().unwrap();
+        assert_eq!(
+            (state.attempt, state.waits_for.len()),
+            (cluster.0.epoch, cluster.0.nodes.len()),
+            "BK2"
+        );
+        assert_eq!(cluster.change(stale), Ok(Change::None));
+    }
+}
+
+#[test]
+fn automatic_snapshots_expire_after_a_day_unless_in_use() {
+    let mut cluster = Cluster::new();
+    cluster.drop_table("t");
+    let epoch = cluster.0.epoch;
+    cluster
+        .change(BackupChange::DateSnapshots {
+            times: [(epoch, 100)].into(),
+        })
+        .unwrap();
+    assert!(cluster.0.backups.expired_snapshots(86_499).is_empty());
+    assert_eq!(
+        cluster.0.backups.expired_snapshots(86_500),
+        BTreeSet::from([epoch])
+    );
+    cluster.undrop(&options("k.t", None)).unwrap();
+    assert!(cluster.0.backups.expired_snapshots(86_500).is_empty());
+    assert!(
+        cluster
+            .change(BackupChange::DropSnapshots {
+                epochs: [epoch].into()
+            })
+            .is_err()
+    );
+}
+
+#[test]
+fn no_automatic_snapshot_is_taken_if_disabled_or_below_level_4() {
+    let mut disabled = Cluster::new();
+    let option = testing::properties(&[("allow_auto_snapshot", "false")]);
+    disabled.apply(&testing::alter_table("t", TableChange::SetOptions(option)));
+    for mut cluster in [disabled, Cluster(testing::with_tables())] {
+        cluster.drop_table("t");
+        assert_eq!(cluster.0.backups, BackupState::default());
+    }
+}
+
+#[test]
+fn frequent_truncation_does_not_evict_the_snapshots_of_other_tables() {
+    let mut cluster = Cluster::new();
+    cluster.create_table("u");
+    cluster.drop_table("u");
+    for _ in 0..1_010 {
+        cluster.0 = cluster.0.apply(&cluster.truncation()).unwrap().0;
+    }
+    assert_eq!(cluster.0.backups.snapshots.len(), 1_000);
+    assert!(
+        cluster
+            .0
+            .backups
+            .snapshot_to_undrop(&selection("k.u"))
+            .is_some()
+    );
+}
+
+#[test]
+fn a_schedule_runs_once_per_slot_and_prunes_only_after_verification() {
+    let mut cluster = Cluster::new();
+    let (repository, selection) = ("r".to_owned(), Selection::default());
+    let schedule = Schedule {
+        every_secs: 100,
+        selection: selection.clone(),
+        verifies_deeply: false,
+        keep: Some("7d".to_owned()),
+        since_secs: 0,
+    };
+    cluster
+        .change(BackupChange::SetSchedule {
+            repository: repository.clone(),
+            schedule: Some(schedule),
+        })
+        .unwrap();
+    let backup = Task::Backup {
+        repository,
+        backup: "b".to_owned(),
+        selection,
+        tables: Vec::new(),
+    };
+    let next = Epoch(cluster.0.epoch.0 + 1);
+    assert_eq!(
+        cluster.start(backup.clone(), 150, true),
+        Ok(Change::JobStarted(next))
+    );
+    assert!(cluster.start(backup.clone(), 150, false).is_err());
+    assert_eq!(
+        [(); 3].map(|()| cluster.finish_job(JobOutcome::Succeeded)),
+        ["backup", "verify", "prune"]
+    );
+    assert_eq!(cluster.start(backup.clone(), 199, true), Ok(Change::None));
+
+    cluster.start(backup, 950, true).unwrap();
+    cluster.finish_job(JobOutcome::Succeeded);
+    cluster.finish_job(JobOutcome::Failed);
+    assert!(cluster.0.backups.jobs.is_empty());
+    let state = cluster.0.backups.repositories.get("r").unwrap();
+    assert!(state.failed.contains("verify") && !state.is_due(999));
+}

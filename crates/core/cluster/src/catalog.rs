@@ -1,0 +1,293 @@
+//! Catalogs: copies of the metadata that are reduced to some tables, and renamed for a restore.
+
+use crate::{
+    BackupState, Keyspace, Metadata, Refused, ReplicationStrategy, Resource, Routine, SavedTable,
+    Selection, TableSchema,
+};
+use quorate_types::Token;
+use quorate_value::UserType;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Metadata {
+    /// Returns a catalog of the selected tables that satisfy `is_kept`, with their views, the ring and all roles.
+    /// A whole keyspace brings all its types and routines, and a single table only the types that it uses.
+    #[must_use]
+    pub fn catalog(&self, selection: &Selection, is_kept: impl Fn(&TableSchema) -> bool) -> Self {
+        let mut catalog = self.clone();
+        catalog.backups = BackupState::default();
+        catalog.movement = None;
+        catalog.waiting.clear();
+        catalog.truncating.clear();
+        catalog.metadata_replicas.clear();
+        catalog.nodes.retain(|_, node| node.state.owns_ranges());
+        catalog
+            .keyspaces
+            .retain(|name, _| selection.includes_keyspace(name));
+        catalog.routines.retain(|name, _| {
+            selection.table.is_empty() && selection.includes_keyspace(&name.keyspace)
+        });
+        for keyspace in catalog.keyspaces.values_mut().map(Arc::make_mut) {
+            keyspace.tables.retain(|_, table| {
+                let base = self.table_by_id(table.view.as_ref().map_or(table.id, |view| view.base));
+                base.is_some_and(|base| {
+                    selection.includes(&base.keyspace, &base.name) && is_kept(base)
+                })
+            });
+            if !selection.table.is_empty() {
+                let mut used = Vec::new();
+                for column in keyspace.tables.values().flat_map(|table| table.columns()) {
+                    column.cql_type.collect_user_types(&mut used);
+                }
+                keyspace
+                    .types
+                    .retain(|_, user_type| used.contains(user_type));
+            }
+        }
+        let mut roles = std::mem::take(&mut catalog.roles);
+        for role in roles.values_mut().map(Arc::make_mut) {
+            role.permissions
+                .retain(|resource, _| resource.keyspace().is_none() || catalog.exists(resource));
+        }
+        catalog.roles = roles;
+        catalog.rebuilt()
+    }
+
+    /// Returns the catalog of all tables that is stored in the commit log archive.
+    #[must_use]
+    pub fn archive_catalog(&self) -> Self {
+        let mut catalog = self.catalog(&Selection::default(), |_| true);
+        catalog.backups.archive.clone_from(&self.backups.archive);
+        catalog
+    }
+
+    /// Returns whether the archive needs a new catalog. Each new job adds one, so that a restore finds one at the start of
+    /// its backup.
+    pub fn needs_archive_catalog(&self, before: &Self) -> bool {
+        let versions = |metadata: &Self| {
+            (
+                metadata.schema_epoch,
+                metadata.truncated(),
+                metadata.layout.changed,
+            )
+        };
+        let mut jobs = self.backups.jobs.keys().chain(self.backups.history.keys());
+        self.backups.archive.is_some()
+            && (versions(self) != versions(before)
+                || self.roles != before.roles
+                || jobs.any(|job| *job > before.epoch))
+    }
+
+    /// Reduces the roles of a catalog to their grants on its objects.
+    pub(crate) fn keep_only_grants(&mut self) {
+        self.roles.retain(|_, role| {
+            let role = Arc::make_mut(role);
+            role.salted_hash = None;
+            role.member_of.clear();
+            role.permissions.retain(|resource, _| {
+                resource
+                    .keyspace()
+                    .is_some_and(|name| self.keyspaces.contains_key(name))
+            });
+            !role.permissions.is_empty()
+        });
+    }
+
+    /// Returns the user tables other than views.
+    pub fn base_tables(&self) -> impl Iterator<Item = &Arc<TableSchema>> {
+        let tables = self
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values());
+        tables.filter(|table| table.view.is_none())
+    }
+
+    pub(crate) fn saved_tables(&self, selection: &Selection) -> Vec<SavedTable> {
+        let tables = self
+            .base_tables()
+            .filter(|table| selection.includes(&table.keyspace, &table.name));
+        let saved = tables.map(|table| SavedTable {
+            id: table.id,
+            truncated: table.truncated,
+            keyspace: table.keyspace.clone(),
+            name: table.name.clone(),
+        });
+        saved.collect()
+    }
+
+    /// Checks that the selected keyspace or table exists. `place` names this state in the error.
+    pub(crate) fn check_selection(
+        &self,
+        selection: &Selection,
+        place: &str,
+    ) -> Result<(), Refused> {
+        let Selection { keyspace, table } = selection;
+        let message = match self.table(keyspace, table).map(|table| &table.view) {
+            Ok(None) => return Ok(()),
+            Ok(Some(view)) => format!(
+                "{selection} is a materialized view; select its base table {}, which includes it",
+                view.base_name
+            ),
+            Err(_) if !table.is_empty() => format!("{place} has no table {selection}"),
+            Err(_) if keyspace.is_empty() || self.keyspaces.contains_key(keyspace) => return Ok(()),
+            Err(_) => format!("{place} has no keyspace {keyspace}"),
+        };
+        Err(Refused::Invalid(message))
+    }
+
+    /// Returns the catalog for a [`RestorePlan`](crate::RestorePlan): the selected objects of `source` under their new
+    /// names. `place` names the source in errors.
+    pub fn restore_catalog(
+        &self,
+        source: &Self,
+        place: &str,
+        options: &RestoreOptions,
+    ) -> Result<Self, Refused> {
+        source.check_selection(&options.selection, place)?;
+        let mut catalog = source.catalog(&options.selection, |_| true);
+        catalog.nodes.clear();
+        if !options.adds_roles {
+            catalog.keep_only_grants();
+        }
+        if let Some(target) = &options.rename_to {
+            catalog.rename(&options.selection, target)?;
+        }
+        if let Some(written) = &options.replication {
+            for (name, keyspace) in &mut catalog.keyspaces {
+                let strategy =
+                    ReplicationStrategy::parse(name, written, &self.datacenters(), None)?;
+                if self
+                    .keyspaces
+                    .get(name)
+                    .is_some_and(|live| live.replication != strategy)
+                {
+                    return Err(Refused::Invalid(format!(
+                        "keyspace {name} exists with a different replication; omit --replication, or use ALTER KEYSPACE first"
+                    )));
+                }
+                Arc::make_mut(keyspace).replication = strategy;
+            }
+        } else if source.cluster_id != self.cluster_id {
+            for keyspace in catalog
+                .keyspaces
+                .values()
+                .filter(|keyspace| !self.keyspaces.contains_key(&keyspace.name))
+            {
+                let replicas = |cluster: &Self| {
+                    cluster
+                        .replicas_by_strategy(&keyspace.replication, Token::MAX)
+                        .natural
+                        .len()
+                };
+                let (before, now) = (replicas(source), replicas(self));
+                if now < before {
+                    return Err(Refused::Invalid(format!(
+                        "keyspace {} had {before} replicas, but this cluster has nodes for only {now} of them; add nodes, or use --replication",
+                        keyspace.name
+                    )));
+                }
+            }
+        }
+        Ok(catalog.rebuilt())
+    }
+
+    fn rename(&mut self, from: &Selection, to: &Selection) -> Result<(), Refused> {
+        let keyspace = self.keyspaces.remove(&from.keyspace);
+        let Some(keyspace) = keyspace.filter(|_| from.table.is_empty() == to.table.is_empty())
+        else {
+            let message = "--as renames one keyspace to a keyspace, or one table to a table";
+            return Err(Refused::Invalid(message.to_owned()));
+        };
+        let unknown = |name| Refused::Invalid(format!("Unknown type {name}"));
+        let mut keyspace = Keyspace::clone(&keyspace);
+        keyspace.name.clone_from(&to.keyspace);
+        for user_type in keyspace.types.values_mut() {
+            *user_type = Arc::new(UserType {
+                keyspace: to.keyspace.clone(),
+                ..UserType::clone(user_type)
+            });
+        }
+        let tables = keyspace
+            .tables
+            .values()
+            .map(|table| renamed_table(table, from, to));
+        keyspace.tables = tables
+            .map(|table| (table.name.clone(), Arc::new(table)))
+            .collect();
+        keyspace.resolve_user_types(None).map_err(unknown)?;
+        self.keyspaces
+            .insert(to.keyspace.clone(), Arc::new(keyspace));
+        let routines = self.routines.values().map(|routine| Routine {
+            keyspace: to.keyspace.clone(),
+            ..Routine::clone(routine)
+        });
+        self.routines = routines
+            .map(|routine| (routine.full_name(), Arc::new(routine)))
+            .collect();
+        for role in self.roles.values_mut().map(Arc::make_mut) {
+            let grants = std::mem::take(&mut role.permissions).into_iter();
+            role.permissions = grants
+                .map(|(resource, granted)| (renamed_resource(resource, from, to), granted))
+                .collect();
+        }
+        self.resolve_routine_types().map_err(unknown)
+    }
+}
+
+/// The objects that an operator wants to restore, and their new names.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RestoreOptions {
+    /// The keyspaces or table to restore.
+    pub selection: Selection,
+    /// The new name of the selected keyspace or table.
+    pub rename_to: Option<Selection>,
+    /// The replication map for the keyspaces that the restore creates.
+    pub replication: Option<BTreeMap<String, String>>,
+    /// Whether live tables with the same names are dropped.
+    pub replaces: bool,
+    /// Whether missing roles are created.
+    pub adds_roles: bool,
+}
+
+/// Renames a table or one of its views. Indexes and views get the new table name as a prefix, so that they do not
+/// collide with those of the original.
+fn renamed_table(table: &TableSchema, from: &Selection, to: &Selection) -> TableSchema {
+    let mut table = table.clone();
+    table.keyspace.clone_from(&to.keyspace);
+    if from.table == to.table {
+        return table;
+    }
+    if let Some(view) = &mut table.view {
+        Arc::make_mut(view).base_name.clone_from(&to.table);
+        table.name = format!("{}_{}", to.table, table.name);
+    } else {
+        table.name.clone_from(&to.table);
+    }
+    for index in &mut table.indexes {
+        index.name = format!("{}_{}", to.table, index.name);
+    }
+    table
+}
+
+fn renamed_resource(mut resource: Resource, from: &Selection, to: &Selection) -> Resource {
+    if resource.keyspace() != Some(&from.keyspace) {
+        return resource;
+    }
+    match &mut resource {
+        Resource::Keyspace(keyspace)
+        | Resource::AllTables(keyspace)
+        | Resource::Functions(keyspace) => keyspace.clone_from(&to.keyspace),
+        Resource::Function(name) => name.keyspace.clone_from(&to.keyspace),
+        Resource::Table { keyspace, name } => {
+            keyspace.clone_from(&to.keyspace);
+            if *name == from.table {
+                name.clone_from(&to.table);
+            }
+        }
+        Resource::AllKeyspaces
+        | Resource::AllRoles
+        | Resource::AllFunctions
+        | Resource::Role(_) => {}
+    }
+    resource
+}

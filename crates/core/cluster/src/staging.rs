@@ -1,0 +1,74 @@
+//! The placement of staging tables, and the replicas from which a snapshot or backup takes each range.
+
+use crate::placement::RingMembers;
+use crate::{Metadata, ReplicaSet, StagingTable, TableSchema, batches_table};
+use quorate_types::{HostId, TableId, TokenRange};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl ReplicaSet {
+    /// Returns whether the replicas that satisfy `has` include one of every `LOCAL_QUORUM` and `QUORUM`. That takes
+    /// half of the current replicas in each datacenter, rounded up.
+    pub fn intersects_every_quorum(&self, has: impl Fn(HostId) -> bool) -> bool {
+        let mut surplus: BTreeMap<&str, i32> = BTreeMap::new();
+        for replica in self.natural.iter() {
+            *surplus.entry(&replica.datacenter).or_default() +=
+                if has(replica.host_id) { 1 } else { -1 };
+        }
+        surplus.values().all(|surplus| *surplus >= 0)
+    }
+}
+
+impl Metadata {
+    /// Returns the schemas with which the engine stores the staging tables. Their columns are placeholders, because
+    /// the engine interprets columns only for indexes.
+    pub fn staging_schemas(&self) -> Vec<Arc<TableSchema>> {
+        let Some((.., state)) = self.backups.restore() else {
+            return Vec::new();
+        };
+        let schemas = state.tables.iter().map(|table| {
+            let mut schema = Arc::unwrap_or_clone(batches_table());
+            schema.id = table.id;
+            schema.keyspace.clone_from(&table.keyspace);
+            schema.name.clone_from(&table.name);
+            schema.options = table.options.clone();
+            schema.truncated = state.attempt;
+            Arc::new(schema)
+        });
+        schemas.collect()
+    }
+
+    /// Returns whether a user table, a view or a staging table has this ID.
+    pub fn stores_table(&self, id: TableId) -> bool {
+        self.table_by_id(id).is_some()
+            || self
+                .backups
+                .restore()
+                .is_some_and(|(.., state)| state.tables.iter().any(|table| table.id == id))
+    }
+
+    /// Returns the ranges of the ring with the replicas that a staging table will have when it is published.
+    pub fn staging_ranges(&self, table: &StagingTable) -> Vec<(TokenRange, ReplicaSet)> {
+        let (ring, members) = (self.ring(), RingMembers::new(&self.nodes, self.ring()));
+        let replicas =
+            |range: TokenRange| members.replica_set(&table.replication, ring.index_of(range.end()));
+        ring.ranges()
+            .into_iter()
+            .map(|range| (range, replicas(range)))
+            .collect()
+    }
+
+    /// Returns the ranges and replicas of the table with this ID, or none if it does not exist.
+    pub fn ranges_by_id(&self, table: TableId) -> Vec<(TokenRange, ReplicaSet)> {
+        self.table_by_id(table)
+            .map_or_else(Vec::new, |table| self.ranges_of(table))
+    }
+
+    /// Returns whether the nodes that satisfy `has` hold every write to a table that a quorum has acknowledged.
+    pub fn is_covered(&self, table: TableId, has: impl Fn(HostId) -> bool) -> bool {
+        let ranges = self.ranges_by_id(table);
+        ranges
+            .iter()
+            .all(|(_, replicas)| replicas.intersects_every_quorum(&has))
+    }
+}

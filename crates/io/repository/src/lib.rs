@@ -1,0 +1,29 @@
+//! Backup repositories: writing, reading, verification and pruning (`docs/formats/backup.md`).
+//!
+//! All I/O goes through [`Store`], and all randomness and threads through [`Runtime`], so the simulator runs this crate
+//! unchanged. Start with [`Repository`].
+//!
+//! # Invariants
+//!
+//! * **BR1** An object is stored before any part that refers to it, and a manifest only when its parts cover the ring.
+//! * **BR2** A data object is deleted only if every manifest is readable and none has referred to it for a day.
+
+mod error;
+mod keys;
+mod log;
+mod prune;
+mod reader;
+mod repository;
+mod sealing;
+mod store;
+mod writer;
+
+pub use error::{RepositoryError, StoreError};
+pub use keys::Key;
+pub use prune::PruneReport;
+pub use repository::{Parts, Repository, RepositoryAccess};
+pub use store::{InlineRuntime, MemoryStore, Runtime, Store, StoreResult};
+pub use writer::RangeWriter;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+//! Deletes the backups that a retention policy does not keep, and later their objects (**BR2**).
+
+use crate::error::failed_to;
+use crate::repository::{MANIFESTS, PARTS, to_json};
+use crate::{Repository, RepositoryError};
+use quorate_backup::{Chunk, Retention};
+use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
+
+/// The object that maps each unreferenced object to the time at which pruning first found it.
+const UNREFERENCED: &str = "unreferenced";
+/// The time for which an unreferenced object is kept. Another cluster may still be restoring its backup.
+const GRACE_SECS: u32 = 24 * 60 * 60;
+
+/// The result of pruning.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PruneReport {
+    /// The IDs of the backups that remain.
+    pub kept: Vec<String>,
+    /// The IDs of the deleted backups.
+    pub removed: Vec<String>,
+    /// The number of deleted objects.
+    pub objects_deleted: usize,
+    /// The number of unreferenced objects that a later run will delete.
+    pub objects_pending: usize,
+}
+
+impl Repository {
+    /// Applies a retention policy to the backups of each scope. No backup may be running. A dry run only lists the backups.
+    /// The backups that a point-in-time restore to `window_start_secs` or later needs are kept in any case.
+    pub async fn prune(
+        &self,
+        retention: &Retention,
+        window_start_secs: Option<u32>,
+        now_secs: u32,
+        is_dry_run: bool,
+    ) -> Result<PruneReport, RepositoryError> {
+        let mut by_scope: BTreeMap<_, (Vec<_>, Vec<_>, Vec<_>)> = BTreeMap::new();
+        for id in self.backup_ids().await? {
+            let header = self.manifest(&id).await?.header;
+            by_scope.entry(header.scope).or_default().extend([(
+                id,
+                header.started_secs,
+                header.ended_secs,
+            )]);
+        }
+        let mut report = PruneReport::default();
+        for (ids, starts, ends) in by_scope.into_values() {
+            let mut kept = retention.kept(&starts);
+            if let Some(window_start) = window_start_secs {
+                kept.extend(
+                    ends.iter()
+                        .rposition(|end| *end < window_start)
+                        .unwrap_or(0)..ids.len(),
+                );
+            }
+            for (index, id) in ids.into_iter().enumerate() {
+                let list = if kept.contains(&index) {
+                    &mut report.kept
+                } else {
+                    &mut report.removed
+                };
+                list.push(id);
+            }
+        }
+        if !is_dry_run {
+            for id in &report.removed {
+                self.delete(&format!("{MANIFESTS}{id}")).await?;
+            }
+            self.delete_unreferenced(now_secs, &mut report).await?;
+        }
+        Ok(report)
+    }
+
+    async fn delete_unreferenced(
+        &self,
+        now_secs: u32,
+        report: &mut PruneReport,
+    ) -> Result<(), RepositoryError> {
+        let first_seen: BTreeMap<String, u32> = match self.read_json(UNREFERENCED).await {
+            Err(error) if error.is_bad_object() => BTreeMap::new(),
+            read => read?,
+        };
+        let mut unreferenced = BTreeSet::from_iter(self.access.list("data/").await?);
+        unreferenced.extend(self.access.list(PARTS).await?);
+        // Leave alone any file that Quorate has not written.
+        unreferenced.retain(|name| {
+            name.rsplit('/')
+                .next()
+                .is_some_and(|last| last == "begun" || Uuid::try_parse(last).is_ok())
+        });
+        for id in self.backup_ids().await? {
+            for object in self.manifest(&id).await?.chunks().flat_map(Chunk::objects) {
+                unreferenced.remove(&object.name());
+            }
+        }
+        let mut pending = BTreeMap::new();
+        for name in unreferenced {
+            let since = first_seen
+                .get(&name)
+                .map_or(now_secs, |since| now_secs.min(*since));
+            // A manifest repeats its parts. Deleting them at once also makes space for the list in a full repository.
+            let backup = name
+                .strip_prefix(PARTS)
+                .and_then(|rest| rest.split('/').next());
+            if now_secs - since >= GRACE_SECS
+                || report
+                    .kept
+                    .iter()
+                    .chain(&report.removed)
+                    .any(|id| Some(&**id) == backup)
+            {
+                self.delete(&name).await?;
+                report.objects_deleted += 1;
+            } else {
+                pending.insert(name, since);
+            }
+        }
+        report.objects_pending = pending.len();
+        self.write(UNREFERENCED, to_json(&pending)).await.map(drop)
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), RepositoryError> {
+        self.access
+            .store
+            .delete(name)
+            .await
+            .map_err(failed_to("delete", name))
+    }
+}

@@ -1,0 +1,244 @@
+//! Bulk ingestion: writes sorted partitions to SST files and adds those to a table.
+//!
+//! Entries are written as puts where the table has no keys, and otherwise as merge operands. The table's contents summary
+//! is extended and flushed before a file is added. Otherwise a later or replayed write could be stored as a put, and
+//! hide ingested cells (**E4**).
+
+use super::target::Target;
+use crate::apply::{ApplySink, run_on_writer};
+use crate::error;
+use crate::snapshot_catalog::Scratch;
+use crate::state::State;
+use crate::table::Table;
+use bytes::Bytes;
+use quorate_commitlog::LogWriter;
+use quorate_data::key::partition_prefix;
+use quorate_data::reconcile::merge_or_quarantine;
+use quorate_data::{Entry, EntryKind, Mutation, PartitionData};
+use quorate_engine::{DiskAdmission, EngineError};
+use quorate_types::{Epoch, TableId};
+use rocksdb::{IngestExternalFileOptions, Options, ReadOptions, SstFileWriter};
+use std::collections::BTreeMap;
+use std::iter;
+
+const FILE_NAME: &str = "rows.sst";
+
+/// A partition whose entries are sorted and distinct.
+struct Partition {
+    key: Bytes,
+    prefix: Vec<u8>,
+    entries: Vec<Entry>,
+}
+
+/// The first and last key of some entries.
+type Span = (Vec<u8>, Vec<u8>);
+
+/// A file that is being written.
+struct NewFile<'a> {
+    writer: SstFileWriter<'a>,
+    scratch: Scratch,
+    /// A detached table with the contents summary of the file.
+    summary: Table,
+    /// The keys that were written as puts.
+    put_spans: Vec<Span>,
+    last_key: Vec<u8>,
+    /// The entries of the last partition that are not rows, by key.
+    last_non_rows: BTreeMap<Vec<u8>, Bytes>,
+}
+
+/// Ingests the pages that `next_page` returns, until it returns `None`.
+pub(crate) fn ingest(
+    state: &State,
+    writer: &LogWriter<ApplySink>,
+    planned: (TableId, Epoch),
+    mut next_page: impl FnMut() -> Result<Option<Vec<PartitionData>>, EngineError>,
+) -> Result<(), EngineError> {
+    let target = Target::new(state, planned)?;
+    let options = state
+        .shared
+        .ingested_file_options(target.table.schema().as_deref());
+    let (mut file, mut late) = (NewFile::create(state, &options, planned.0)?, Vec::new());
+    while let Some(page) = next_page()? {
+        state.health.check_writable()?;
+        state
+            .health
+            .disk_admission()
+            .check(DiskAdmission::Everything)?;
+        let mut page = normalize(planned, page);
+        late.extend(file.take_out_of_order(&mut page));
+        let Some(span) = span_of(&page) else { continue };
+        let puts = is_vacant(state, &target, &span)?;
+        if puts {
+            file.put_spans.push(span);
+        }
+        file.append(&page, puts)
+            .map_err(|error| write_failed(&error))?;
+    }
+    file.install(state, writer, &target)?;
+    if late.is_empty() {
+        return Ok(());
+    }
+    let mut file = NewFile::create(state, &options, planned.0)?;
+    file.append(&normalize(planned, late), false)
+        .map_err(|error| write_failed(&error))?;
+    file.install(state, writer, &target)
+}
+
+impl<'a> NewFile<'a> {
+    fn create(state: &State, options: &'a Options, table: TableId) -> Result<Self, EngineError> {
+        let (mut writer, scratch) = (SstFileWriter::create(options), state.snapshots.scratch()?);
+        writer
+            .open(scratch.join(FILE_NAME))
+            .map_err(|error| write_failed(&error))?;
+        Ok(Self {
+            writer,
+            scratch,
+            summary: Table::new(table, None),
+            put_spans: Vec::new(),
+            last_key: Vec::new(),
+            last_non_rows: BTreeMap::new(),
+        })
+    }
+
+    /// Removes the entries of a page that precede the end of the file, and returns those that the file lacks. A page that
+    /// continues a partition begins with its static row and with the tombstones for that page.
+    fn take_out_of_order(&self, page: &mut Vec<Partition>) -> Option<PartitionData> {
+        let Partition {
+            key,
+            prefix,
+            entries,
+        } = page.first_mut()?;
+        let key_of = |entry: &Entry| [&prefix[..], &entry.suffix].concat();
+        let is_new = |entry: &Entry| {
+            self.last_non_rows.get(&key_of(entry)).is_none_or(|known| {
+                merge_or_quarantine(Some(known), iter::once(&*entry.fragment)) != **known
+            })
+        };
+        let count = entries.partition_point(|entry| key_of(entry) <= self.last_key);
+        let late = PartitionData {
+            key: Bytes::copy_from_slice(key),
+            entries: entries
+                .drain(..count)
+                .filter(is_new)
+                .map(|entry| detached(&entry))
+                .collect(),
+        };
+        page.retain(|partition| !partition.entries.is_empty());
+        (!late.entries.is_empty()).then_some(late)
+    }
+
+    fn append(&mut self, page: &[Partition], puts: bool) -> Result<(), rocksdb::Error> {
+        let (key, mut versions) = (&mut self.last_key, self.summary.versions());
+        for partition in page {
+            if !key.starts_with(&partition.prefix) {
+                self.last_non_rows.clear();
+            }
+            for Entry { suffix, fragment } in &partition.entries {
+                key.clone_from(&partition.prefix);
+                key.extend_from_slice(suffix);
+                match EntryKind::of_suffix(suffix) {
+                    Some(EntryKind::Row) => _ = versions.rows.note(0, fragment),
+                    Some(EntryKind::PaxosState) => _ = versions.paxos_states.note(0, fragment),
+                    _ => {
+                        self.summary.mark_has_non_rows();
+                        self.last_non_rows.insert(key.clone(), fragment.clone());
+                    }
+                }
+                if puts {
+                    self.writer.put(&*key, fragment)?;
+                } else {
+                    self.writer.merge(&*key, fragment)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn install(
+        mut self,
+        state: &State,
+        writer: &LogWriter<ApplySink>,
+        target: &Target,
+    ) -> Result<(), EngineError> {
+        self.writer.finish().map_err(|error| write_failed(&error))?;
+        let (summary, summarized) = (self.summary, target.clone());
+        run_on_writer(state, writer, move |context| {
+            summarized.family(context.state)?;
+            if !cfg!(feature = "injected-skip-summary") {
+                summarized.table.include_summary(&summary);
+            }
+            Ok(())
+        })?;
+        target.advance_position(state, writer)?;
+        target.flush(state)?;
+        let (target, path, put_spans) =
+            (target.clone(), self.scratch.join(FILE_NAME), self.put_spans);
+        run_on_writer(state, writer, move |context| {
+            for span in &put_spans {
+                if !is_vacant(context.state, &target, span)? {
+                    return Err(EngineError::Overloaded(
+                        "the range was written to during a bulk ingestion",
+                    ));
+                }
+            }
+            let family = target.family(context.state)?;
+            target.note_written(context);
+            let mut options = IngestExternalFileOptions::default();
+            options.set_move_files(true);
+            // Otherwise a concurrent read of any table gives the file a sequence number, and RocksDB later rewrites it
+            // only to remove that.
+            options.set_snapshot_consistency(false);
+            let ingested =
+                context
+                    .state
+                    .db
+                    .ingest_external_file_cf_opts(&family, &options, vec![path]);
+            ingested.map_err(|error| error::rocksdb("ingest an SST file", &error))
+        })
+    }
+}
+
+/// Copies an entry, so that it does not keep its whole page in memory.
+fn detached(entry: &Entry) -> Entry {
+    Entry {
+        suffix: Bytes::copy_from_slice(&entry.suffix),
+        fragment: Bytes::copy_from_slice(&entry.fragment),
+    }
+}
+
+fn write_failed(error: &rocksdb::Error) -> EngineError {
+    error::rocksdb("write an SST file", error)
+}
+
+/// Returns whether the table has no key in a span.
+fn is_vacant(state: &State, target: &Target, (first, last): &Span) -> Result<bool, EngineError> {
+    let mut options = ReadOptions::default();
+    options.set_total_order_seek(true);
+    options.set_iterate_upper_bound([last, &[0][..]].concat());
+    let mut cursor = state
+        .db
+        .raw_iterator_cf_opt(&target.family(state)?, options);
+    cursor.seek(first);
+    cursor
+        .status()
+        .map_err(|error| error::rocksdb("read", &error))?;
+    Ok(!cursor.valid())
+}
+
+fn span_of(page: &[Partition]) -> Option<Span> {
+    let (first, last) = (page.first()?, page.last()?);
+    Some((
+        [&first.prefix[..], &first.entries.first()?.suffix].concat(),
+        [&last.prefix[..], &last.entries.last()?.suffix].concat(),
+    ))
+}
+
+fn normalize((table, epoch): (TableId, Epoch), partitions: Vec<PartitionData>) -> Vec<Partition> {
+    Mutation::of_pages(table, epoch, partitions)
+        .map(|mutation| Partition {
+            prefix: partition_prefix(mutation.token(), &mutation.key),
+            entries: mutation.entries,
+            key: mutation.key,
+        })
+        .collect()
+}

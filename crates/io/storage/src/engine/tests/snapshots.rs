@@ -1,0 +1,297 @@
+//! Tests snapshots, their import and bulk ingestion. Table 1 is live, and tables 2 and 3 are staging tables.
+
+use super::*;
+use crate::snapshot_catalog::file_names;
+use crate::truncation_file::Truncation;
+use quorate_data::PartitionData;
+
+fn tables() -> Vec<Arc<TableSchema>> {
+    vec![
+        schema(1, 0),
+        truncated(&schema(2, 0), 1),
+        truncated(&schema(3, 0), 1),
+    ]
+}
+
+fn with_row() -> (TempDir, DiskEngine) {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &tables());
+    apply(&engine, insert(1, b"k", 1, b"saved", 10));
+    (dir, engine)
+}
+
+fn reopen(
+    engine: DiskEngine,
+    tables: &[Arc<TableSchema>],
+    requests: &[SnapshotRequest],
+) -> DiskEngine {
+    let config = config(&engine.inner.state.config.directory);
+    drop(engine);
+    let (engine, report) = DiskEngine::open_with_snapshots(config, tables, requests).unwrap();
+    assert_eq!(report.lost_writes, None);
+    engine
+}
+
+fn import(engine: &DiskEngine, target: u128) -> Result<bool, EngineError> {
+    block_on(engine.import_snapshot(Epoch(5), table_id(1), (table_id(target), Epoch(1))))
+}
+
+fn ingest(engine: &DiskEngine, keys: &[[u8; 4]]) -> Result<(), EngineError> {
+    let partitions = keys.iter().map(|key| PartitionData {
+        key: Bytes::copy_from_slice(key),
+        entries: insert(2, key, 1, b"saved", 10).entries.clone(),
+    });
+    ingest_pages(engine, (table_id(2), Epoch(1)), [partitions.collect()])
+}
+
+fn epochs(engine: &DiskEngine) -> Vec<u64> {
+    engine
+        .stored_snapshots()
+        .iter()
+        .map(|it| it.epoch.0)
+        .collect()
+}
+
+#[test]
+fn export_is_imported_twice_beside_its_source() {
+    let (_dir, engine) = with_row();
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    apply(&engine, insert(1, b"k", 1, b"later", 20));
+    for target in [2, 2, 3] {
+        assert_eq!(import(&engine, target), Ok(true));
+    }
+    apply(&engine, insert(2, b"k", 1, b"older", 5));
+    assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
+    block_on(engine.set_snapshots(Vec::new()));
+    let engine = reopen(engine, &tables(), &[snapshot_request(5, 1, 0)]);
+    assert_eq!(
+        [1, 2, 3].map(|table| value(&engine, table, b"k", 1).unwrap()),
+        ["later", "saved", "saved"]
+    );
+    assert_eq!(import(&engine, 2), Ok(false));
+    let engine = reopen(engine, &tables(), &[]);
+    assert_eq!(value(&engine, 2, b"k", 1), None);
+}
+
+#[test]
+fn opening_exports_truncated_and_dropped_tables_with_legacy_records() {
+    for live in [Some(truncated(&schema(1, 0), 5)), None] {
+        let (dir, engine) = with_row();
+        let legacy = Truncation {
+            position: quorate_commitlog::LogPosition::START,
+            epoch: Epoch(1_790_000_000_000),
+        };
+        engine
+            .inner
+            .state
+            .truncations
+            .record(table_id(1), legacy)
+            .unwrap();
+        let leftover = dir.path().join("snapshots/5/interrupted");
+        fs::create_dir_all(&leftover).unwrap();
+        let tables: Vec<_> = tables().into_iter().skip(1).chain(live).collect();
+        let engine = reopen(engine, &tables, &[snapshot_request(5, 1, 0)]);
+        assert!(!leftover.exists());
+        assert_eq!(import(&engine, 2), Ok(true));
+        assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
+    }
+}
+
+#[test]
+fn absent_and_lagging_tables_are_empty_and_newer_ones_are_omitted() {
+    let (_dir, engine) = with_row();
+    let requests = [(5, 1, 3), (6, 9, 0), (7, 2, 0), (8, 2, 1)];
+    block_on(
+        engine.set_snapshots(
+            requests
+                .map(|(epoch, table, last)| snapshot_request(epoch, table, last))
+                .into(),
+        ),
+    );
+    assert_eq!(epochs(&engine), [5, 6, 8]);
+    assert!(
+        engine
+            .stored_snapshots()
+            .iter()
+            .all(|it| it.tables.values().eq(&[0]))
+    );
+    assert_eq!(import(&engine, 2), Ok(true));
+}
+
+#[test]
+fn snapshot_fails_permanently_after_lost_writes() {
+    let (dir, engine) = with_row();
+    drop(engine);
+    fs::remove_dir_all(dir.path().join("commitlog")).unwrap();
+    let requests = [snapshot_request(5, 1, 0)];
+    let (engine, _) =
+        DiskEngine::open_with_snapshots(config(dir.path()), &tables(), &requests).unwrap();
+    block_on(engine.clear_lost_writes()).unwrap();
+    assert!(epochs(&reopen(engine, &tables(), &requests)).is_empty());
+}
+
+#[test]
+fn full_disk_evicts_only_automatic_snapshots_and_erase_removes_all() {
+    let (dir, engine) = with_row();
+    let manual = SnapshotRequest {
+        is_automatic: false,
+        ..snapshot_request(6, 1, 0)
+    };
+    let mut requests = vec![snapshot_request(5, 1, 0), manual];
+    block_on(engine.set_snapshots(requests.clone()));
+    assert_eq!(epochs(&engine), [5, 6]);
+    drop(engine);
+    let mut full = config(dir.path());
+    full.disk_free_bytes_min = Some(u64::MAX);
+    let (engine, _) = DiskEngine::open(full, &tables()).unwrap();
+    requests.push(snapshot_request(7, 1, 0));
+    block_on(engine.set_snapshots(requests.clone()));
+    assert!(matches!(
+        ingest(&engine, &[[1; 4]]),
+        Err(EngineError::DiskFull(_))
+    ));
+    block_on(engine.set_tables(Vec::new())).unwrap();
+    assert_eq!(epochs(&reopen(engine, &tables(), &requests)), [6]);
+    crate::BlobStore::open(dir.path()).unwrap();
+    config(dir.path()).erase().unwrap();
+    assert!(!dir.path().join("snapshots").exists());
+}
+
+#[test]
+fn import_names_a_corrupt_or_missing_file() {
+    let (dir, engine) = with_row();
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    let export = engine
+        .inner
+        .state
+        .snapshots
+        .export_directory(Epoch(5), table_id(1));
+    let names = file_names(&export).unwrap();
+    let find = |part| export.join(names.iter().find(|name| name.contains(part)).unwrap());
+    let fails = |engine: &DiskEngine, name: &str| {
+        let error = import(engine, 2).unwrap_err().to_string();
+        assert!(error.contains(name), "{error}");
+    };
+    let (sst, manifest) = (find(".sst"), find("MANIFEST"));
+    let mut bytes = fs::read(&sst).unwrap();
+    fs::remove_file(&sst).unwrap();
+    fails(&engine, sst.to_str().unwrap());
+    bytes[10] ^= 1;
+    fs::write(&sst, bytes).unwrap();
+    fails(&engine, sst.to_str().unwrap());
+    let bytes = fs::read(&manifest).unwrap();
+    fs::write(&manifest, &bytes[..bytes.len() - 60]).unwrap();
+    fails(&engine, "MANIFEST");
+    apply(&engine, insert(2, b"k", 1, b"writable", 1));
+    assert_eq!(engine.corrupt_tables(), []);
+    fs::write(dir.path().join("snapshots/5.manifest"), "corrupt").unwrap();
+    fails(&reopen(engine, &tables(), &[]), "5.manifest");
+}
+
+#[test]
+fn ingested_rows_survive_crashes_and_older_writes_until_a_truncation() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &tables());
+    ingest(&engine, &[[1; 4]]).unwrap();
+    let engine = reopen(engine, &tables(), &[]);
+    apply(&engine, insert(2, &[1; 4], 1, b"older", 5));
+    assert_eq!(value(&engine, 2, &[1; 4], 1).unwrap(), "saved");
+    ingest(&engine, &[[2; 4]]).unwrap();
+    // Crash between recording a truncation and emptying the table.
+    run_on_writer(&engine.inner.state, &engine.inner.writer, |context| {
+        let truncation = Truncation {
+            position: context.position,
+            epoch: Epoch(2),
+        };
+        context.state.truncations.record(table_id(2), truncation)
+    })
+    .unwrap();
+    let engine = reopen(engine, &[truncated(&schema(2, 0), 2)], &[]);
+    assert_eq!(value(&engine, 2, &[2; 4], 1), None);
+    assert_eq!(
+        ingest(&engine, &[[1; 4]]),
+        Err(EngineError::Stale(table_id(2)))
+    );
+    assert_eq!(import(&engine, 2), Err(EngineError::Stale(table_id(2))));
+}
+
+#[test]
+fn ingested_files_go_to_the_bottom_level_without_sequence_numbers() {
+    let (_dir, engine) = with_row();
+    let mut keys: Vec<_> = (0..1_000).map(u32::to_be_bytes).collect();
+    keys.sort_by_key(|key| Token::of_key(key));
+    let db = &engine.inner.state.db;
+    let _concurrent_read = db.snapshot();
+    for call in keys.chunks(100) {
+        ingest(&engine, call).unwrap();
+    }
+    let files = db.live_files().unwrap().into_iter();
+    let rows = files.filter(|file| file.start_key.as_deref() != Some(&[0]));
+    assert_eq!(
+        rows.map(|file| (file.level, file.largest_seqno))
+            .collect::<Vec<_>>(),
+        [(6, 0); 10]
+    );
+}
+
+#[test]
+fn deleted_exports_are_not_taken_again() {
+    let (dir, engine) = with_row();
+    let requests = [snapshot_request(5, 1, 0)];
+    block_on(engine.set_snapshots(requests.to_vec()));
+    fs::remove_dir_all(dir.path().join("snapshots")).unwrap();
+    assert!(epochs(&reopen(engine, &tables(), &requests)).is_empty());
+}
+
+#[test]
+fn a_write_during_an_ingestion_is_not_overwritten() {
+    let (_dir, engine) = with_row();
+    let mut page = Some(vec![PartitionData {
+        key: Bytes::from_static(&[1; 4]),
+        entries: insert(2, &[1; 4], 1, b"saved", 10).entries.clone(),
+    }]);
+    let ingested = bulk::ingest(
+        &engine.inner.state,
+        &engine.inner.writer,
+        (table_id(2), Epoch(1)),
+        || {
+            if page.is_none() {
+                apply(&engine, insert(2, &[1; 4], 1, b"newer", 20));
+            }
+            Ok(page.take())
+        },
+    );
+    assert!(matches!(ingested, Err(EngineError::Overloaded(_))));
+    ingest(&engine, &[[1; 4]]).unwrap();
+    assert_eq!(value(&engine, 2, &[1; 4], 1).unwrap(), "newer");
+}
+
+#[test]
+fn the_pages_of_a_partition_with_range_tombstones_need_only_two_files() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &tables());
+    let pages = (0..20).map(|row| {
+        let mut page = quorate_data::Mutation::clone(&insert(1, b"k", row, b"saved", 100));
+        page.insert_range_tombstone(
+            &quorate_data::Slice::everything(),
+            Tombstone {
+                deleted_at: row.into(),
+                local_deletion_secs: 900,
+            },
+        );
+        apply(&engine, page.clone().into());
+        vec![PartitionData {
+            key: page.key,
+            entries: page.entries,
+        }]
+    });
+    ingest_pages(&engine, (table_id(2), Epoch(1)), pages).unwrap();
+    let [logged, ingested] = [1, 2].map(|table| {
+        block_on(engine.read(whole_table(table)))
+            .unwrap()
+            .partitions
+    });
+    assert_eq!(logged, ingested);
+    // Each file logs one write.
+    assert_eq!(engine.table_stats(table_id(2)).writes, 2);
+}

@@ -1,0 +1,139 @@
+//! Takes snapshots: decides which tables of a new snapshot can be exported, and exports them.
+//!
+//! Nothing here runs on the writer thread. Acknowledged writes are already in RocksDB (**E1**), and the caller excludes
+//! schema changes.
+
+use crate::index_set::Family;
+use crate::snapshot_catalog::{Manifest, delete};
+use crate::state::State;
+use crate::{Space, error, export};
+use quorate_engine::{DiskAdmission, EngineError, SnapshotRequest};
+use quorate_types::{Epoch, TableId};
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The space that an export must leave for its own small files, and for the DROP or TRUNCATE that follows.
+const SPARE_BYTES: u64 = 2 << 20;
+/// With more level 0 files than this, RocksDB's export waits for compactions without a time limit.
+const LEVEL0_FILES_MAX: u64 = 18;
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Exports the snapshots that have not been attempted yet. Failures are only logged.
+pub(crate) fn export_new(state: &State, requests: &[SnapshotRequest]) {
+    for request in requests {
+        if !state.snapshots.mark_handled(request.epoch) {
+            continue;
+        }
+        let mut tables = BTreeMap::new();
+        for &(table, truncated) in &request.tables {
+            match export_table(state, request, table, truncated) {
+                Ok(bytes) => {
+                    tables.insert(table, bytes);
+                }
+                // Treat a shutdown like a crash: the next opening exports the snapshot.
+                Err(_) if state.health.check_running().is_err() => return,
+                Err(error) => {
+                    tracing::warn!(snapshot = request.epoch.0, %table, %error, "failed to export a table; this node's snapshot will not include it");
+                }
+            }
+        }
+        let is_automatic = request.is_automatic;
+        state.snapshots.commit(
+            request.epoch,
+            Manifest {
+                is_automatic,
+                tables,
+            },
+        );
+    }
+    state.snapshots.persist_handled();
+}
+
+/// Records the snapshots that have not been attempted yet as failed, because writes or exports were lost.
+pub(crate) fn skip_new(state: &State, requests: &[SnapshotRequest]) {
+    for request in requests {
+        if state.snapshots.mark_handled(request.epoch) {
+            tracing::warn!(
+                snapshot = request.epoch.0,
+                "skipping a snapshot because this node may have lost writes or snapshot files"
+            );
+        }
+    }
+    state.snapshots.persist_handled();
+}
+
+/// Exports one table, and returns the bytes of its files.
+fn export_table(
+    state: &State,
+    request: &SnapshotRequest,
+    id: TableId,
+    truncated: Epoch,
+) -> Result<u64, EngineError> {
+    let Some(table) = state.stored_table(id) else {
+        return Ok(0);
+    };
+    match table.truncated().cmp(&truncated) {
+        Ordering::Less => return Ok(0),
+        Ordering::Equal => {}
+        Ordering::Greater => {
+            return Err(EngineError::Io(
+                "the table was truncated after the snapshot".to_owned(),
+            ));
+        }
+    }
+    if table.corrupt_file().is_some() {
+        return Err(EngineError::Io("the table has a corrupt file".to_owned()));
+    }
+    let family = table
+        .handle(&state.db)
+        .ok_or(EngineError::UnknownTable(id))?;
+    let number = |name| property(state, &family, name);
+    if state.is_blank(&table) {
+        return Ok(0);
+    }
+    check_space(state, request, number("rocksdb.cur-size-all-mem-tables")?)?;
+    let deadline = Instant::now() + COMPACTION_TIMEOUT;
+    while number("rocksdb.num-files-at-level0")? > LEVEL0_FILES_MAX {
+        if Instant::now() >= deadline {
+            return Err(EngineError::Overloaded("compactions are too far behind"));
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+    let directory = state.snapshots.export_directory(request.epoch, id);
+    export::write(&state.db, &family, &state.snapshots.scratch()?, &directory)
+        .inspect_err(|_| delete(&directory))
+}
+
+/// Checks that the flush fits, and that the snapshot would not be evicted at once.
+fn check_space(
+    state: &State,
+    request: &SnapshotRequest,
+    memtable_bytes: u64,
+) -> Result<(), EngineError> {
+    let is_short = Space::of(&state.config.directory).is_ok_and(|space| {
+        space.free_bytes < memtable_bytes + SPARE_BYTES
+            || request.is_automatic && space.free_bytes < space.mark(&state.config)
+    });
+    let health = &state.health;
+    if is_short
+        || health.disk_full.load(Relaxed)
+        || health.disk_admission() == DiskAdmission::Nothing
+    {
+        return Err(EngineError::DiskFull(
+            "there is no space for a snapshot".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+fn property(state: &State, family: &Family<'_>, name: &str) -> Result<u64, EngineError> {
+    let text = state
+        .db
+        .property_value_cf(family, name)
+        .map_err(|error| error::rocksdb("read a property", &error))?;
+    text.and_then(|text| text.parse().ok())
+        .ok_or_else(|| EngineError::Io(format!("RocksDB does not report {name}")))
+}

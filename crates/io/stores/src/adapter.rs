@@ -1,0 +1,224 @@
+//! Implements [`Store`] with an `ObjectStore`: adds timeouts and classifies errors.
+
+use crate::error::{SettingsError, describe, invalid};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt};
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
+use quorate_repository::{Runtime, Store, StoreError, StoreResult};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// The timeout of a request, to which the time for its bytes at the slowest accepted rate is added.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
+/// The maximum number of threads for files, compression and encryption.
+const BLOCKING_THREADS_MAX: usize = 16;
+/// The nice value of those threads, relative to the node's. It equals that of compactions.
+const NICENESS: i32 = 5;
+
+/// The maximum length of a store's error text.
+const MESSAGE_CHARS_MAX: usize = 600;
+
+/// The threads of all stores, which start when the first repository is opened.
+#[derive(Clone, Copy)]
+pub(crate) struct Threads(&'static tokio::runtime::Runtime);
+
+impl Threads {
+    pub(crate) fn get() -> Result<Self, SettingsError> {
+        static RUNTIME: OnceLock<tokio::runtime::Runtime> = OnceLock::new();
+        loop {
+            if let Some(runtime) = RUNTIME.get() {
+                return Ok(Self(runtime));
+            }
+            let niceness = rustix::process::getpriority_process(None);
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder
+                .worker_threads(1)
+                .max_blocking_threads(BLOCKING_THREADS_MAX)
+                .thread_name("backup")
+                // Linux has a priority for each thread. If this fails, backups compete with requests as equals.
+                .on_thread_start(move || {
+                    _ = niceness.and_then(|niceness| {
+                        rustix::process::setpriority_process(None, niceness + NICENESS)
+                    });
+                })
+                .enable_all();
+            if let Err(second) = RUNTIME.set(builder.build().map_err(invalid)?) {
+                second.shutdown_background();
+            }
+        }
+    }
+}
+
+impl Runtime for Threads {
+    fn fill_random(&self, buffer: &mut [u8]) {
+        rand::fill(buffer);
+    }
+
+    fn offload(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        self.0.spawn_blocking(work).map(drop).boxed()
+    }
+}
+
+type Opener = Arc<dyn Fn() -> Result<Arc<dyn ObjectStore>, Error> + Send + Sync>;
+
+/// A directory, a bucket or a container.
+#[derive(Clone)]
+pub(crate) struct Adapter {
+    threads: Threads,
+    open: Opener,
+    is_remote: bool,
+}
+
+/// The failure of a request: the store's error, or `None` for a timeout.
+type Failure = Option<Error>;
+
+impl Adapter {
+    pub(crate) fn local(threads: Threads, open: Opener) -> Self {
+        Self {
+            threads,
+            open,
+            is_remote: false,
+        }
+    }
+
+    pub(crate) fn remote(threads: Threads, store: impl ObjectStore, prefix: &str) -> Self {
+        let store = Arc::new(PrefixStore::new(store, prefix));
+        Self {
+            threads,
+            open: Arc::new(move || Ok(store.clone())),
+            is_remote: true,
+        }
+    }
+
+    fn request<T, F>(
+        &self,
+        name: &str,
+        send: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F + Send + 'static,
+    ) -> StoreResult<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Failure>> + Send,
+    {
+        let (adapter, open, path) = (self.clone(), self.open.clone(), Path::from(name));
+        let task = self.threads.0.spawn(async move {
+            let store = within(0, tokio::task::spawn_blocking(move || open()))
+                .await?
+                .map_err(Error::from)??;
+            send(store, path).await
+        });
+        Box::pin(async move {
+            let result = task.await.unwrap_or_else(|panic| Err(Some(panic.into())));
+            result.map_err(|failure| adapter.classify(failure))
+        })
+    }
+
+    fn classify(&self, failure: Failure) -> StoreError {
+        let Some(error) = failure else {
+            return StoreError::Unavailable("the request timed out".to_owned());
+        };
+        let text = describe(&error);
+        // The crate exposes the status of a response only as text.
+        let status = text
+            .split_once("status code: ")
+            .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+        let is_refusal = matches!(status, Some(300..=407 | 410..=428 | 501 | 507))
+            && !text.contains("RequestTimeout")
+            || text.contains("peer certificate")
+            || text.contains("Received redirect");
+        let lacks_bucket = text.contains("NoSuchBucket");
+        let lacks_container = text.contains("ContainerNotFound");
+        let text: String = text
+            .replace("Generic LocalFileSystem error: ", "")
+            .replace(
+                "Unable to canonicalize filesystem root:",
+                "cannot open the directory",
+            )
+            .replace(char::is_control, " ")
+            .chars()
+            .take(MESSAGE_CHARS_MAX)
+            .collect();
+        match error {
+            _ if lacks_bucket => StoreError::Refused("the bucket does not exist".to_owned()),
+            _ if lacks_container => StoreError::Refused("the container does not exist".to_owned()),
+            Error::NotFound { .. } => StoreError::NotFound,
+            _ if matches!(status, Some(401 | 403)) => {
+                StoreError::Refused(format!("access was denied; check the credentials: {text}"))
+            }
+            Error::Generic { .. } if self.is_remote && !is_refusal => StoreError::Unavailable(text),
+            _ => StoreError::Refused(text),
+        }
+    }
+}
+
+async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Failure> {
+    let timeout = REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+    tokio::time::timeout(timeout, request)
+        .await
+        .map_err(|_| None)
+}
+
+impl Store for Adapter {
+    fn put(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
+        self.request(name, |store, path| async move {
+            within(bytes.len() as u64, store.put(&path, bytes.into())).await??;
+            Ok(())
+        })
+    }
+
+    fn put_if_absent(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
+        self.request(name, |store, path| async move {
+            match within(
+                bytes.len() as u64,
+                store.put_opts(&path, bytes.into(), PutMode::Create.into()),
+            )
+            .await?
+            {
+                // S3 also reports a conflict with a concurrent write, which may yet fail.
+                Err(Error::AlreadyExists { .. }) => match within(0, store.head(&path)).await? {
+                    Err(Error::NotFound { .. }) => Err(Some(Error::Generic {
+                        store: "store",
+                        source: format!("a concurrent write of {path} has not finished").into(),
+                    })),
+                    found => Ok(found.map(drop)?),
+                },
+                created => Ok(created.map(drop)?),
+            }
+        })
+    }
+
+    fn get(&self, name: &str) -> StoreResult<Bytes> {
+        self.request(name, |store, path| async move {
+            let response = within(0, store.get(&path)).await??;
+            Ok(within(response.meta.size, response.bytes()).await??)
+        })
+    }
+
+    fn size(&self, name: &str) -> StoreResult<u64> {
+        self.request(name, |store, path| async move {
+            Ok(within(0, store.head(&path)).await??.size)
+        })
+    }
+
+    fn list(&self, directory: &str) -> StoreResult<Vec<String>> {
+        self.request(directory, |store, path| async move {
+            let (mut objects, mut names) = (store.list(Some(&path)), Vec::new());
+            while let Some(object) = within(0, objects.next()).await? {
+                names.push(object?.location.into());
+            }
+            Ok(names)
+        })
+    }
+
+    fn delete(&self, name: &str) -> StoreResult<()> {
+        self.request(name, |store, path| async move {
+            match within(0, store.delete(&path)).await? {
+                Err(Error::NotFound { .. }) => Ok(()),
+                deleted => Ok(deleted?),
+            }
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Failures of an S3 server, produced by a mock on the loopback interface.
+
+use super::server::{KEY_ID, SECRET};
+use super::{TOKEN, assert_fails, open};
+use bytes::Bytes;
+use quorate_repository::Store;
+use std::sync::Arc;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+const OK: (u16, &str) = (200, "");
+const SLOW_DOWN: (u16, &str) = (503, "SlowDown");
+
+/// Opens a store whose server sends these statuses and error codes, and then stops. Requests must have no body.
+async fn mock(responses: &'static [(u16, &str)]) -> Arc<dyn Store> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        for (status, code) in responses {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut lines = BufReader::new(&mut stream).lines();
+            while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+            let response = format!(
+                "HTTP/1.0 {status} X\r\nETag: \"1\"\r\nLocation: http://{address}/moved\r\n\r\n\
+                 <Error><Code>{code}</Code><Message>{KEY_ID} {SECRET} {TOKEN}</Message></Error>"
+            );
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    open(
+        &format!("url = 's3://certificates/redirects'; endpoint = 'http://{address}'"),
+        SECRET,
+    )
+}
+
+#[tokio::test]
+async fn a_throttled_request_is_repeated() {
+    let store = mock(&[SLOW_DOWN, SLOW_DOWN, OK, SLOW_DOWN, OK]).await;
+    store.put("a", Bytes::new()).await.unwrap();
+    store.put_if_absent("b", Bytes::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn lasting_throttling_makes_the_store_unavailable() {
+    let store = mock(&[SLOW_DOWN; 20]).await;
+    assert_fails(store.get("a").await, "Unavailable", "SlowDown");
+}
+
+#[tokio::test]
+async fn a_stopped_server_makes_the_store_unavailable() {
+    let store = mock(&[OK]).await;
+    store.put("a", Bytes::new()).await.unwrap();
+    assert_fails(store.get("a").await, "Unavailable", "Connection refused");
+}
+
+#[tokio::test]
+async fn refusals_and_redirects_are_final() {
+    let store = mock(&[
+        (403, "InvalidAccessKeyId"),
+        (400, "ExpiredToken"),
+        (404, "NoSuchBucket"),
+        (307, "TemporaryRedirect"),
+    ])
+    .await;
+    for cause in [
+        "InvalidAccessKeyId",
+        "ExpiredToken",
+        "bucket does not exist",
+        "307 Temporary Redirect",
+    ] {
+        assert_fails(store.put("a", Bytes::new()).await, "Refused", cause);
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_with_an_unfinished_write_is_temporary() {
+    let store = mock(&[(409, "ConditionalRequestConflict"), (412, ""), (404, "")]).await;
+    assert_fails(
+        store.put_if_absent("a", Bytes::new()).await,
+        "Unavailable",
+        "concurrent write",
+    );
+}

@@ -1,0 +1,270 @@
+//! Backups to a directory, and restores from it.
+
+use crate::repository::TestRepository;
+use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
+use anyhow::{Context, ensure};
+use quorate_client::proto::Consistency::{All, One, Quorum};
+use quorate_tests::{copy_directory, until, with_cluster};
+use std::fs;
+use std::path::Path;
+
+/// Backs up three nodes, of which one is down and another has missed every write. Restores into `nodes` new ones.
+fn restore_into_new_cluster(nodes: u8) -> anyhow::Result<()> {
+    let (repository, mut before) = (TestRepository::new()?, Vec::new());
+    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+        shop::create(cluster, 3).await?;
+        cluster.stop(2).await?;
+        shop::fill(cluster).await?;
+        cluster.start(2)?;
+        cluster.wait_until_ready().await?;
+        admin(cluster, "backup init main").await?;
+        cluster.kill(3)?;
+        admin(cluster, "backup run main").await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        before = contents(cluster, "shop", All).await?;
+        Ok(())
+    })?;
+    with_cluster(
+        shop::setup(nodes).set(&repository.setting()),
+        async |cluster| {
+            if nodes < 3 {
+                admin_fails(cluster, "restore main --dry-run", "use --replication").await?;
+            }
+            let replication = format!(
+                "{{'class':'SimpleStrategy','replication_factor':{}}}",
+                nodes.min(2)
+            );
+            admin(
+                cluster,
+                &format!("restore main shop --as store --replication {replication}"),
+            )
+            .await?;
+            ensure!(contents(cluster, "store", Quorum).await? == before);
+            shop::expect_usable(cluster, "store").await?;
+            admin_fails(cluster, "backup run main", "--adopt").await?;
+            admin(cluster, "backup init main --adopt").await?;
+            admin(cluster, "backup run main").await.map(drop)
+        },
+    )
+}
+
+#[test]
+fn a_backup_of_three_nodes_restores_into_one() -> anyhow::Result<()> {
+    restore_into_new_cluster(1)
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_backup_of_three_nodes_restores_into_five() -> anyhow::Result<()> {
+    restore_into_new_cluster(5)
+}
+
+#[test]
+fn a_bad_object_or_key_fails_by_name_and_publishes_nothing() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        shop::create(cluster, 1).await?;
+        shop::fill(cluster).await?;
+        admin_fails(cluster, "backup run other", "is not configured").await?;
+        admin_fails(cluster, "backup run main", "backup init").await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main shop.items").await?;
+        let (path, name) = repository.largest()?;
+        let mut bytes = fs::read(&path)?;
+        *bytes.last_mut().context("the object is empty")? ^= 1;
+        fs::write(&path, bytes)?;
+        admin_fails(cluster, "backup verify main --deep", &name).await?;
+        admin_fails(cluster, "restore main shop --as copy", &name).await?;
+        ensure!(cql(cluster, "SELECT * FROM copy.items").await.is_err());
+        ensure!(
+            cluster
+                .metric(
+                    1,
+                    "quorate_backup_failed{repository=\"main\",kind=\"verify\"}"
+                )
+                .await?
+                > 0.0
+        );
+        // After a failed verification, the next backup reuses nothing.
+        admin(cluster, "backup run main shop.items").await?;
+        admin(cluster, "backup verify main --deep").await?;
+
+        repository
+            .data()
+            .iter()
+            .try_for_each(|(_, path)| fs::remove_file(path))?;
+        admin_fails(cluster, "restore main shop --as copy", "data/").await?;
+        admin(cluster, "backup run main shop.items").await?;
+        admin(cluster, "restore main shop --as copy").await?;
+        assert_eq!(
+            number(cluster, "SELECT count(*) FROM copy.items").await?,
+            ITEMS as i64
+        );
+
+        admin(cluster, "backup run main shop.hits").await?;
+        admin_fails(cluster, "restore main --replace", "separate backups").await?;
+
+        fs::write(
+            repository.path("key"),
+            "YW5vdGhlciBrZXksIGFsc28gcHVibGljIGZvciB0ZXM=\n",
+        )?;
+        admin_fails(cluster, "backup list main", "key").await
+    })
+}
+
+#[test]
+fn a_schedule_backs_up_incrementally_verifies_and_prunes() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    let stored = || {
+        repository
+            .data()
+            .iter()
+            .map(|(bytes, _)| bytes)
+            .sum::<u64>()
+    };
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        shop::create(cluster, 1).await?;
+        shop::fill(cluster).await?;
+        admin(cluster, "backup init main").await?;
+        let first = admin_field(cluster, "backup run main", "/backup").await?;
+        let full = stored();
+        cql(cluster, "UPDATE shop.hits SET n = n + 1 WHERE k = 1").await?;
+        admin(cluster, "backup schedule main --every 365d --keep 1 --deep").await?;
+        until("the first backup is pruned", WITHIN, async || {
+            ensure!(
+                !admin(cluster, "backup list main")
+                    .await?
+                    .to_string()
+                    .contains(&first)
+            );
+            ensure!(cluster.metric(1, "quorate_jobs_running").await? < 1.0);
+            Ok(())
+        })
+        .await?;
+        ensure!(
+            stored() - full < full / 4,
+            "{full} bytes grew to {}",
+            stored()
+        );
+        ensure!(
+            cluster
+                .metric(1, "quorate_backup_interval_seconds{repository=\"main\"}")
+                .await?
+                > 0.0
+        );
+        admin(cluster, "restore main shop --as copy").await?;
+        ensure!(contents(cluster, "copy", One).await? == contents(cluster, "shop", One).await?);
+        Ok(())
+    })
+}
+
+/// Restores every backup in `tests/compatibility/backups`. `WRITE_BACKUP_FIXTURE=NAME` first adds one.
+#[test]
+fn the_backups_of_all_formats_restore_with_their_roles() -> anyhow::Result<()> {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility/backups");
+    if let Some(name) = std::env::var_os("WRITE_BACKUP_FIXTURE") {
+        write_fixture(&fixtures.join(name))?;
+    }
+    for fixture in fs::read_dir(fixtures)? {
+        let repository = TestRepository::new()?;
+        fs::remove_dir(repository.path("objects"))?;
+        copy_directory(&fixture?.path(), &repository.path("objects"))?;
+        with_cluster(
+            shop::setup(1).secured().set(&repository.setting()),
+            async |cluster| {
+                admin(cluster, "backup verify main --deep").await?;
+                admin(cluster, "restore main shop --as old --roles").await?;
+                let millis = admin_field(
+                    cluster,
+                    "backup list main",
+                    "/backups/1/restorable_until_millis",
+                )
+                .await?;
+                let at = jiff::Timestamp::from_millisecond(millis.parse()?)?;
+                admin(
+                    cluster,
+                    &format!("restore main shop.hits --as old.replayed --at {at}"),
+                )
+                .await?;
+                assert_eq!(
+                    number(cluster, "SELECT n FROM old.replayed WHERE k = -1").await?,
+                    5
+                );
+                shop::create(cluster, 1).await?;
+                shop::fill(cluster).await?;
+                cql(cluster, FIXTURE_UPDATE).await?;
+                for select in [
+                    "SELECT JSON k, name, tags, sizes, stock, home, pair, price, big, raw, at, wait, ip, embedding FROM KS.items",
+                    "SELECT * FROM KS.events",
+                    "SELECT * FROM KS.hits",
+                ] {
+                    ensure!(
+                        cql(cluster, &select.replace("KS", "old")).await?
+                            == cql(cluster, &select.replace("KS", "shop")).await?,
+                        "{select}"
+                    );
+                }
+                contents(cluster, "old", One).await?;
+                assert_eq!(
+                    cql(cluster, "LIST SELECT ON old.items OF clerk")
+                        .await?
+                        .len(),
+                    1
+                );
+                shop::expect_usable(cluster, "old").await
+            },
+        )?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_backup_is_verified_without_a_cluster() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    fs::remove_dir(repository.path("objects"))?;
+    copy_directory(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility/backups/level-4"),
+        &repository.path("objects"),
+    )?;
+    fs::write(repository.path("config"), repository.setting())?;
+    let mut command = quorate_tests::program()?;
+    command
+        .args(["verify-backup", "main", "--deep", "--config"])
+        .arg(repository.path("config"));
+    let output = command.output()?;
+    ensure!(output.status.success(), "{output:?}");
+    let (path, name) = repository.largest()?;
+    fs::remove_file(path)?;
+    let output = command.output()?;
+    ensure!(!output.status.success() && String::from_utf8(output.stderr)?.contains(&name));
+    Ok(())
+}
+
+/// The change between the two backups of a fixture, which the second stores as a delta.
+const FIXTURE_UPDATE: &str = "UPDATE shop.events SET body = 'changed' WHERE k = 0 AND n = 30";
+
+fn write_fixture(directory: &Path) -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(
+        shop::setup(1).secured().set(&repository.setting()),
+        async |cluster| {
+            shop::create(cluster, 1).await?;
+            shop::fill(cluster).await?;
+            cql(
+                cluster,
+                "CREATE ROLE clerk WITH LOGIN = true AND PASSWORD = 'for tests only'",
+            )
+            .await?;
+            cql(cluster, "GRANT SELECT ON shop.items TO clerk").await?;
+            admin(cluster, "backup init main").await?;
+            admin(cluster, "backup run main").await?;
+            cql(cluster, FIXTURE_UPDATE).await?;
+            admin(cluster, "backup archive main --on").await?;
+            admin(cluster, "backup run main").await?;
+            cql(cluster, "UPDATE shop.hits SET n = n + 5 WHERE k = -1").await?;
+            admin(cluster, "backup archive main --off").await.map(drop)
+        },
+    )?;
+    copy_directory(&repository.path("objects"), directory)
+}

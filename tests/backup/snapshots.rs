@@ -1,0 +1,147 @@
+//! Snapshots and undrop.
+
+use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
+use anyhow::ensure;
+use quorate_client::proto::Consistency::{One, Quorum};
+use quorate_tests::{until, with_cluster};
+
+#[test]
+fn a_dropped_keyspace_returns_after_a_node_has_joined_and_another_has_left() -> anyhow::Result<()> {
+    with_cluster(shop::setup(3), async |cluster| {
+        shop::create(cluster, 3).await?;
+        shop::fill(cluster).await?;
+        let before = contents(cluster, "shop", Quorum).await?;
+        cql(cluster, "DROP KEYSPACE shop").await?;
+        cluster.add()?;
+        cluster.wait_until_ready().await?;
+        cluster.admin(2, &["leave"]).await?;
+        cluster.kill(2)?;
+        assert_eq!(
+            admin_field(cluster, "snapshot list", "/snapshots/0/state").await?,
+            "restorable"
+        );
+
+        admin(cluster, "undrop shop").await?;
+        // The new node answers from its own copy.
+        let on_new_node = cluster
+            .direct(4)?
+            .read_all_pages("SELECT k FROM shop.items", One, 1_000)
+            .await?;
+        assert_eq!(on_new_node.len(), ITEMS);
+        ensure!(contents(cluster, "shop", Quorum).await? == before);
+        shop::expect_usable(cluster, "shop").await
+    })
+}
+
+#[test]
+fn a_restore_waits_for_a_node_that_missed_the_rows_and_the_drop() -> anyhow::Result<()> {
+    with_cluster(shop::setup(3), async |cluster| {
+        shop::create(cluster, 3).await?;
+        cluster.kill(3)?;
+        cluster.wait_until_ready().await?;
+        shop::fill(cluster).await?;
+        cql(cluster, "DROP TABLE shop.hits").await?;
+        let cancelled = admin_field(cluster, "undrop shop.hits --detach", "/job").await?;
+        admin(cluster, &format!("job cancel {cancelled}")).await?;
+        let job = admin_field(cluster, "undrop shop.hits --detach", "/job").await?;
+        ensure!(
+            admin(cluster, "job list")
+                .await?
+                .to_string()
+                .contains("which is down")
+        );
+        ensure!(cql(cluster, "SELECT * FROM shop.hits").await.is_err());
+
+        cluster.kill_all()?;
+        (1..=3).try_for_each(|number| cluster.start(number))?;
+        cluster.wait_until_ready().await?;
+        admin(cluster, &format!("job wait {job}")).await?;
+        let alone = cluster
+            .direct(3)?
+            .read_all_pages("SELECT * FROM shop.hits", One, 100)
+            .await?;
+        assert_eq!(alone.len(), 7);
+        assert_eq!(
+            number(cluster, "SELECT sum(n) FROM shop.hits").await?,
+            (0..ITEMS as i64).sum::<i64>()
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_snapshot_restores_under_another_name_or_replaces_the_live_table() -> anyhow::Result<()> {
+    with_cluster(shop::setup(1), async |cluster| {
+        shop::create(cluster, 1).await?;
+        shop::fill(cluster).await?;
+        let before = contents(cluster, "shop", One).await?;
+        admin(cluster, "snapshot create nightly shop").await?;
+        admin_fails(cluster, "snapshot create nightly", "already exists").await?;
+        cql(cluster, "TRUNCATE shop.items").await?;
+        cql(cluster, "INSERT INTO shop.items (k) VALUES (-1)").await?;
+
+        admin(
+            cluster,
+            "restore --snapshot nightly shop --as copy --dry-run",
+        )
+        .await?;
+        ensure!(cql(cluster, "SELECT * FROM copy.hits").await.is_err());
+        admin(cluster, "restore --snapshot nightly shop --as copy").await?;
+        admin_fails(cluster, "undrop shop.items", "--replace").await?;
+        admin(cluster, "undrop shop.items --replace").await?;
+        // The replaced table has a snapshot of its own.
+        let replaced = admin_field(cluster, "snapshot list", "/snapshots/2/name").await?;
+        admin(
+            cluster,
+            &format!("restore --snapshot {replaced} shop.items --as replaced"),
+        )
+        .await?;
+        assert_eq!(number(cluster, "SELECT k FROM shop.replaced").await?, -1);
+
+        while let Ok(name) = admin_field(cluster, "snapshot list", "/snapshots/0/name").await {
+            admin(cluster, &format!("snapshot drop {name}")).await?;
+        }
+        let exports = cluster.data_directory(1)?.join("snapshots");
+        until("the files are deleted", WITHIN, async || {
+            ensure!(
+                quorate_tests::paths_below(&exports)
+                    .iter()
+                    .all(|path| path.extension().is_none_or(|extension| extension != "sst"))
+            );
+            Ok(())
+        })
+        .await?;
+        cluster.kill(1)?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        for keyspace in ["shop", "copy"] {
+            ensure!(
+                contents(cluster, keyspace, One).await? == before,
+                "{keyspace}"
+            );
+            shop::expect_usable(cluster, keyspace).await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_snapshot_that_lost_its_only_replica_needs_allow_partial() -> anyhow::Result<()> {
+    with_cluster(shop::setup(2), async |cluster| {
+        shop::create(cluster, 1).await?;
+        shop::fill(cluster).await?;
+        cql(cluster, "DROP KEYSPACE shop").await?;
+        cluster.admin(2, &["leave"]).await?;
+        assert_eq!(
+            admin_field(cluster, "snapshot list", "/snapshots/0/state").await?,
+            "partial"
+        );
+        admin_fails(cluster, "undrop shop", "--allow-partial").await?;
+        admin(cluster, "undrop shop --allow-partial").await?;
+        ensure!(
+            (1..ITEMS as i64).contains(&number(cluster, "SELECT count(*) FROM shop.items").await?)
+        );
+        Ok(())
+    })
+}
