@@ -490,6 +490,8 @@ pub(crate) struct Faults {
     pub(crate) paxos_state_fails: bool,
     /// Mutations never complete.
     pub(crate) writes_stall: bool,
+    /// Schema changes never complete.
+    pub(crate) schema_stalls: bool,
     /// Hints are refused.
     pub(crate) hints_fail: bool,
     /// Hint writes never complete.
@@ -630,6 +632,9 @@ impl Engine for TestEngine {
     }
 
     async fn set_tables(&self, tables: Vec<Arc<TableSchema>>) -> Result<(), EngineError> {
+        if lock(&self.0).faults.schema_stalls {
+            std::future::pending::<()>().await;
+        }
         let mut stored = lock(&self.0);
         let Stored {
             tables: known,

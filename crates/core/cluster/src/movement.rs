@@ -198,6 +198,26 @@ impl Metadata {
         is_old || !keyspace.is_some_and(|keyspace| self.asks(host, access, keyspace, range()))
     }
 
+    /// Returns whether a replica with this metadata may serve a request that was planned under `next`, the following
+    /// epoch, because that changes nothing for the table.
+    pub fn serves_like(&self, next: &Self, table: TableId, access: Access) -> bool {
+        let mut saved = next
+            .backups
+            .snapshots
+            .get(&next.epoch)
+            .into_iter()
+            .flat_map(|snapshot| &snapshot.tables);
+        next.epoch == self.epoch.next()
+            && next.layout == self.layout
+            && next.truncating.get(&table) == self.truncating.get(&table)
+            && (table == crate::batches_table_id()
+                || self
+                    .table_by_id(table)
+                    .is_some_and(|schema| next.table_by_id(table) == Some(schema)))
+            && next.views_since(table, self.epoch).next().is_none()
+            && (access == Access::Read || saved.all(|saved| saved.id != table))
+    }
+
     /// Returns whether requests for every token of the range are sent to `host`.
     fn asks(&self, host: HostId, access: Access, keyspace: &Keyspace, range: TokenRange) -> bool {
         if range == TokenRange::only(range.end()) {

@@ -54,7 +54,7 @@ impl<W: World> Writer<W> {
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
         self.metadata_service()
-            .wait_for_plan_epoch(from, epoch.max(mutation.epoch))
+            .wait_for_plan_epoch(from, epoch.max(mutation.epoch), None)
             .await?;
         let metadata = self.current_metadata();
         let Some(schema) = metadata.table_by_id(mutation.table) else {

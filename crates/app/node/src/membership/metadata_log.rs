@@ -31,17 +31,18 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
 use crate::context::{EpochListener, NodeContext};
 use crate::membership::departure::DepartureTracker;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_cluster::{
-    Change, LegacyEntry, Metadata, Refused, SnapshotCause, TableSchema, Transformation,
+    Access, Change, LegacyEntry, Metadata, Refused, SnapshotCause, TableSchema, Transformation,
     system_tables,
 };
 use quorate_engine::{Engine, SnapshotRequest};
 use quorate_gossip::ApplicationState;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};
-use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError};
+use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError, TableId};
 use records::{EntryHeader, LogFile};
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -136,7 +137,9 @@ pub(crate) struct MetadataLog {
     /// The largest epoch observed. `fetching` is set while a task catches up with it.
     observed_epoch_max: AtomicU64,
     fetching: AtomicBool,
-    /// Notified when a new epoch is published, or when fetching one has failed.
+    /// The next metadata, while the engine is applying it.
+    upcoming: ArcSwapOption<Metadata>,
+    /// Notified when a new epoch is upcoming or published, or when fetching one has failed.
     pub(crate) moved: Notify,
 }
 
@@ -253,6 +256,7 @@ fn read_files(
         proposer_lock: Mutex::new(()),
         observed_epoch_max,
         fetching: AtomicBool::new(false),
+        upcoming: ArcSwapOption::empty(),
         moved: Notify::new(),
     };
     Ok((metadata, log))
@@ -568,15 +572,33 @@ impl<W: World> MetadataService<W> {
     /// Waits, for a limited time, until this node has caught up with the `epoch` of the peer `from`. Returns
     /// whether it has.
     pub(crate) async fn catch_up_to(&self, from: HostId, epoch: Epoch) -> bool {
-        self.catch_up_within(from, epoch, Duration::ZERO).await
+        self.catch_up_within(from, epoch, Duration::ZERO, None)
+            .await
     }
 
     /// Like [`Self::catch_up_to`], but waits for `timeout` if that is longer.
-    async fn catch_up_within(&self, from: HostId, epoch: Epoch, timeout: Duration) -> bool {
+    /// A request for `table` need not wait for the engine to apply an epoch that does not affect it.
+    async fn catch_up_within(
+        &self,
+        from: HostId,
+        epoch: Epoch,
+        timeout: Duration,
+        table: Option<(TableId, Access)>,
+    ) -> bool {
         let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(timeout)));
         loop {
             let moved = pin!(self.inner().log.moved.notified());
-            if self.epoch() >= epoch {
+            let upcoming = self
+                .inner()
+                .log
+                .upcoming
+                .load_full()
+                .filter(|next| next.epoch == epoch);
+            if self.epoch() >= epoch
+                || upcoming.zip(table).is_some_and(|(next, (table, access))| {
+                    self.current_metadata().serves_like(&next, table, access)
+                })
+            {
                 return true;
             }
             self.observe_epoch(from, epoch);
@@ -649,12 +671,21 @@ impl<W: World> MetadataService<W> {
     /// request that sees the new epoch can write to its tables and finds no truncated rows.
     pub(crate) async fn publish(&self, metadata: Metadata) {
         let known = self.current_metadata();
-        if !metadata
+        let changes_snapshots = !metadata
             .backups
             .snapshots
             .keys()
-            .eq(known.backups.snapshots.keys())
-        {
+            .eq(known.backups.snapshots.keys());
+        let restarts_restore =
+            metadata.backups.restore_attempt() != known.backups.restore_attempt();
+        if changes_snapshots || restarts_restore || metadata.schema_epoch != known.schema_epoch {
+            self.inner()
+                .log
+                .upcoming
+                .store(Some(Arc::new(metadata.clone())));
+            self.inner().log.moved.notify_waiters();
+        }
+        if changes_snapshots {
             let mut snapshots = engine_snapshots(&metadata);
             if self.fence().is_raised() {
                 // This node's copy may lack acknowledged writes, so it must not count as having the snapshot.
@@ -668,8 +699,7 @@ impl<W: World> MetadataService<W> {
             self.engine().set_snapshots(snapshots).await;
         }
         // A new attempt of a restore truncates its staging tables.
-        let has_truncated = metadata.truncated() > known.truncated()
-            || metadata.backups.restore_attempt() != known.backups.restore_attempt();
+        let has_truncated = metadata.truncated() > known.truncated() || restarts_restore;
         if metadata.schema_epoch != known.schema_epoch || has_truncated {
             self.metrics().keep_tables_of(&metadata);
             while !self.apply_schema_to_engine(&metadata).await {
@@ -693,6 +723,7 @@ impl<W: World> MetadataService<W> {
         self.gossip()
             .set(ApplicationState::Epoch, metadata.epoch.to_string());
         self.store_metadata(metadata);
+        self.inner().log.upcoming.store(None);
         self.inner().log.moved.notify_waiters();
         self.clear_routes();
         self.notify_change();
@@ -707,18 +738,19 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Waits until this node knows the epoch at which a peer planned a request. This must precede executing
-    /// the request.
+    /// the request. `table` is given if the request depends on nothing but that table.
     pub(crate) async fn wait_for_plan_epoch(
         &self,
         from: HostId,
         epoch: Epoch,
+        table: Option<(TableId, Access)>,
     ) -> Result<(), PeerFailure> {
         if epoch <= self.epoch() {
             return Ok(());
         }
         // This delays no client: the coordinator gives up at its own deadline.
         let timeout = self.config().request_timeout() / 2;
-        if Box::pin(self.catch_up_within(from, epoch, timeout)).await {
+        if Box::pin(self.catch_up_within(from, epoch, timeout, table)).await {
             return Ok(());
         }
         let message = format!(

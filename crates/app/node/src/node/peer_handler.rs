@@ -118,7 +118,7 @@ impl<W: World> PeerHandler<W> {
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
         self.metadata_service()
-            .wait_for_plan_epoch(from, mutation.epoch)
+            .wait_for_plan_epoch(from, mutation.epoch, Some((mutation.table, Access::Write)))
             .await?;
         match read_at {
             // Boxed because repairs are rare and would enlarge the future of a write.
@@ -138,7 +138,7 @@ impl<W: World> PeerHandler<W> {
             return self.read_local_system_table(table, command);
         }
         self.metadata_service()
-            .wait_for_plan_epoch(from, command.epoch)
+            .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
         let is_long = !matches!(
             command.target,
@@ -200,7 +200,7 @@ impl<W: World> PeerHandler<W> {
     ) -> PeerReply {
         let known = self
             .metadata_service()
-            .wait_for_plan_epoch(from, epoch)
+            .wait_for_plan_epoch(from, epoch, None)
             .await;
         match known {
             Ok(()) => PeerReply::BackupStatus(Box::new(
@@ -334,7 +334,7 @@ impl<W: World> PeerHandler<W> {
             } => {
                 let range_state = async {
                     self.metadata_service()
-                        .wait_for_plan_epoch(from, epoch)
+                        .wait_for_plan_epoch(from, epoch, None)
                         .await?;
                     self.replica()
                         .state_of_range((table, epoch), range, command)
@@ -455,7 +455,7 @@ mod tests {
                 let begun = node.now();
                 assert!(
                     node.metadata_service()
-                        .wait_for_plan_epoch(host(2), unknown)
+                        .wait_for_plan_epoch(host(2), unknown, None)
                         .await
                         .is_err()
                 );
@@ -464,6 +464,43 @@ mod tests {
                     Duration::from_secs(replica_secs),
                     "replica"
                 );
+            });
+        }
+    }
+
+    #[test]
+    fn a_slow_schema_change_delays_only_the_tables_that_it_affects() {
+        use crate::testing::Faults;
+        use futures_util::FutureExt;
+        for (statement, is_served) in [
+            ("CREATE TABLE ks.other (k int PRIMARY KEY)", true),
+            ("ALTER TABLE ks.t ADD added int", false),
+            ("TRUNCATE ks.t", false),
+            ("DROP TABLE ks.t", false),
+            (
+                "CREATE MATERIALIZED VIEW ks.copy AS SELECT * FROM ks.t WHERE k IS NOT NULL PRIMARY KEY (k)",
+                false,
+            ),
+        ] {
+            with_nodes(2, async |cluster| {
+                cluster.create_table(2, 60);
+                let mut upgraded = cluster.changed("CREATE TABLE ks.first (k int PRIMARY KEY)");
+                upgraded.level = quorate_cluster::Level::NEWEST;
+                cluster.publish(&upgraded);
+                let (node, next) = (cluster.node(1), cluster.changed(statement));
+                node.engine().set_faults(Faults {
+                    schema_stalls: true,
+                    ..Faults::default()
+                });
+                let service = node.metadata_service();
+                let mut request = pin!(service.wait_for_plan_epoch(
+                    host(2),
+                    next.epoch,
+                    Some((cluster.table().id, Access::Write))
+                ));
+                assert!((&mut request).now_or_never().is_none());
+                assert!(service.publish(next).now_or_never().is_none());
+                assert_eq!(request.await.is_ok(), is_served, "{statement}");
             });
         }
     }

@@ -476,7 +476,7 @@ impl Counters {
         let increment = EncodedMutation::decode(mutation)?;
         service
             .metadata_service()
-            .wait_for_plan_epoch(from, increment.epoch)
+            .wait_for_plan_epoch(from, increment.epoch, None)
             .await?;
         let request = WriteRequest {
             metadata: service.current_metadata(),

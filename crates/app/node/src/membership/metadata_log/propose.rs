@@ -202,8 +202,9 @@ impl<W: World> MetadataService<W> {
                 }
                 Action::Chosen { value, .. } => {
                     *seen = proposer.ballot_max();
-                    self.learn(slot, value.clone()).await?;
+                    // Applying an entry can take seconds, so let all nodes do it at the same time.
                     self.broadcast_decision(slot, &value);
+                    self.learn(slot, value).await?;
                     return Ok(Proposed::Decided);
                 }
                 Action::Preempted { .. } => {

@@ -22,7 +22,7 @@ impl<W: World> LwtService<W> {
             Message::Request(request) => {
                 if let Err(behind) = self
                     .metadata_service()
-                    .wait_for_plan_epoch(from, request.epoch)
+                    .wait_for_plan_epoch(from, request.epoch, None)
                     .await
                 {
                     return Ok(Reply::Answer(Answer::Failed(behind.message)));
@@ -31,7 +31,7 @@ impl<W: World> LwtService<W> {
             }
             Message::Prepare(asked) => {
                 self.metadata_service()
-                    .wait_for_plan_epoch(from, asked.epoch)
+                    .wait_for_plan_epoch(from, asked.epoch, None)
                     .await?;
                 let reads = asked.reads.into_iter().map(ReadCommand::decode);
                 let prepare = Prepare {
@@ -58,7 +58,7 @@ impl<W: World> LwtService<W> {
             Message::Propose(asked) => {
                 let mutation = EncodedMutation::decode(asked.mutation)?;
                 self.metadata_service()
-                    .wait_for_plan_epoch(from, mutation.epoch)
+                    .wait_for_plan_epoch(from, mutation.epoch, None)
                     .await?;
                 let accepted =
                     acceptor.propose(self.replica(), asked.instance, asked.ballot, mutation);
