@@ -10,6 +10,7 @@ use crate::state::State;
 use crate::table::Table;
 use bytes::Bytes;
 use quorate_data::partition::ReadError;
+use quorate_data::reconcile::Versions;
 use quorate_data::{DataReply, ReadCommand, ReadTarget, partition};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
@@ -107,6 +108,12 @@ fn execute(
     command: &ReadCommand,
     tier: Tier,
 ) -> Result<DataReply, ReadStop> {
+    // Repair would otherwise scan every table twice.
+    if matches!(command.target, ReadTarget::PaxosStates(_))
+        && table.versions().paxos_states.to_bytes() == Versions::NONE.to_bytes()
+    {
+        return Ok(DataReply::default());
+    }
     let read = |is_one_lookup: bool| {
         let family = table
             .handle(&state.db)

@@ -31,7 +31,7 @@ use quorate_repair::{
     PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, PaxosPage, PaxosPager, RowPager,
     repaired_part, throttle_pause,
 };
-use quorate_types::{Deadline, Epoch, HostId, NowInSeconds, TableId, TokenRange};
+use quorate_types::{Deadline, Epoch, HostId, NowInSeconds, TableId, Token, TokenRange};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,7 +132,14 @@ impl<W: World> RepairSession<'_, W> {
             };
             pager.on_success(self.comparer.now().since(begun), self.page_limits());
             if let Some(part) = page.covered(range) {
-                repaired += self.repair_rows(part).await?;
+                // A replica that has no Paxos state covers the whole range with one page, so track the progress by rows.
+                let is_in_sync = page.repairs(self.table, self.epoch, &self.hosts).is_empty();
+                let on_page = |token: Token| {
+                    if is_in_sync {
+                        *left = TokenRange::new(token.value() - 1, range.end());
+                    }
+                };
+                repaired += self.repair_rows(part, on_page).await?;
             }
             repaired += self.repair_paxos_state(&page, read_at).await?;
             *left = page.remaining(range);
@@ -252,7 +259,12 @@ impl<W: World> RepairSession<'_, W> {
         ))
     }
 
-    async fn repair_rows(&self, range: TokenRange) -> Result<u64, PeerFailure> {
+    /// Calls `on_page` with the first token that is not repaired completely.
+    async fn repair_rows(
+        &self,
+        range: TokenRange,
+        mut on_page: impl FnMut(Token),
+    ) -> Result<u64, PeerFailure> {
         let mut command = self.command(ReadTarget::Range(range));
         let mut pager = RowPager::new(command.limits.reply_bytes);
         let mut repaired = 0;
@@ -284,9 +296,10 @@ impl<W: World> RepairSession<'_, W> {
                     self.comparer.wait_while_paused().await;
                 }
             }
-            if stopped_at.is_none() {
+            let Some(position) = &stopped_at else {
                 return Ok(repaired);
-            }
+            };
+            on_page(position.token);
             command.after = stopped_at;
         }
     }
