@@ -80,6 +80,9 @@ spec:
             - name: QUORATE_INITIAL_SUPERUSER_PASSWORD
               valueFrom:
                 secretKeyRef: {name: quorate-superuser, key: password}
+            - name: QUORATE_REPOSITORIES # see docs/operate/backup.md
+              valueFrom:
+                secretKeyRef: {name: quorate-backup, key: repositories, optional: true}
 
             # These let `kubectl exec quorate-0 -- quorate admin status` work without options.
             - {name: QUORATE_HOST, value: $(QUORATE_ADVERTISE_ADDRESS)}
@@ -112,7 +115,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: tls, mountPath: /etc/quorate/tls, readOnly: true} # do not use subPath, which does not receive renewed certificates
+            - {name: backup, mountPath: /etc/quorate/backup, readOnly: true}
       volumes:
+        - name: backup # the encryption key and the credentials of the backup repository
+          secret: {secretName: quorate-backup, defaultMode: 0440, optional: true}
         - name: tls
           secret: {secretName: quorate-tls, defaultMode: 0440}
   volumeClaimTemplates:

@@ -93,6 +93,8 @@ func (c *cluster) environment(pod *core.Pod) (all []string) {
 			value = expansion.Expand(variable.Value, expansion.MappingFuncFor(known))
 		case from.FieldRef != nil:
 			value = must(fieldpath.ExtractFieldPathAsString(pod, from.FieldRef.FieldPath))
+		case c.isOmitted(from.SecretKeyRef.Name, from.SecretKeyRef.Optional):
+			continue
 		default:
 			value = string(c.secret(from.SecretKeyRef.Name).Data[from.SecretKeyRef.Key])
 		}

@@ -9,6 +9,7 @@ import (
 
 	oci "github.com/opencontainers/runtime-spec/specs-go"
 	core "k8s.io/api/core/v1"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func (c *cluster) mounts(box *container) (all []oci.Mount) {
@@ -49,6 +50,10 @@ func (c *cluster) refreshSecrets(box *container) {
 	for _, volume := range box.pod.Spec.Volumes {
 		if source := volume.Secret; source != nil {
 			folder, group := filepath.Join(box.folder, volume.Name), int(*box.pod.Spec.SecurityContext.FSGroup)
+			if c.isOmitted(source.SecretName, source.Optional) {
+				check(os.MkdirAll(folder, 0o755))
+				continue
+			}
 			writeSecret(c.secret(source.SecretName), folder, os.FileMode(*source.DefaultMode), group)
 		}
 	}
@@ -79,4 +84,10 @@ func writeSecret(secret *core.Secret, folder string, mode os.FileMode, group int
 
 func (c *cluster) secret(name string) *core.Secret {
 	return get(c.api.CoreV1().Secrets(namespace), name)
+}
+
+// isOmitted reports whether a secret is optional and does not exist.
+func (c *cluster) isOmitted(name string, optional *bool) bool {
+	_, err := c.api.CoreV1().Secrets(namespace).Get(background, name, meta.GetOptions{})
+	return err != nil && optional != nil && *optional
 }
