@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # A cluster of three at work: loads real data, loses a node half way, gets it back whole, grows, shrinks, replaces a node.
+# It ends by undoing a DROP TABLE and restoring a backup into a smaller cluster.
 # Needs QUORATE_BIN (make demo sets it). Listens on 127.0.0.1 to 127.0.0.5 only; everything it
 # starts it stops, and its data goes when it ends.
 set -euo pipefail
@@ -11,6 +12,9 @@ work=$(mktemp -d)
 # COPY writes its resume and error files into the current directory.
 cd "$work"
 declare -A pids=()
+mkdir "$work/backups"
+(umask 077 && head -c 32 /dev/urandom | base64 >"$work/backup.key")
+repositories="{ demo = { url = 'file://$work/backups', key_files = ['$work/backup.key'] } }"
 
 cleanup() {
     # Else the writer would go on, into whatever cluster comes next at these addresses.
@@ -31,7 +35,7 @@ admin() { "$QUORATE_BIN" admin --host "127.0.0.$1:9160" "${@:2}"; }
 # Gossip is five times as frequent as by default, so the threshold is five times as high: a silent node is down after 18 s.
 start() { # number, flags
     "$QUORATE_BIN" serve --set "data_directory=$work/node$1" --set "listen_address=127.0.0.$1" \
-        --set authentication=false --set seeds=127.0.0.1:7000 --set "rack=rack$1" --set cluster_name=demo \
+        --set authentication=false --set seeds=127.0.0.1:7000 --set "rack=rack$1" --set cluster_name=demo --set "repositories=$repositories" \
         --set stop_delay_ms=0 --set gossip_interval_ms=200 --set phi_threshold=40 --set hint_dispatch_interval_ms=1000 \
         --set hint_bytes_per_second=67108864 --set disk_free_bytes_min=8388608 "${@:2}" >"$work/node$1.said" 2>>"$work/node$1.log" &
     pids[$1]=$!
@@ -194,4 +198,20 @@ SELECT origin, month, day, count(*), avg(dep_delay) FROM demo.flights WHERE orig
 
 say "what a read delivered: its receipt"
 shell 4 --consistency QUORUM -e "EXPLAIN CONSISTENCY SELECT * FROM demo.flights WHERE origin = 'EWR' AND month = 2 AND day = 14;"
+
+say "the table is dropped by mistake, and brought back"
+shell 1 -e "DROP TABLE demo.flights"
+admin 1 snapshot list
+admin 1 undrop demo.flights
+same "rows counted at QUORUM, on node 4:" 4
+
+say "an encrypted backup of the four nodes is restored into a new cluster of two"
+admin 1 backup init demo
+admin 1 backup run demo
+for number in 1 3 4 5; do stop KILL "$number"; done
+rm -rf "$work"/node*
+for number in 1 2; do start "$number"; done
+all_up 2 1 2
+admin 1 restore demo --replication "{'class': 'NetworkTopologyStrategy', 'dc1': 2}"
+same "rows counted at QUORUM, on node 2:" 2
 say "done"
