@@ -2,27 +2,22 @@
 //! `clients` and `repair`. `QUORATE_MOVED_MB` sets the amount of data streamed to the joining node.
 
 use anyhow::anyhow;
-use bytes::Bytes;
+use quorate_benches::bulk::{
+    IN_FLIGHT, INSERT, SELECT, cpu_within, grow, key, loaded, moved_megabytes, row, rows_in,
+};
 use quorate_benches::native::{Connection, up_to};
 use quorate_benches::nodes::{Cluster, Stop};
 use quorate_benches::{Run, Table};
-use quorate_frame::WireValue;
 use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-const ROW_BYTES: usize = 300;
-const JOINED_MB: usize = 1_000;
 /// The data size for the `clients` and `repair` sections.
 const SMALL_MB: usize = 200;
-const IN_FLIGHT: usize = 128;
-const JOIN_MAX: Duration = Duration::from_mins(30);
 /// The repair interval in the idle repair measurement, and the unit of the other waiting times.
 const ROUND: Duration = Duration::from_secs(10);
-const INSERT: &str = "INSERT INTO elastic.kv (k, v) VALUES (?, ?)";
-const SELECT: &str = "SELECT v FROM elastic.kv WHERE k = ?";
 
 fn main() -> anyhow::Result<()> {
     let Some(run) = Run::begin("elastic") else {
@@ -45,80 +40,10 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-const fn rows_in(megabytes: usize) -> usize {
-    megabytes * 1_000_000 / ROW_BYTES
-}
-
-fn key(number: u64) -> WireValue {
-    WireValue::Bytes(Bytes::copy_from_slice(&number.to_be_bytes()))
-}
-
-fn row(number: u64, random: &mut Random) -> Vec<WireValue> {
-    vec![
-        key(number),
-        WireValue::Bytes(random.bytes(ROW_BYTES - 8).into()),
-    ]
-}
-
-/// Starts nodes that each hold `megabytes` of flushed data, and waits until they are idle.
-fn loaded(
-    runtime: &Runtime,
-    count: u8,
-    megabytes: usize,
-    repair_interval: Duration,
-) -> anyhow::Result<Cluster> {
-    let repair = format!("repair_interval_ms={}", repair_interval.as_millis());
-    let cluster = Cluster::start(
-        count,
-        &[&repair, "stop_delay_ms=0", "write_timeout_ms=60000"],
-    )?;
-    runtime.block_on(cluster.wait_until_ready())?;
-    let level = if count < 3 {
-        ConsistencyLevel::One
-    } else {
-        ConsistencyLevel::All
-    };
-    let mut connection = Connection::open(&cluster.native_address(1), level)?;
-    connection.query(
-        "CREATE KEYSPACE elastic WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-    )?;
-    connection.query("CREATE TABLE elastic.kv (k bigint PRIMARY KEY, v blob)")?;
-    let insert = connection.prepare(INSERT)?;
-    let (mut random, mut next) = (Random::new(16), 0);
-    connection.drive(8 * IN_FLIGHT, up_to(rows_in(megabytes)), || {
-        next += 1;
-        insert.execute(row(next - 1, &mut random))
-    })?;
-    cluster.flush()?;
-    while cpu_within(&cluster, Duration::from_secs(1))? > Duration::from_millis(200) {}
-    Ok(cluster)
-}
-
-fn cpu_within(cluster: &Cluster, time: Duration) -> anyhow::Result<Duration> {
-    let before = cluster.cpu()?;
-    thread::sleep(time);
-    Ok(cluster.cpu()?.saturating_sub(before))
-}
-
-/// Adds a node. Returns the time until it finished streaming and the time until it served requests.
-fn grow(cluster: &mut Cluster) -> anyhow::Result<(Duration, Duration)> {
-    let (begun, new) = (Instant::now(), cluster.add()?);
-    let log = cluster.folder().join(format!("node{new}/log"));
-    let until = |word| {
-        while !std::fs::read_to_string(&log)?.contains(word) {
-            anyhow::ensure!(begun.elapsed() < JOIN_MAX, "the new node is not {word}");
-            thread::sleep(Duration::from_millis(100));
-        }
-        Ok(begun.elapsed())
-    };
-    Ok((until("\"settling\"")?, until("serving")?))
-}
-
 /// Measures the bootstrap of a second node, which receives all data of the first.
 fn join(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
-    let wanted = std::env::var("QUORATE_MOVED_MB");
-    let megabytes = wanted.map_or(Ok(JOINED_MB), |wanted| wanted.parse())?;
-    let mut cluster = loaded(runtime, 1, megabytes, Duration::ZERO)?;
+    let megabytes = moved_megabytes()?;
+    let mut cluster = loaded(runtime, 1, 0..rows_in(megabytes), Duration::ZERO, &[])?;
     let (copied, serves) = grow(&mut cluster)?;
     let rate = megabytes as f64 / copied.as_secs_f64();
     let memory = cluster.resident_mib()?;
@@ -131,7 +56,7 @@ fn join(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Resul
 
 /// Measures the bootstrap of a fourth node while the cluster serves requests at half its capacity.
 fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
-    let mut cluster = loaded(runtime, 3, SMALL_MB, Duration::ZERO)?;
+    let mut cluster = loaded(runtime, 3, 0..rows_in(SMALL_MB), Duration::ZERO, &[])?;
     let mut connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
     let (insert, select) = (connection.prepare(INSERT)?, connection.prepare(SELECT)?);
     let mut random = Random::new(17);
@@ -180,7 +105,7 @@ fn bytes_sent() -> anyhow::Result<u64> {
 
 /// Measures repair of three replicas: when they are in sync, and after one has lost all rows.
 fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
-    let mut cluster = loaded(runtime, 3, SMALL_MB, Duration::ZERO)?;
+    let mut cluster = loaded(runtime, 3, 0..rows_in(SMALL_MB), Duration::ZERO, &[])?;
     let before = cluster.cpu()?;
     cluster.admin(1, "repair")?;
     let each = cluster.cpu()?.saturating_sub(before) / 3;
@@ -221,8 +146,8 @@ fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Res
 
 /// Measures the CPU time that periodic repair adds to a cluster without writes.
 fn idle_repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
-    let quiet = loaded(runtime, 3, SMALL_MB / 10, Duration::ZERO)?;
-    let repaired = loaded(runtime, 3, SMALL_MB / 10, ROUND)?;
+    let quiet = loaded(runtime, 3, 0..rows_in(SMALL_MB / 10), Duration::ZERO, &[])?;
+    let repaired = loaded(runtime, 3, 0..rows_in(SMALL_MB / 10), ROUND, &[])?;
     // Wait until the repair watermark covers all writes.
     thread::sleep(8 * ROUND);
     let before = quiet.cpu()?;

@@ -6,6 +6,7 @@
 //!
 //! Start with [`Run`], then [`cpu`].
 
+pub mod bulk;
 pub mod cassandra;
 pub mod cpu;
 pub mod flights;

@@ -223,7 +223,8 @@ impl Cluster {
     /// The command fails.
     pub fn admin(&self, number: u8, verb: &str) -> anyhow::Result<()> {
         let status = Command::new(&self.binary)
-            .args(["admin", "--host", &self.address(number), verb])
+            .args(["admin", "--host", &self.address(number)])
+            .args(verb.split(' '))
             .stdout(Stdio::null())
             .status()?;
         ensure!(status.success(), "node {number} does not {verb}");

@@ -1,0 +1,211 @@
+//! Benchmarks snapshots, backups and restores on three nodes at replication factor 3, with an encrypted repository on the
+//! same disk. The sections are `jobs`, `clients` and `archive`. `QUORATE_MOVED_MB` sets the size of the table.
+
+use anyhow::{Context, anyhow};
+use quorate_benches::bulk::{
+    IN_FLIGHT, INSERT, SELECT, grow, key, loaded, moved_megabytes, row, rows_in, wait_until_idle,
+};
+use quorate_benches::native::{Connection, up_to};
+use quorate_benches::nodes::Cluster;
+use quorate_benches::{Run, Table};
+use quorate_random::Random;
+use quorate_types::{ConsistencyLevel, Token};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+use tokio::runtime::Runtime;
+
+/// The length of one sample of client latencies.
+const ROUND: Duration = Duration::from_secs(6);
+
+fn main() -> anyhow::Result<()> {
+    let Some(run) = Run::begin("backup") else {
+        return Ok(());
+    };
+    let (runtime, directory, megabytes) =
+        (Runtime::new()?, tempfile::tempdir()?, moved_megabytes()?);
+    fs::write(
+        directory.path().join("key"),
+        "a key that protects nothing of value",
+    )?;
+    let setting = format!(
+        "repositories={{ main = {{ url = 'file://{0}', key_files = ['{0}/key'] }} }}",
+        directory.path().display()
+    );
+    // Loading in token order saves most of the compaction.
+    let mut keys: Vec<usize> = (0..rows_in(megabytes)).collect();
+    keys.sort_by_cached_key(|key| Token::of_key(&(*key as u64).to_be_bytes()));
+    let mut cluster = loaded(
+        &runtime,
+        1,
+        keys.into_iter(),
+        Duration::ZERO,
+        &[&setting, "worker_threads=1"],
+    )?;
+    cluster.admin(1, "backup init main")?;
+    let mut table = Table::new(&format!("Backups of {megabytes} MB"), &["what", "measured"]);
+    let mut note = |what: &str, measured: String| table.row([what.to_owned(), measured]);
+    for node in ["second", "third"] {
+        let (copied, serves) = grow(&mut cluster)?;
+        note(
+            &format!("bootstrap of the {node} node"),
+            format!(
+                "{serves:.1?}, streaming {copied:.1?}; {:?} MiB of memory",
+                cluster.resident_mib()?
+            ),
+        );
+        runtime.block_on(cluster.wait_until_ready())?;
+    }
+    if run.wants("jobs") {
+        jobs(
+            &cluster,
+            &directory.path().join("data"),
+            rows_in(megabytes),
+            &mut note,
+        )?;
+    }
+    if run.wants("clients") {
+        note(
+            "backup beside clients",
+            clients(&cluster, rows_in(megabytes))?,
+        );
+    }
+    if run.wants("archive") {
+        note("CPU time per write", archive(&cluster)?);
+    }
+    table.print();
+    Ok(())
+}
+
+fn connect(cluster: &Cluster) -> anyhow::Result<Connection> {
+    Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)
+}
+
+/// Runs an admin command. Describes its duration, the CPU time of all nodes, and the largest growth of a node's memory.
+fn measure(cluster: &Cluster, command: &str) -> anyhow::Result<String> {
+    wait_until_idle(cluster)?;
+    let (cpu, before, begun, mut growth) =
+        (cluster.cpu()?, cluster.resident_mib()?, Instant::now(), 0);
+    thread::scope(|scope| {
+        let running = scope.spawn(|| cluster.admin(1, command));
+        while !running.is_finished() {
+            for (now, before) in cluster.resident_mib()?.into_iter().zip(&before) {
+                growth = now.saturating_sub(*before).max(growth);
+            }
+            thread::sleep(Duration::from_millis(20));
+        }
+        running.join().map_err(|_| anyhow!("a thread panicked"))?
+    })?;
+    Ok(format!(
+        "{:.1?}; {:.1?} of CPU; {growth} MiB more memory",
+        begun.elapsed(),
+        cluster.cpu()?.saturating_sub(cpu)
+    ))
+}
+
+fn jobs(
+    cluster: &Cluster,
+    data: &Path,
+    rows: usize,
+    note: &mut impl FnMut(&str, String),
+) -> anyhow::Result<()> {
+    let stored = || {
+        fs::read_dir(data)?
+            .map(|file| Ok(file?.metadata()?.len() as f64))
+            .sum::<anyhow::Result<f64>>()
+    };
+    let mut connection = connect(cluster)?;
+    note("snapshot", measure(cluster, "snapshot create all")?);
+    cluster.admin(1, "snapshot drop all")?;
+    note("first backup", measure(cluster, "backup run main")?);
+    let (full, insert, mut random) = (stored()?, connection.prepare(INSERT)?, Random::new(18));
+    connection.drive(IN_FLIGHT, up_to(rows / 1_000), || {
+        insert.execute(row(random.below(rows as u64), &mut random))
+    })?;
+    let measured = measure(cluster, "backup run main")?;
+    note(
+        "backup after 0.1% of the rows changed",
+        format!(
+            "{measured}; {:.1}% of {:.0} MB uploaded",
+            (stored()? / full - 1.0) * 100.0,
+            full / 1e6
+        ),
+    );
+    connection.query("DROP TABLE elastic.kv")?;
+    note("undrop", measure(cluster, "undrop elastic.kv")?);
+    // Free the disk space for the restore.
+    connection.query("ALTER TABLE elastic.kv WITH allow_auto_snapshot = false")?;
+    connection.query("DROP TABLE elastic.kv")?;
+    let mut exports = fs::read_dir(cluster.folder().join("node1/data/snapshots"))?.flatten();
+    let epoch: u64 = exports
+        .find_map(|export| export.file_name().to_str()?.parse().ok())
+        .context("there is no snapshot")?;
+    cluster.admin(1, &format!("snapshot drop auto-{epoch}"))?;
+    note("restore", measure(cluster, "restore main")?);
+    Ok(())
+}
+
+/// Measures the latency of clients that use a quarter of the cluster's peak throughput. The backup is alternately running
+/// and cancelled, so that both samples include the compactions that the clients cause.
+fn clients(cluster: &Cluster, rows: usize) -> anyhow::Result<String> {
+    let (mut connection, mut random) = (connect(cluster)?, Random::new(17));
+    let (insert, select) = (connection.prepare(INSERT)?, connection.prepare(SELECT)?);
+    let mut next = || match (random.below(2), random.below(rows as u64)) {
+        (0, number) => insert.execute(row(number, &mut random)),
+        (_, number) => select.execute(vec![key(number)]),
+    };
+    let most = connection.drive(IN_FLIGHT, up_to(100_000), &mut next)?;
+    let rate = most.latencies.len() as f64 / most.elapsed.as_secs_f64() / 4.0;
+    connection.drive_open_loop(rate, ROUND, &mut next)?;
+    let (mut samples, mut failed) = ([Vec::new(), Vec::new()], 0);
+    for _ in 0..7 {
+        for (backs_up, sample) in [false, true].into_iter().zip(&mut samples) {
+            if backs_up {
+                cluster.admin(1, "backup run main --detach")?;
+            }
+            let round = connection.drive_open_loop(rate, ROUND, &mut next)?;
+            failed += round.due - round.latencies.len();
+            sample.push(Duration::from_micros(
+                round.latencies.value_at_quantile(0.99),
+            ));
+        }
+        // A job's ID is the epoch at which it started.
+        cluster.admin(
+            1,
+            &format!(
+                "job cancel {}",
+                cluster.metric(1, "quorate_metadata_epoch")?
+            ),
+        )?;
+    }
+    let [without, with] = samples.map(|mut rounds| {
+        rounds.sort_unstable();
+        rounds
+    });
+    Ok(format!(
+        "{rate:.0} requests a second, {failed} failed; p99 of each round {without:.1?} without a backup, {with:.1?} with one"
+    ))
+}
+
+/// Writes to an empty table with the archive alternately off and on.
+fn archive(cluster: &Cluster) -> anyhow::Result<String> {
+    const WRITES: u32 = 100_000;
+    const ROUNDS: u32 = 3;
+    let (mut connection, mut random) = (connect(cluster)?, Random::new(19));
+    let (insert, mut cpu) = (connection.prepare(INSERT)?, [Duration::ZERO; 2]);
+    for _ in 0..ROUNDS {
+        for (switch, cpu) in ["--off", "--on"].into_iter().zip(&mut cpu) {
+            connection.query("TRUNCATE elastic.kv")?;
+            cluster.admin(1, &format!("backup archive main {switch}"))?;
+            let before = cluster.cpu()?;
+            connection.drive(IN_FLIGHT, up_to(WRITES as usize), || {
+                insert.execute(row(random.below(1 << 60), &mut random))
+            })?;
+            cluster.admin(1, "backup archive main --off")?;
+            cluster.flush()?;
+            *cpu += cluster.cpu()?.saturating_sub(before);
+        }
+    }
+    let [off, on] = cpu.map(|total| total / (ROUNDS * WRITES));
+    Ok(format!("{off:.1?} without the archive, {on:.1?} with it"))
+}
