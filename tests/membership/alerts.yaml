@@ -249,11 +249,11 @@ tests:
   - name: ArchiveGap
     interval: 5m
     input_series:
-      - {series: 'quorate_archive_gaps_total{instance="bad"}', values: 0+1x6}
-      - {series: 'quorate_archive_gaps_total{instance="good"}', values: 1x6}
+      - {series: 'quorate_archive_gaps_total{instance="bad"}', values: 0x5 1x6}
+      - {series: 'quorate_archive_gaps_total{instance="good"}', values: 1x12}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="QuorateArchiveGap",alertstate="firing"})
-        eval_time: 30m
+        eval_time: 1h
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - name: ClockAhead
     interval: 30m
