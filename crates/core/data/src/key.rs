@@ -10,7 +10,7 @@
 //! range covers a row is therefore a byte comparison. Internal records are stored as hidden rows, whose clustering
 //! begins with `70`.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_types::{Token, TokenRange};
 use quorate_value::CorruptKey;
 use quorate_value::ordered::{decode_blob_escaped, encode_blob_escaped};
@@ -60,6 +60,9 @@ const HIDDEN: u8 = 0x70;
 const JUST_BEFORE: u8 = END - 1;
 const JUST_AFTER: u8 = END + 1;
 
+/// The suffix of every row in a table without clustering columns.
+pub(crate) const ONLY_ROW_SUFFIX: [u8; 2] = [EntryKind::Row.byte(), END];
+
 /// Returns the common prefix of a partition's storage keys: token · 40 · escaped key · 38.
 pub fn partition_prefix(token: Token, key: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(key.len() + 32);
@@ -81,6 +84,40 @@ pub fn after_partition(prefix: &[u8]) -> Vec<u8> {
 
 /// Splits a storage key into token, partition key and entry suffix.
 pub fn split_key(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), CorruptKey> {
+    let mut key = Vec::new();
+    let (token, suffix) = split_key_into(storage_key, &mut key)?;
+    Ok((token, key.into(), suffix))
+}
+
+/// Like [`split_key`], for scans. Many partition keys share one allocation.
+#[derive(Debug, Default)]
+pub(crate) struct KeySplitter {
+    key: Vec<u8>,
+    arena: BytesMut,
+}
+
+impl KeySplitter {
+    const ARENA_BYTES: usize = 1 << 10;
+
+    #[inline]
+    pub(crate) fn split<'k>(
+        &mut self,
+        storage_key: &'k [u8],
+    ) -> Result<(Token, Bytes, &'k [u8]), CorruptKey> {
+        let (token, suffix) = split_key_into(storage_key, &mut self.key)?;
+        if self.arena.capacity() < self.key.len() {
+            self.arena = BytesMut::with_capacity(Self::ARENA_BYTES.max(self.key.len()));
+        }
+        self.arena.extend_from_slice(&self.key);
+        Ok((token, self.arena.split().freeze(), suffix))
+    }
+}
+
+#[inline]
+fn split_key_into<'k>(
+    storage_key: &'k [u8],
+    key: &mut Vec<u8>,
+) -> Result<(Token, &'k [u8]), CorruptKey> {
     let error = |offset, what| CorruptKey { offset, what };
     let Some((&sorted, rest)) = storage_key.split_first_chunk() else {
         return Err(error(0, "a token"));
@@ -92,12 +129,12 @@ pub fn split_key(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), CorruptKey
     let Some((&COMPONENT, mut rest)) = rest.split_first() else {
         return Err(error(8, "a partition key"));
     };
-    let key = decode_blob_escaped(&mut rest).map_err(|corrupt| CorruptKey {
+    decode_blob_escaped(&mut rest, key).map_err(|corrupt| CorruptKey {
         offset: corrupt.offset.saturating_add(9),
         what: corrupt.what,
     })?;
     match rest.split_first() {
-        Some((&END, suffix)) => Ok((token, key, suffix)),
+        Some((&END, suffix)) => Ok((token, suffix)),
         _ => Err(error(
             storage_key.len() - rest.len(),
             "the end of the partition key",
@@ -217,7 +254,7 @@ pub fn split_range_tombstone(suffix: &[u8]) -> Result<Slice, CorruptKey> {
 }
 
 /// As [`split_range_tombstone`], borrowed.
-pub(crate) fn range_tombstone_bounds(suffix: &[u8]) -> Result<(&[u8], &[u8]), CorruptKey> {
+fn range_tombstone_bounds(suffix: &[u8]) -> Result<(&[u8], &[u8]), CorruptKey> {
     let error = |offset, what| CorruptKey { offset, what };
     let Some((&KIND_RANGE_TOMBSTONE, rest)) = suffix.split_first() else {
         return Err(error(0, "a range tombstone"));

@@ -19,6 +19,7 @@ pub mod paxos_state;
 mod range_tombstones;
 pub mod read;
 pub mod reconcile;
+pub mod skip_index;
 pub mod text;
 pub mod vector;
 

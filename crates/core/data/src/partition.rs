@@ -14,18 +14,22 @@ mod filter;
 mod indexed;
 mod raw_scan;
 mod scan;
+mod skipping;
 mod vector_search;
 
 use crate::index::SuspectEntry;
-use crate::key::{after_partition, partition_prefix, split_key, token_bounds};
+use crate::key::{KeySplitter, ONLY_ROW_SUFFIX, after_partition, partition_prefix, token_bounds};
 use crate::read::{Point, ReadOutput};
-use crate::{CorruptFragment, DataReply, Entry, PartitionData, Position, ReadCommand, ReadTarget};
+use crate::skip_index::{Skip, SkippableSpan};
+use crate::{
+    CorruptFragment, DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, ReadTarget,
+};
 use bytes::Bytes;
 use quorate_types::{Token, TokenRange};
 use quorate_value::CorruptKey;
 use scan::{PartitionScan, Scan};
 
-pub use crate::range_tombstones::RangeTombstones;
+pub use crate::range_tombstones::{RangeTombstones, supersedes};
 pub use estimate::{PartitionEstimate, estimate_partitions};
 pub use indexed::{Built, is_stale};
 
@@ -69,6 +73,14 @@ pub trait PairCursor {
     fn prev(&mut self);
     /// Returns the current key and merged fragment, or `None` beyond either end.
     fn item(&self) -> Result<Option<Pair<'_>>, Self::Error>;
+
+    /// Returns the key to which a read at `key` can seek, if the store has a [skip index](crate::skip_index).
+    fn skip_target(&self, _key: &[u8], _skip: Skip<'_>) -> Option<Bytes> {
+        None
+    }
+
+    /// Passes a span to the store's skip index, if it has one.
+    fn report_span(&self, _span: &SkippableSpan) {}
 }
 
 /// The failure of a read on a replica.
@@ -250,33 +262,38 @@ fn read_range<P: Pairs>(
     }
     let mut cursor = pairs.cursor(&lower, upper.as_deref());
     cursor.seek(&lower);
-    loop {
-        let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? else {
-            return Ok(());
-        };
+    let (mut keys, mut prefix) = (KeySplitter::default(), Vec::new());
+    let allows_single_rows = scan.allows_single_rows();
+    while let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? {
         let (token, key, suffix) =
-            split_key(storage_key).map_err(|source| ReadError::CorruptKey {
-                key: Bytes::copy_from_slice(storage_key),
-                source,
-            })?;
-        let prefix_length = storage_key.len() - suffix.len();
-        let prefix = storage_key
-            .get(..prefix_length)
-            .unwrap_or_default()
-            .to_vec();
+            keys.split(storage_key)
+                .map_err(|source| ReadError::CorruptKey {
+                    key: Bytes::copy_from_slice(storage_key),
+                    source,
+                })?;
+        storage_key
+            .split_at(storage_key.len() - suffix.len())
+            .0
+            .clone_into(&mut prefix);
+        let (mut is_past, is_only_row) = (false, suffix == ONLY_ROW_SUFFIX);
         if let Some(window) = scan.command.window(token, &key) {
             let mut partition = PartitionScan::new(token, key, &prefix, window);
-            partition.scan(&mut cursor, scan)?;
+            if suffix.first() != Some(&EntryKind::Row.byte()) {
+                partition.scan_to_rows(&mut cursor, scan)?;
+            }
+            is_past = partition.scan_rows(&mut cursor, scan)?;
             if scan.close(partition)?.is_some() {
-                return Ok(());
+                break;
             }
         }
-        let is_past = |storage_key: &[u8]| !storage_key.starts_with(&prefix);
-        let item = cursor.item().map_err(ReadError::Store)?;
-        if scan.command.reversed || !item.is_some_and(|(storage_key, _)| is_past(storage_key)) {
+        if !is_past {
             cursor.seek(&after_partition(&prefix));
         }
+        if allows_single_rows && is_only_row {
+            scan.read_single_rows(&mut cursor, &mut keys, &mut prefix)?;
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -89,6 +89,18 @@ impl RangeTombstones {
     }
 }
 
+/// Returns whether one range tombstone makes another redundant: it covers the same rows, is newer, and cannot be
+/// purged earlier.
+pub fn supersedes(
+    (outer, newer): &(Slice, Tombstone),
+    (inner, older): &(Slice, Tombstone),
+) -> bool {
+    newer.deleted_at > older.deleted_at
+        && newer.local_deletion_secs >= older.local_deletion_secs
+        && outer.start <= inner.start
+        && outer.end >= inner.end
+}
+
 /// Calls `on_segment` for each interval between adjacent bounds, with the `chosen` ranges that cover it.
 fn for_each_segment(
     ranges: &[(Slice, Tombstone)],

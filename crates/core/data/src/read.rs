@@ -182,6 +182,16 @@ impl ReadCommand {
         }
     }
 
+    /// Returns the initial capacity of a reply's buffer: a page for streaming and repair, and otherwise a typical row.
+    pub(crate) fn reply_capacity(&self) -> usize {
+        match self.target {
+            ReadTarget::Range(_) | ReadTarget::Copy(_) if self.limits.tombstones == u32::MAX => {
+                self.limits.reply_bytes.min(256 << 10) as usize / 8 * 9
+            }
+            _ => 256,
+        }
+    }
+
     /// Returns the same read, resuming after `position` with a limit of `rows_left` rows.
     #[must_use]
     pub fn continued_after(&self, position: Position, rows_left: u32) -> Self {

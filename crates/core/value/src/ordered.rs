@@ -223,22 +223,32 @@ pub fn encode_blob_escaped(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// Decodes the output of [`encode_blob_escaped`] and advances `input` past it. On an error, `input`
 /// is unchanged.
-pub fn decode_blob_escaped(input: &mut &[u8]) -> Result<Bytes, CorruptKey> {
+/// The result replaces the contents of `out`.
+pub fn decode_blob_escaped(input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), CorruptKey> {
     let mut reader = Reader::new(input, false);
-    let bytes = decode_escaped(&mut reader)?;
+    decode_escaped_into(&mut reader, out)?;
     *input = reader.rest;
-    Ok(bytes)
+    Ok(())
 }
 
 fn decode_escaped(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {
+    let mut out = Vec::new();
+    decode_escaped_into(reader, &mut out)?;
+    Ok(out.into())
+}
+
+#[inline]
+fn decode_escaped_into(reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), CorruptKey> {
     // Fast path: copy up to the first zero, which is nearly always the terminator.
     let zero = ESCAPE ^ reader.inversion;
     let plain = reader.rest.iter().position(|byte| *byte == zero);
     let plain = plain.unwrap_or(reader.rest.len());
     let (plain, rest) = reader.rest.split_at(plain);
-    let mut out = plain.to_vec();
+    out.clear();
+    out.reserve_exact(plain.len());
+    out.extend_from_slice(plain);
     if reader.inversion != 0 {
-        for byte in &mut out {
+        for byte in &mut *out {
             *byte ^= reader.inversion;
         }
     }
@@ -259,7 +269,7 @@ fn decode_escaped(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {
         if reader.peek() != Some(ESCAPE_ENDS) {
             // The last `FE` is the terminator; if there is none, the `00` is.
             out.resize(out.len() + zeros, 0);
-            return Ok(out.into());
+            return Ok(());
         }
         reader.next()?;
         out.resize(out.len() + zeros + 1, 0);

@@ -134,6 +134,7 @@ pub(crate) struct Items<'a> {
 }
 
 /// Decodes the header of a fragment. The items are decoded lazily.
+#[inline]
 pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
     let mut input = ByteReader::new(bytes);
     match input.byte("a version")? {

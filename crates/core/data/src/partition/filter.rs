@@ -66,7 +66,7 @@ impl<'c> FilterState<'c> {
         })
     }
 
-    const fn rows_read(&self) -> u32 {
+    pub(super) const fn rows_read(&self) -> u32 {
         let skipped = if self.is_by_index { 0 } else { self.skipped };
         self.candidates.saturating_add(skipped)
     }

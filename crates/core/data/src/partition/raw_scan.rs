@@ -6,7 +6,7 @@
 //!   when the other pages were read, so the receiver may never get it.
 
 use super::{PairCursor, Pairs, ReadError, read};
-use crate::key::{header_suffix, partition_prefix, paxos_state_suffix, split_key, token_bounds};
+use crate::key::{KeySplitter, header_suffix, partition_prefix, paxos_state_suffix, token_bounds};
 use crate::{DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, ReadTarget};
 use bytes::Bytes;
 use quorate_types::{Token, TokenRange};
@@ -41,6 +41,7 @@ fn as_stored<P: Pairs>(
     range: TokenRange,
 ) -> Result<Option<DataReply>, ReadError<P::Error>> {
     let mut reply = ReplyBuilder::default();
+    reply.buffer.reserve(command.reply_capacity());
     // Check the header before reading the rows: a sweep purges a header only after all data that it covers.
     if let Some(after) = &command.after {
         let header = [
@@ -56,7 +57,7 @@ fn as_stored<P: Pairs>(
         return Ok(Some(reply.finish(None)));
     };
     while let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)? {
-        let (token, key, suffix) = split_storage_key(storage_key)?;
+        let (token, key, suffix) = split_storage_key(&mut reply.keys, storage_key)?;
         match EntryKind::of_suffix(suffix) {
             Some(EntryKind::Header) => return Ok(None),
             Some(EntryKind::PaxosState) => {}
@@ -88,7 +89,7 @@ pub(super) fn paxos_states<P: Pairs>(
     };
     let mut partitions = 0;
     while let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? {
-        let (token, key, suffix) = split_storage_key(storage_key)?;
+        let (token, key, suffix) = split_storage_key(&mut reply.keys, storage_key)?;
         let prefix = storage_key.get(..storage_key.len() - suffix.len());
         let paxos_state = [prefix.unwrap_or_default(), &paxos_state_suffix()].concat();
         let is_before = |cursor: &P::Cursor<'_>| {
@@ -141,16 +142,21 @@ fn cursor<'p, P: Pairs>(
     })
 }
 
-fn split_storage_key<E>(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), ReadError<E>> {
-    split_key(storage_key).map_err(|source| ReadError::CorruptKey {
-        key: Bytes::copy_from_slice(storage_key),
-        source,
-    })
+fn split_storage_key<'k, E>(
+    keys: &mut KeySplitter,
+    storage_key: &'k [u8],
+) -> Result<(Token, Bytes, &'k [u8]), ReadError<E>> {
+    keys.split(storage_key)
+        .map_err(|source| ReadError::CorruptKey {
+            key: Bytes::copy_from_slice(storage_key),
+            source,
+        })
 }
 
 /// Collects the entries of a reply in a single buffer.
 #[derive(Default)]
 struct ReplyBuilder {
+    keys: KeySplitter,
     buffer: Vec<u8>,
     partitions: Vec<(Bytes, Vec<[Range<usize>; 2]>)>,
     /// The approximate size of the reply.

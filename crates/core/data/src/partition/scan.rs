@@ -4,15 +4,17 @@
 //! The reply is written into one buffer and sliced into entries at the end, so that a row needs no allocation of its
 //! own.
 
+mod single_rows;
+mod walk;
+
 use super::filter::{Candidate, FilterState};
-use super::{Pair, PairCursor, Pairs, RangeTombstones, ReadError};
+use super::{PairCursor, Pairs, RangeTombstones, ReadError};
 use crate::key::{
-    after_partition, header_suffix, is_hidden, range_tombstone_bounds, range_tombstone_suffix,
-    split_range_tombstone, static_suffix,
+    after_partition, header_suffix, is_hidden, range_tombstone_suffix, static_suffix,
 };
 use crate::read::window::Window;
 use crate::read::{NearestRows, ReadOutput};
-use crate::reconcile::{RowVerdict, normalize};
+use crate::reconcile::{RowVerdict, newest_timestamp, normalize};
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
     ReadCommand, Row, Slice, Tombstone,
@@ -22,14 +24,21 @@ use quorate_types::Token;
 use quorate_value::CorruptKey;
 use std::ops::Range;
 
-/// The initial capacity of the buffer, which is enough for most single-row reads.
-const ROW_BYTES_USUAL: usize = 256;
-
 /// The byte ranges of an entry in [`Scan::buffer`].
 #[derive(Debug, Clone)]
 struct Span {
     suffix: Range<usize>,
     fragment: Range<usize>,
+}
+
+/// The result of processing a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RowOutcome {
+    /// A newer partition or range tombstone covers all of it.
+    Shadowed,
+    Read,
+    /// A limit stops the read after it.
+    Last,
 }
 
 /// The state of the whole read.
@@ -41,10 +50,14 @@ pub(super) struct Scan<'c> {
     /// The size of the data that the previous page also contained. It does not count against the byte limit; otherwise
     /// a large static row would reduce every page to one row.
     repeated_bytes: usize,
-    partitions: Vec<(Bytes, Vec<Span>)>,
+    /// The key of each finished partition, and its number of `spans`.
+    partitions: Vec<(Bytes, usize)>,
+    spans: Vec<Span>,
     /// The number of live rows in the reply. With a filter, only matching rows count.
     live_rows: u32,
     pub(super) tombstones: u32,
+    /// The number of dead cells and rows that a filtered read has visited, including purgeable ones.
+    dead_read: u32,
     /// The number of range tombstones stepped over, whether relevant or not.
     pub(super) ranges_read: u32,
     filter_state: Option<Box<FilterState<'c>>>,
@@ -75,12 +88,14 @@ impl<'c> Scan<'c> {
         Self {
             command,
             stopped_at: None,
-            buffer: Vec::with_capacity(ROW_BYTES_USUAL),
+            buffer: Vec::with_capacity(command.reply_capacity()),
             repeated_bytes: 0,
             partitions: Vec::new(),
+            spans: Vec::new(),
             live_rows: 0,
             tombstones: 0,
             ranges_read: 0,
+            dead_read: 0,
             filter_state: command
                 .choice
                 .as_ref()
@@ -106,6 +121,20 @@ impl<'c> Scan<'c> {
         if let Some(filter_state) = &mut self.filter_state {
             filter_state.is_done = true;
         }
+    }
+
+    /// Ends a filtered scan once `dead` has reached a fifth of the tombstone limit, and returns whether it has. Such a
+    /// reply contains no tombstones, so its byte limit would never end it.
+    fn end_before_tombstone_limit(&mut self, dead: u32) -> bool {
+        let ends = dead > self.command.limits.tombstones / 5
+            && self
+                .filter_state
+                .as_ref()
+                .is_some_and(|state| !state.is_by_index);
+        if ends {
+            self.end_reply();
+        }
+        ends
     }
 
     /// Returns the number of candidate rows so far.
@@ -244,9 +273,9 @@ impl<'c> Scan<'c> {
                 // Such a reply contains only keys, so they count against its byte limit.
                 self.buffer.extend_from_slice(&partition.key);
             }
-            self.partitions
-                .push((partition.key.clone(), partition.spans));
+            self.add_partition(partition.key.clone(), partition.spans);
         }
+        self.end_before_tombstone_limit(self.tombstones);
         let mut has_read_enough = false;
         if let Some(filter_state) = &mut self.filter_state {
             filter_state.leave(partition.token, &partition.key);
@@ -276,17 +305,21 @@ impl<'c> Scan<'c> {
             .stopped_after
             .take()
             .filter(|stop| !partition.window.is_done_after(reversed, stop));
-        let window = partition.window.until(reversed, stopped_after.as_deref());
-        let matters = |tombstone: &Tombstone| {
-            !self.may_purge(*tombstone) && Some(*tombstone) > partition.deletion
-        };
-        let visible = partition.ranges.visible(&window, matters);
-        let ranges: Vec<Span> = visible
-            .into_iter()
-            .map(|(slice, tombstone)| self.keep_deletion(&range_tombstone_suffix(slice), tombstone))
-            .collect();
-        let after_header = partition.header_spans..partition.header_spans;
-        partition.spans.splice(after_header, ranges);
+        if !partition.ranges.is_empty() {
+            let window = partition.window.until(reversed, stopped_after.as_deref());
+            let matters = |tombstone: &Tombstone| {
+                !self.may_purge(*tombstone) && Some(*tombstone) > partition.deletion
+            };
+            let visible = partition.ranges.visible(&window, matters);
+            let ranges: Vec<Span> = visible
+                .into_iter()
+                .map(|(slice, tombstone)| {
+                    self.keep_deletion(&range_tombstone_suffix(slice), tombstone)
+                })
+                .collect();
+            let after_header = partition.header_spans..partition.header_spans;
+            partition.spans.splice(after_header, ranges);
+        }
         let is_read_whole = stopped_after.is_none();
         let is_static_only = partition.has_live_static
             && partition.live_rows == 0
@@ -297,8 +330,7 @@ impl<'c> Scan<'c> {
         }
         let has_content = !partition.spans.is_empty();
         if has_content {
-            self.partitions
-                .push((partition.key.clone(), partition.spans));
+            self.add_partition(partition.key.clone(), partition.spans);
         }
         let stop = match stopped_after {
             Some(stop) if !partition.is_at_partition_limit => stop,
@@ -320,15 +352,26 @@ impl<'c> Scan<'c> {
         Some(stop)
     }
 
+    fn add_partition(&mut self, key: Bytes, spans: Vec<Span>) {
+        self.partitions.push((key, spans.len()));
+        if self.spans.is_empty() {
+            self.spans = spans;
+        } else {
+            self.spans.extend(spans);
+        }
+    }
+
     pub(super) fn finish(self) -> DataReply {
         let buffer = Bytes::from(self.buffer);
         let entry = |span: Span| Entry {
             suffix: buffer.slice(span.suffix),
             fragment: buffer.slice(span.fragment),
         };
-        let partition = |(key, spans): (Bytes, Vec<Span>)| PartitionData {
-            key,
-            entries: spans.into_iter().map(entry).collect(),
+        let mut all = self.spans.into_iter().map(entry);
+        let partition = |(key, count)| {
+            let mut entries = Vec::with_capacity(count);
+            entries.extend(all.by_ref().take(count));
+            PartitionData { key, entries }
         };
         let mut partitions = self.partitions.into_iter().map(partition).collect();
         DataReply {
@@ -378,7 +421,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let Some(points) = points.collect::<Option<Vec<Bytes>>>() else {
             let mut cursor = pairs.cursor(self.prefix, Some(&after_partition(self.prefix)));
             cursor.seek(self.prefix);
-            return self.scan(&mut cursor, scan);
+            self.scan_to_rows(&mut cursor, scan)?;
+            return self.scan_rows(&mut cursor, scan).map(drop);
         };
         if !self.open(pairs, scan, !points.is_empty())? {
             return Ok(());
@@ -446,143 +490,12 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             return Ok(false);
         };
         let suffix = storage_key.get(self.prefix.len()..).unwrap_or_default();
-        self.take_row(scan, suffix, &fragment)
+        Ok(self.take_row(scan, suffix, &fragment)? == RowOutcome::Last)
     }
 
     /// Stops the read after this suffix, unless it has already stopped.
     pub(super) fn stop_after(&mut self, stop: Bytes) {
         self.stopped_after.get_or_insert(stop);
-    }
-
-    /// Reads the partition from a cursor at its first entry, or at the next partition if this one is empty.
-    pub(super) fn scan<C: PairCursor>(
-        &mut self,
-        cursor: &mut C,
-        scan: &mut Scan<'_>,
-    ) -> Result<(), ReadError<C::Error>> {
-        if let Some((suffix, fragment)) = self.entry(cursor)?
-            && suffix == &header_suffix()[..]
-        {
-            self.take_header(scan, fragment)?;
-            cursor.next();
-        }
-        self.scan_range_tombstones(cursor, scan)?;
-        if let Some((suffix, fragment)) = self.entry(cursor)? {
-            let corrupt = |source| self.corrupt_key(suffix, source);
-            if EntryKind::check_suffix(suffix).map_err(corrupt)? == EntryKind::Static {
-                self.take_static(scan, fragment)?;
-                cursor.next();
-            }
-        }
-        if !self.enter(scan)? {
-            return Ok(());
-        }
-        // The window is read from front to back or from back to front.
-        let slices = std::mem::take(&mut self.window.slices);
-        let result = if scan.command.reversed {
-            self.scan_backward(cursor, scan, &slices)
-        } else {
-            self.scan_forward(cursor, scan, &slices)
-        };
-        self.window.slices = slices;
-        result
-    }
-
-    fn scan_forward<C: PairCursor>(
-        &mut self,
-        cursor: &mut C,
-        scan: &mut Scan<'_>,
-        slices: &[Slice],
-    ) -> Result<(), ReadError<C::Error>> {
-        for slice in slices.iter().filter(|slice| !slice.is_empty()) {
-            let from = self.row_key(&slice.start.0);
-            let to = self.row_key(&slice.end.0);
-            // Everything before the cursor has been read, so a cursor past `from` is already at the first row of the
-            // slice.
-            let here = cursor.item().map_err(ReadError::Store)?;
-            if here.is_some_and(|(storage_key, _)| storage_key < &from[..]) {
-                cursor.seek(&from);
-            }
-            while let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)? {
-                if storage_key >= &to[..] {
-                    break;
-                }
-                let suffix = self.suffix_of(storage_key)?;
-                if self.take_row(scan, suffix, fragment)? {
-                    self.stopped_after = Some(Bytes::copy_from_slice(suffix));
-                    return Ok(());
-                }
-                cursor.next();
-            }
-        }
-        Ok(())
-    }
-
-    fn scan_backward<C: PairCursor>(
-        &mut self,
-        cursor: &mut C,
-        scan: &mut Scan<'_>,
-        slices: &[Slice],
-    ) -> Result<(), ReadError<C::Error>> {
-        for slice in slices.iter().rev().filter(|slice| !slice.is_empty()) {
-            let from = self.row_key(&slice.start.0);
-            cursor.seek_for_prev(&self.row_key(&slice.end.0));
-            while let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)? {
-                if storage_key <= &from[..] {
-                    break;
-                }
-                let suffix = self.suffix_of(storage_key)?;
-                if self.take_row(scan, suffix, fragment)? {
-                    self.stopped_after = Some(Bytes::copy_from_slice(suffix));
-                    return Ok(());
-                }
-                cursor.prev();
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the range tombstones that overlap the window, from a cursor before or at the first.
-    fn scan_range_tombstones<C: PairCursor>(
-        &mut self,
-        cursor: &mut C,
-        scan: &mut Scan<'_>,
-    ) -> Result<(), ReadError<C::Error>> {
-        let mut ranges = Vec::new();
-        let window_end = self.window.slices.last().map(|slice| slice.end.clone());
-        while let Some((suffix, fragment)) = self.entry(cursor)? {
-            let corrupt = |source| self.corrupt_key(suffix, source);
-            match EntryKind::of_suffix(suffix) {
-                Some(EntryKind::RangeTombstone) => {}
-                Some(EntryKind::Static | EntryKind::Row | EntryKind::PaxosState) => break,
-                Some(EntryKind::Header) | None => {
-                    let what = "an entry that comes after the header";
-                    return Err(corrupt(CorruptKey { offset: 0, what }));
-                }
-            }
-            scan.ranges_read = scan.ranges_read.saturating_add(1);
-            let (start, _) = range_tombstone_bounds(suffix).map_err(corrupt)?;
-            if window_end.as_ref().is_none_or(|end| start >= &end.0[..]) {
-                // Range tombstones are sorted by start bound, so none of the rest overlaps the window.
-                cursor.seek(&self.storage_key(&static_suffix()));
-                break;
-            }
-            let slice = split_range_tombstone(suffix).map_err(corrupt)?;
-            if self.window.slices.iter().any(|read| read.overlaps(&slice)) {
-                let view = FragmentView::parse(fragment)
-                    .map_err(|source| self.corrupt_fragment(suffix, source))?;
-                if let Some(tombstone) = view.deletion() {
-                    ranges.push((slice, tombstone));
-                    if !scan.may_purge(tombstone) && Some(tombstone) > self.deletion {
-                        scan.tombstones = scan.tombstones.saturating_add(1);
-                        self.check_tombstones(scan)?;
-                    }
-                }
-            }
-            cursor.next();
-        }
-        self.ranges = RangeTombstones::new(ranges);
-        Ok(())
     }
 
     /// Processes the partition header. Returns whether the partition has range tombstones.
@@ -666,12 +579,17 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         &mut self,
         scan: &mut Scan<'_>,
         suffix: &[u8],
-        is_live: bool,
+        verdict: RowVerdict,
         span: Option<Span>,
     ) -> Result<bool, ReadError<E>> {
         self.check_tombstones(scan)?;
+        let is_live = verdict.live;
+        scan.dead_read = scan
+            .dead_read
+            .saturating_add(verdict.tombstones.max(u32::from(!is_live)));
+        let has_ended = scan.end_before_tombstone_limit(scan.dead_read);
         let Some(span) = span else {
-            return Ok(false);
+            return Ok(has_ended);
         };
         let is_selected = is_live && self.selects(scan, suffix, span.fragment.clone())?;
         self.live_rows = self.live_rows.saturating_add(u32::from(is_live));
@@ -692,21 +610,42 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(has_read_enough || scan.has_enough_rows() || scan.has_enough_bytes())
     }
 
-    /// Processes one row. Returns whether a limit stops the read after it.
     fn take_row<E>(
         &mut self,
         scan: &mut Scan<'_>,
         suffix: &[u8],
         fragment: &[u8],
-    ) -> Result<bool, ReadError<E>> {
+    ) -> Result<RowOutcome, ReadError<E>> {
         let clustering = suffix.get(1..).unwrap_or_default();
         let covering = self.deletion.max(self.ranges.covering(clustering));
         let (verdict, span) = scan
             .keep(suffix, fragment, covering)
             .map_err(|source| self.corrupt_fragment(suffix, source))?;
-        if scan.filter_state.is_some() {
-            return self.filter_row(scan, suffix, verdict.live, span);
+        if verdict.empty
+            && let Some(covering) = covering
+            && newest_timestamp(fragment).is_ok_and(|newest| newest < covering.deleted_at)
+        {
+            return Ok(RowOutcome::Shadowed);
         }
+        let is_last = if scan.filter_state.is_some() {
+            self.filter_row(scan, suffix, verdict, span)?
+        } else {
+            self.count_row(scan, verdict, span)?
+        };
+        Ok(if is_last {
+            RowOutcome::Last
+        } else {
+            RowOutcome::Read
+        })
+    }
+
+    /// Completes [`Self::take_row`] for an unfiltered read. Returns whether a limit is reached.
+    fn count_row<E>(
+        &mut self,
+        scan: &mut Scan<'_>,
+        verdict: RowVerdict,
+        span: Option<Span>,
+    ) -> Result<bool, ReadError<E>> {
         self.spans.extend(span);
         self.check_tombstones(scan)?;
         if verdict.live {
@@ -731,24 +670,6 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             token: self.token,
             partition: self.key.clone(),
         })
-    }
-
-    /// Returns the suffix and fragment at the cursor, if that entry belongs to this partition.
-    fn entry<'k, C: PairCursor>(
-        &self,
-        cursor: &'k C,
-    ) -> Result<Option<Pair<'k>>, ReadError<C::Error>> {
-        let item = cursor.item().map_err(ReadError::Store)?;
-        Ok(item.and_then(|(storage_key, fragment)| {
-            let suffix = storage_key.strip_prefix(self.prefix)?;
-            Some((suffix, fragment))
-        }))
-    }
-
-    fn suffix_of<'k, E>(&self, storage_key: &'k [u8]) -> Result<&'k [u8], ReadError<E>> {
-        let suffix = storage_key.strip_prefix(self.prefix).unwrap_or_default();
-        EntryKind::check_suffix(suffix).map_err(|source| self.corrupt_key(suffix, source))?;
-        Ok(suffix)
     }
 
     fn storage_key(&self, suffix: &[u8]) -> Vec<u8> {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fragment::samples::*;
-use crate::key::{header_suffix, row_suffix, split_range_tombstone, static_suffix};
+use crate::key::{header_suffix, row_suffix, split_key, split_range_tombstone, static_suffix};
 use crate::read::{LivePartition, live_rows};
 use crate::reconcile::{SweepVerdict, merge_or_quarantine, merge_rows, sweep};
 use crate::{

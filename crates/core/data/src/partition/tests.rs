@@ -610,3 +610,37 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn the_loop_for_single_rows_returns_the_same_pages(
+        writes in proptest::collection::vec((0u8..20, 0u8..12, any_mutation()), 0..40),
+        choice in proptest::option::of((any_choice(), 1u32..20)), limits in any_limits(), purge_before_secs in 90u32..100,
+    ) {
+        let mut store = Store::default();
+        for (key, kind, write) in writes {
+            let mut single = mutation(&Bytes::from(vec![key]));
+            let row = Row::decode(&write.entries.last().unwrap().fragment).unwrap();
+            match kind {
+                0 => single.entries = write.entries,
+                1 => single.insert(crate::key::paxos_state_suffix(), &update([live_cell(1)])),
+                2 => single.insert(row_suffix(&crate::key::hidden_clustering(&[1; 16])), &row),
+                _ => single.insert(row_suffix(&clustering(&[])), &row),
+            }
+            store.apply(&single);
+        }
+        let choice = choice.map(|(choice, rows_read_max)| ReplicaFilter { rows_read_max, ..choice });
+        let slices = vec![Slice::everything(), Slice::hidden()];
+        let mut command = ReadCommand { choice, purge_before_secs, slices, ..everything() };
+        loop {
+            // Any limit per partition turns the loop off.
+            let [fast, general] = [u32::MAX, 1_000].map(|rows_per_partition| {
+                command.limits = Limits { rows_per_partition, ..limits };
+                read(&store, &command).unwrap()
+            });
+            prop_assert_eq!(&fast, &general);
+            let Some(position) = fast.stopped_at else { break };
+            command.after = Some(position);
+        }
+    }
+}

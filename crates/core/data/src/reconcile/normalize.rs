@@ -123,6 +123,11 @@ struct Analysis<'a> {
 }
 
 impl PurgeRules {
+    #[expect(
+        clippy::inline_always,
+        reason = "a scan would otherwise copy the large result for every row"
+    )]
+    #[inline(always)]
     fn analyze(
         self,
         fragment: &[u8],

@@ -95,6 +95,11 @@ pub fn newest_timestamp(fragment: &[u8]) -> Result<i64, CorruptFragment> {
     Version::of(fragment).map(|version| version.newest)
 }
 
+/// The oldest timestamp in a fragment, deletions included; the largest integer if there is none.
+pub fn oldest_timestamp(fragment: &[u8]) -> Result<i64, CorruptFragment> {
+    Version::of(fragment).map(|version| version.oldest)
+}
+
 /// A conservative summary of all writes to a table, for deciding whether the next write overwrites its row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
@@ -140,6 +145,11 @@ impl Versions {
         self.newest = version.newest.max(self.newest);
         self.columns = self.columns | version.columns;
         replaces
+    }
+
+    /// Returns an upper bound on the timestamps of all writes.
+    pub const fn newest(&self) -> i64 {
+        self.newest
     }
 
     /// Records all the writes that `other` summarizes.

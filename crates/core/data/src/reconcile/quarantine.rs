@@ -9,9 +9,13 @@
 //! ```
 
 use super::Merger;
+use crate::CorruptFragment;
 use crate::fragment::codec::QUARANTINE_VERSION;
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized};
 use std::collections::BTreeSet;
+
+/// Up to this many fragments are merged one after another, which reuses two buffers.
+const LEAF_FRAGMENTS_MAX: usize = 8;
 
 /// The parts of a quarantined value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,15 +56,12 @@ pub fn merge_or_quarantine<'a>(
     existing: Option<&'a [u8]>,
     operands: impl Iterator<Item = &'a [u8]>,
 ) -> Vec<u8> {
-    let mut merger = Merger::new();
-    let mut unreadable = BTreeSet::new();
-    let mut fragments = existing.into_iter().chain(operands);
-    let (first, second) = (fragments.next(), fragments.next());
-    let is_begun = first
-        .zip(second)
-        .is_some_and(|(first, second)| merger.begin(first, second).is_ok());
-    let singly = first.into_iter().chain(second).filter(|_| !is_begun);
-    for fragment in singly.chain(fragments) {
+    let mut fragments: Vec<&[u8]> = existing.into_iter().chain(operands).collect();
+    if let Ok(merged) = merge_all(&mut fragments) {
+        return merged;
+    }
+    let (mut merger, mut unreadable) = (Merger::new(), BTreeSet::new());
+    for fragment in fragments {
         if merger.push(fragment).is_err() {
             merge_readable_parts(fragment, &mut merger, &mut unreadable);
         }
@@ -74,6 +75,34 @@ pub fn merge_or_quarantine<'a>(
         put_sized(bytes, &mut out);
     }
     out
+}
+
+/// Merges fragments in a balanced tree. Merging each into the result so far would take quadratic time for the elements
+/// of a collection.
+fn merge_all(fragments: &mut [&[u8]]) -> Result<Vec<u8>, CorruptFragment> {
+    let mut merger = Merger::new();
+    // The largest fragment is usually the stored row. Merge it last, so that it is copied once.
+    let largest = fragments
+        .iter()
+        .enumerate()
+        .max_by_key(|(_, fragment)| fragment.len());
+    if let Some((largest, _)) = largest {
+        fragments.swap(largest, fragments.len() - 1);
+    }
+    match fragments {
+        [] => return Ok(merger.finish().to_vec()),
+        [only] => merger.push(only)?,
+        [rest @ .., largest] if rest.len() > LEAF_FRAGMENTS_MAX => {
+            let (left, right) = rest.split_at_mut(rest.len() / 2);
+            merger.begin(&merge_all(left)?, &merge_all(right)?)?;
+            merger.push(largest)?;
+        }
+        [first, second, rest @ ..] => {
+            merger.begin(first, second)?;
+            rest.iter().try_for_each(|fragment| merger.push(fragment))?;
+        }
+    }
+    Ok(merger.merged)
 }
 
 /// Merges all readable parts of `bytes`, to whatever depth they are quarantined, and keeps the rest.

@@ -171,7 +171,9 @@ fn zeros_in_bytes_are_escaped() {
         let mut out = Vec::new();
         encode_blob_escaped(&hex(bytes), &mut out);
         assert_eq!(out, hex(encoding));
-        let decoded = decode_blob_escaped(&mut out.as_slice());
+        let mut blob = vec![1];
+        let decoded =
+            decode_blob_escaped(&mut out.as_slice(), &mut blob).map(|()| Bytes::from(blob));
         assert_eq!(decoded.as_deref(), Ok(hex(bytes).as_slice()));
     }
     check(Scalar::Inet, "127.0.0.1", "7f00feff0100");
