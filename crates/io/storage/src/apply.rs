@@ -17,17 +17,18 @@ mod index_entries;
 pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
 
 use crate::dirty::{DirtyTables, note_dirty};
-use crate::error;
 use crate::health::Health;
 use crate::index_set::put_all;
 use crate::rocks::{POSITION_KEY, position_value, write_options};
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
+use crate::{error, operands};
 use index_entries::DerivedEntries;
 use quorate_commitlog::{Applied, CommitLog, LogError, LogPosition, Sink};
 use quorate_data::EncodedMutation;
 use quorate_data::key::{EntryKind, partition_prefix};
+use quorate_data::reconcile::newest_timestamp;
 use quorate_engine::EngineError;
 use quorate_types::sync::lock;
 use rocksdb::{BoundColumnFamily, ErrorKind, WriteBatch, WriteOptions};
@@ -39,6 +40,11 @@ use std::time::{Duration, Instant};
 
 /// Larger mutations take so long to sync that request threads leave them to the writer thread.
 const QUICK_BYTES_MAX: usize = 64 << 10;
+
+/// One in this many merge operands makes the maintenance thread read its row.
+const MERGES_PER_SAMPLE: u64 = 512;
+/// The multiplier of Fibonacci hashing.
+const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// An item in the commit log's queue.
 pub(crate) enum Item {
@@ -83,6 +89,7 @@ impl PreparedEntries {
         family: &Arc<BoundColumnFamily<'_>>,
         batch: &mut WriteBatch,
         key: &mut Vec<u8>,
+        mut on_merge: impl FnMut(&[u8]),
     ) {
         let (row, paxos_state) = (EntryKind::Row.byte(), EntryKind::PaxosState.byte());
         let mut entries = self.mutation.entries.iter();
@@ -90,11 +97,18 @@ impl PreparedEntries {
         if entries.any(|entry| ![Some(&row), Some(&paxos_state)].contains(&entry.suffix.first())) {
             table.mark_has_non_rows();
         }
-        let mut versions = table.versions();
+        let (mut versions, mut skip_index) = (table.versions(), table.skip_index());
         for entry in &self.mutation.entries {
             key.clear();
             key.extend_from_slice(&self.prefix);
             key.extend_from_slice(&entry.suffix);
+            skip_index.note_write(key);
+            if entry.suffix.first() == Some(&EntryKind::Header.byte())
+                && newest_timestamp(&entry.fragment)
+                    .is_ok_and(|deleted_at| deleted_at > versions.rows.newest())
+            {
+                skip_index.note_emptied(&self.prefix);
+            }
             let of_its_kind = match entry.suffix.first() {
                 Some(kind) if *kind == row => Some(&mut versions.rows),
                 Some(kind) if *kind == paxos_state => Some(&mut versions.paxos_states),
@@ -104,6 +118,7 @@ impl PreparedEntries {
                 batch.put_cf(family, key.as_slice(), &entry.fragment);
             } else {
                 batch.merge_cf(family, key.as_slice(), &entry.fragment);
+                on_merge(key);
             }
         }
         // IX4: the indexes may have changed since the mutation was prepared.
@@ -206,6 +221,8 @@ pub(crate) struct ApplySink {
     batch: WriteBatch,
     key: Vec<u8>,
     acks: Vec<Ack>,
+    /// The number of merge operands written.
+    merges: u64,
     touched: Vec<StagedTable>,
     dirty: DirtyTables,
     /// Tracks the partitions written during the current sweep.
@@ -241,6 +258,7 @@ impl ApplySink {
             batch: WriteBatch::default(),
             key: Vec::new(),
             acks: Vec::new(),
+            merges: 0,
             touched: Vec::new(),
             dirty,
             watch: None,
@@ -266,10 +284,18 @@ impl ApplySink {
             return write.ack.answer(Err(stale));
         }
         let (batch, key) = (&mut self.batch, &mut self.key);
-        write.entries.stage(&write.table, &family, batch, key);
+        write
+            .entries
+            .stage(&write.table, &family, batch, key, |key| {
+                self.merges += 1;
+                // Hashing the count keeps the sample independent of any period in the writes.
+                if self.merges.wrapping_mul(GOLDEN_RATIO) < u64::MAX / MERGES_PER_SAMPLE {
+                    state.backlog.sample(write.table.id, key.to_vec());
+                }
+            });
         write.table.written.note(&write.entries.prefix);
         if let Some(watch) = &mut self.watch {
-            watch.note_write(write.table.id, &write.entries.prefix);
+            watch.note_write(&write.entries.mutation, &write.entries.prefix);
         }
         self.acks.push(write.ack);
         self.last_staged = position;
@@ -298,6 +324,7 @@ impl ApplySink {
             self.state.log.acknowledged.store(acknowledged, Relaxed);
             for touched in &self.touched {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
+                touched.table.publish_changes();
                 let counters = &touched.table.counters;
                 counters.writes.fetch_add(touched.writes, Relaxed);
             }
@@ -307,6 +334,7 @@ impl ApplySink {
         for ack in self.acks.drain(..) {
             ack.answer(result.clone());
         }
+        operands::collapse_queued(&self.state, &self.nonblocking_options);
         Applied::Now
     }
 

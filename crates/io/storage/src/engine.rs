@@ -23,7 +23,8 @@ use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
-    Counts, EngineConfig, Space, bulk, corruption, error, index, log_hold, snapshot, sweep,
+    Counts, EngineConfig, Space, bulk, corruption, error, index, log_hold, maintenance, snapshot,
+    sweep,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -128,6 +129,7 @@ impl DiskEngine {
         let mut threads = spawn_readers(&state, &readers, read_threads).map_err(failed)?;
         threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
         threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
+        threads.push(maintenance::spawn(Arc::clone(&state), writer.clone()).map_err(failed)?);
         threads.push(spawn_trimmer(state, writer, Arc::clone(&trim_signal)).map_err(failed)?);
         *lock(&engine.inner.threads) = threads;
         trim_signal.request();
@@ -715,6 +717,7 @@ impl Inner {
         self.readers.stop();
         self.trim_signal.stop();
         self.state.indexer.stop();
+        self.state.backlog.signal.stop();
         // The disk space monitor may have stopped already.
         let _ = self.stop_watching.send(());
         if let Err(error) = self.writer.join() {

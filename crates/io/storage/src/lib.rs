@@ -18,8 +18,8 @@
 //! * **E3** Only the thread that runs the current commit batch writes rows to RocksDB. Truncations and sweeps run on
 //!   the commit log's writer thread.
 //! * **E4** Rows are stored as merge operands, except that a row which merging would leave unchanged
-//!   (`quorate_data::reconcile::Versions`) is put. Otherwise only a sweep puts or deletes, after reading the whole
-//!   history of the key on the writer thread. Index entries are not rows: they are put and deleted (`index`).
+//!   (`quorate_data::reconcile::Versions`) is put. Otherwise only sweeps and `operands` put or delete, after reading
+//!   the whole history of the key within a commit batch. Index entries are not rows: they are put and deleted (`index`).
 //! * **E10** A logged write is applied, however long it must wait for disk space, or the engine stops. If it were
 //!   rejected, the node could report a write as absent and then replay it at the next start.
 
@@ -39,7 +39,9 @@ mod hints;
 mod index;
 mod index_set;
 mod log_hold;
+mod maintenance;
 mod open;
+mod operands;
 mod pairs;
 mod read;
 mod rocks;
@@ -55,6 +57,7 @@ mod table;
 mod trim;
 mod truncation;
 mod truncation_file;
+mod work_queue;
 mod write_tracker;
 
 pub use blob::BlobStore;

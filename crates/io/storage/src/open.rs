@@ -20,6 +20,7 @@ use crate::state::{LogState, State};
 use crate::table::{Table, table_of_family};
 use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
+use crate::work_queue::Backlog;
 use crate::{EngineConfig, error, index, snapshot};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{
@@ -139,6 +140,9 @@ pub(crate) fn open_files(
             truncate(&state, &mut dirty, &table, Truncation { position, epoch })?;
         }
     }
+    for table in state.all_tables() {
+        table.publish_changes();
+    }
     crate::apply::publish_segments(&state, &log);
     report.duration = started.elapsed();
     Ok(Opened {
@@ -211,6 +215,7 @@ fn open_rocksdb(
         counts: Arc::default(),
         sweep_lock: Mutex::new(()),
         indexer: Signal::default(),
+        backlog: Backlog::default(),
         expiry_limit_secs: AtomicU32::new(u32::MAX),
         incarnation: RandomState::new().build_hasher().finish(),
     };
@@ -372,7 +377,7 @@ impl<'a> Replayer<'a> {
         }
         if let Some(family) = table.handle(&self.state.db) {
             let entries = PreparedEntries::new(&table, mutation);
-            entries.stage(&table, &family, &mut self.batch, &mut self.key);
+            entries.stage(&table, &family, &mut self.batch, &mut self.key, |_| {});
             self.touched.insert(id, position);
             note_dirty(&mut self.dirty, &table, position, after(position));
             report.records_replayed += 1;

@@ -6,8 +6,11 @@
 
 use crate::error;
 use crate::rocks::{ENTRIES_START, PREFIX_BYTES};
+use crate::table::Table;
+use crate::work_queue::Backlog;
 use bytes::Bytes;
 use quorate_data::partition::{PairCursor, Pairs};
+use quorate_data::skip_index::{Skip, SkippableSpan};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
 use rocksdb::{
@@ -18,6 +21,12 @@ use std::sync::Arc;
 
 /// Steps that a read may take on its caller's thread.
 const INLINE_STEPS_MAX: u32 = 1_024;
+
+#[cfg(test)]
+thread_local! {
+    /// The number of cursor moves on this thread.
+    pub(crate) static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
 
 /// The storage levels that a read may access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +49,25 @@ pub(crate) enum ReadStop {
     Failed(EngineError),
 }
 
+/// One read's access to the skip index of its table.
+#[derive(Clone, Copy)]
+pub(crate) struct Skipping<'a> {
+    table: &'a Table,
+    backlog: &'a Backlog,
+    seen: u64,
+}
+
+impl<'a> Skipping<'a> {
+    /// Must be called before the read gets its column family and snapshot.
+    pub(crate) fn begin(table: &'a Table, backlog: &'a Backlog) -> Self {
+        Self {
+            table,
+            backlog,
+            seen: table.visible_version(),
+        }
+    }
+}
+
 /// A table at one moment.
 pub(crate) struct StoredPairs<'db> {
     db: &'db DB,
@@ -47,6 +75,7 @@ pub(crate) struct StoredPairs<'db> {
     family: Arc<BoundColumnFamily<'db>>,
     tier: Tier,
     holds_only_rows: bool,
+    skipping: Option<Skipping<'db>>,
     /// The step limit of each cursor, or `None` for no limit.
     steps_max: Option<u32>,
     // Refers to `snapshot`, so it is declared before that field in order to be dropped first.
@@ -70,6 +99,7 @@ impl<'db> StoredPairs<'db> {
             family,
             tier,
             holds_only_rows: snapshot.is_none(),
+            skipping: None,
             steps_max: (tier == Tier::Cache).then_some(INLINE_STEPS_MAX),
             get_options,
             snapshot,
@@ -79,6 +109,12 @@ impl<'db> StoredPairs<'db> {
     /// Enables the rows-only optimization. The caller must ensure that the table holds only rows.
     pub(crate) const fn of_only_rows(mut self) -> Self {
         self.holds_only_rows = true;
+        self
+    }
+
+    /// Lets cursors use the skip index.
+    pub(crate) const fn skipping(mut self, skipping: Skipping<'db>) -> Self {
+        self.skipping = Some(skipping);
         self
     }
 
@@ -117,6 +153,7 @@ impl<'db> StoredPairs<'db> {
             table: self.table,
             raw: self.db.raw_iterator_cf_opt(&self.family, options),
             steps_left: self.steps_max,
+            skipping: self.skipping,
         }
     }
 }
@@ -162,10 +199,13 @@ pub(crate) struct StoredCursor<'a> {
     raw: DBRawIteratorWithThreadMode<'a, DB>,
     /// The remaining steps, or `None` for no limit.
     steps_left: Option<u32>,
+    skipping: Option<Skipping<'a>>,
 }
 
 impl StoredCursor<'_> {
     fn count_step(&mut self) {
+        #[cfg(test)]
+        STEPS.set(STEPS.get() + 1);
         if let Some(left) = &mut self.steps_left {
             *left = left.saturating_sub(1);
         }
@@ -203,6 +243,25 @@ impl PairCursor for StoredCursor<'_> {
         }
     }
 
+    fn skip_target(&self, key: &[u8], skip: Skip<'_>) -> Option<Bytes> {
+        let Skipping { table, seen, .. } = self.skipping?;
+        table.skip_index().skip(key, skip, seen)
+    }
+
+    fn report_span(&self, span: &SkippableSpan) {
+        if let Some(Skipping {
+            table,
+            backlog,
+            seen,
+        }) = self.skipping
+            && table.skip_index().record(span, seen)
+            && let Some(token) = span.start.first_chunk()
+        {
+            backlog.sweep(table.id, *token);
+        }
+    }
+
+    #[inline]
     fn item(&self) -> Result<Option<(&[u8], &[u8])>, ReadStop> {
         if !self.may_step() {
             return Err(ReadStop::WouldBlock);

@@ -5,7 +5,8 @@
 //! clients never queue behind them. `quorate_data::partition` computes the reply.
 
 use crate::counts::SAMPLE_PERIOD;
-use crate::pairs::{ReadStop, StoredPairs, Tier};
+use crate::operands;
+use crate::pairs::{ReadStop, Skipping, StoredPairs, Tier};
 use crate::state::State;
 use crate::table::Table;
 use bytes::Bytes;
@@ -102,7 +103,16 @@ const fn is_bulk(command: &ReadCommand) -> bool {
     }
 }
 
-fn execute(
+pub(crate) fn execute(
+    state: &State,
+    table: &Table,
+    command: &ReadCommand,
+    tier: Tier,
+) -> Result<DataReply, ReadStop> {
+    operands::watching(state, table.id, || read_table(state, table, command, tier))
+}
+
+fn read_table(
     state: &State,
     table: &Table,
     command: &ReadCommand,
@@ -115,11 +125,13 @@ fn execute(
         return Ok(DataReply::default());
     }
     let read = |is_one_lookup: bool| {
+        let skipping = Skipping::begin(table, &state.backlog);
         let family = table
             .handle(&state.db)
             .ok_or(ReadStop::Failed(EngineError::UnknownTable(table.id)))?;
         let snapshot = (!is_one_lookup).then(|| state.db.snapshot());
-        let pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot);
+        let pairs =
+            StoredPairs::new(&state.db, table.id, family, tier, snapshot).skipping(skipping);
         let mut tombstones = 0;
         let reply = partition::read_counting(&pairs, command, &mut tombstones);
         if tombstones > 0 && !is_bulk(command) && !matches!(reply, Err(ReadError::Store(_))) {
@@ -159,6 +171,7 @@ fn execute_indexed(
         return Err(ReadStop::WouldBlock);
     }
     let read = |has_only_rows: bool| loop {
+        let skipping = Skipping::begin(table, &state.backlog);
         let Some(indexes) = table.indexes() else {
             return Ok(None);
         };
@@ -170,8 +183,9 @@ fn execute_indexed(
         if !table.has_indexes(&indexes) {
             continue;
         }
-        let mut pairs =
-            StoredPairs::new(&state.db, table.id, family, tier, snapshot).filling_cache();
+        let mut pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot)
+            .skipping(skipping)
+            .filling_cache();
         if has_only_rows {
             pairs = pairs.of_only_rows();
         }

@@ -14,6 +14,7 @@
 use crate::MemorySettings;
 use crate::error::is_disk_full;
 use crate::health::Health;
+use crate::operands::note_merge;
 use crate::table::{AllVersions, Table};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
@@ -23,9 +24,9 @@ use rocksdb::event_listener::{
     CompactionJobInfo, DBBackgroundErrorReason, EventListener, MutableStatus, StatusSeverity,
 };
 use rocksdb::{
-    BlockBasedOptions, BoundColumnFamily, Cache, DB, DBCompressionType, DataBlockIndexType,
-    MergeOperands, Options, ReadOptions, ReadTier, SliceTransform, SstFileManager,
-    WriteBufferManager, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, DB, DBCompressionType,
+    DataBlockIndexType, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
+    SstFileManager, WriteBufferManager, WriteOptions,
 };
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -112,6 +113,8 @@ impl Shared {
         // The commit log covers the memtables. A clean shutdown flushes each table explicitly.
         options.set_avoid_flush_during_shutdown(true);
         options.set_bytes_per_sync(1 << 20);
+        // Let the kernel read ahead of scans.
+        options.set_advise_random_on_open(false);
         options.set_keep_log_file_num(3);
         options.set_max_log_file_size(4 << 20);
         options.set_stats_dump_period_sec(0);
@@ -126,8 +129,6 @@ impl Shared {
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size((self.write_buffer_bytes / 2).clamp(1 << 16, 64 << 20));
         options.set_max_write_buffer_number(4);
-        // For a frequently written row, a write merges the operands that have accumulated in the memtable.
-        options.set_max_successive_merges(4);
         // An idle table uses one arena block.
         options.set_arena_block_size(64 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
@@ -142,9 +143,18 @@ impl Shared {
     }
 
     /// Options of a file that is built for ingestion. RocksDB would give it the bottom level's slower compression.
-    pub(crate) fn ingested_file_options(&self, schema: Option<&TableSchema>) -> Options {
+    pub(crate) fn ingested_file_options(
+        &self,
+        schema: Option<&TableSchema>,
+        is_compressible: bool,
+    ) -> Options {
         let mut options = self.family_options(schema);
         options.set_bottommost_compression_type(compression(schema).0);
+        if !is_compressible {
+            // For LZ4, a negative level is the stride of the search for matches. The other arguments are the defaults.
+            options.set_compression_options(-14, -32, 0, 0);
+            options.set_bottommost_compression_options(-14, -32, 0, 0, true);
+        }
         options
     }
 
@@ -152,9 +162,15 @@ impl Shared {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_block_size(8 << 10);
+        // RocksDB's own readahead starts anew with each page of a scan, and its small requests preempt the kernel's.
+        blocks.set_max_auto_readahead_size(0);
         blocks.set_format_version(6);
         blocks.set_cache_index_and_filter_blocks(true);
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+        // A cache miss then reads 4 KiB, instead of the whole filter or index of a file.
+        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        blocks.set_partition_filters(true);
+        blocks.set_pin_top_level_index_and_filter(true);
         blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
         blocks.set_data_block_hash_ratio(0.75);
         if let Some(bits) = bloom_bits_per_key(schema) {
@@ -223,8 +239,8 @@ pub(crate) fn changeable_options(schema: &TableSchema) -> [(&'static str, &'stat
     ]
 }
 
-fn merge_full(_key: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
-    merge(existing, operands)
+fn merge_full(key: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
+    merge(existing, operands).inspect(|merged| note_merge(key, operands.len(), merged.len()))
 }
 
 fn merge_partial(_key: &[u8], _: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {

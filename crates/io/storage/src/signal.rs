@@ -20,8 +20,9 @@ struct Flags {
 impl Signal {
     /// Wakes the thread to check for work.
     pub(crate) fn request(&self) {
-        self.lock().work = true;
-        self.changed.notify_one();
+        if !std::mem::replace(&mut self.lock().work, true) {
+            self.changed.notify_one();
+        }
     }
 
     pub(crate) fn stop(&self) {
@@ -31,6 +32,14 @@ impl Signal {
 
     fn lock(&self) -> MutexGuard<'_, Flags> {
         lock(&self.flags)
+    }
+
+    /// Waits until `period` has passed, regardless of requests. Returns `false` if the thread must stop.
+    pub(crate) fn pause(&self, period: Duration) -> bool {
+        let waited = self
+            .changed
+            .wait_timeout_while(self.lock(), period, |flags| !flags.stop);
+        !waited.ignore_poison().0.stop
     }
 
     /// Waits for a request or until `period` has passed. Returns `false` if the thread must stop.

@@ -9,6 +9,7 @@ use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
 use crate::table::Table;
 use crate::truncation_file::Truncations;
+use crate::work_queue::Backlog;
 use crate::{Counts, EngineConfig, error, rocks};
 use quorate_commitlog::LogPosition;
 use quorate_engine::{DiskAdmission, EngineError};
@@ -38,6 +39,7 @@ pub(crate) struct State {
     pub(crate) sweep_lock: Mutex<()>,
     /// For the thread that builds and cleans indexes.
     pub(crate) indexer: Signal,
+    pub(crate) backlog: Backlog,
     /// The engine's incarnation, a random number: see [`quorate_engine::WriteMark`].
     pub(crate) incarnation: u64,
     /// See [`quorate_engine::Engine::limit_expiry`].
@@ -136,6 +138,7 @@ impl State {
 
     /// Writes a table's memtables to files and waits for it. A dropped table has none.
     pub(crate) fn flush(&self, table: &Table) -> Result<(), EngineError> {
+        let generation = table.generation();
         let Some(family) = table.handle(&self.db) else {
             return Ok(());
         };
@@ -143,8 +146,12 @@ impl State {
         options.set_wait(true);
         // With little disk space, the compactions that the flush would wait for may never run.
         options.set_allow_write_stall(self.health.disk_admission() < DiskAdmission::Everything);
+        // Getting the handle waits for a concurrent truncation, which makes the flush fail but also unnecessary.
+        let is_same = || table.handle(&self.db).is_some() && table.generation() == generation;
         match self.db.flush_cf_opt(&family, &options) {
-            Err(error) if !table.is_dropped() => Err(self.health.rocksdb_failed("flush", &error)),
+            Err(error) if !table.is_dropped() && is_same() => {
+                Err(self.health.rocksdb_failed("flush", &error))
+            }
             Ok(()) | Err(_) => Ok(()),
         }
     }

@@ -14,8 +14,8 @@
 //!
 //! # Invariants
 //!
-//! * **E5** A partition or range tombstone is purged only after every entry that it covers was swept, and only if the
-//!   partition has not been written since the leg began.
+//! * **E5** A partition or range tombstone is purged only after every entry that it covers was swept, and only if all
+//!   writes to the partition since the leg began are newer than it.
 //! * **E6** Nothing newer than the table's `gc_grace` is purged, regardless of the caller's policy, and nothing is
 //!   purged once the caller revokes the policy.
 

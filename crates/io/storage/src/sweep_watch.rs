@@ -2,8 +2,10 @@
 //! `apply` records the writes, and `sweep` checks them before it purges.
 
 use crate::rocks::PREFIX_BYTES;
+use quorate_data::Mutation;
+use quorate_data::reconcile::oldest_timestamp;
 use quorate_types::TableId;
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 /// The maximum number of written partitions to track. Beyond it, all partitions count as written.
 const WRITTEN_MAX: usize = 65_536;
@@ -13,7 +15,8 @@ const WRITTEN_MAX: usize = 65_536;
 #[derive(Debug)]
 pub(crate) struct SweepWatch {
     table: TableId,
-    written: HashSet<[u8; PREFIX_BYTES]>,
+    /// The oldest timestamp written to each token.
+    written: HashMap<[u8; PREFIX_BYTES], i64>,
     overflowed: bool,
 }
 
@@ -22,19 +25,24 @@ impl SweepWatch {
     pub(crate) fn new(table: TableId) -> Self {
         Self {
             table,
-            written: HashSet::new(),
+            written: HashMap::new(),
             overflowed: false,
         }
     }
 
     /// Records a write to the partition of a storage key.
-    pub(crate) fn note_write(&mut self, table: TableId, key: &[u8]) {
-        if table != self.table || self.overflowed {
+    pub(crate) fn note_write(&mut self, mutation: &Mutation, key: &[u8]) {
+        if mutation.table != self.table || self.overflowed {
             return;
         }
         match key.first_chunk() {
             Some(token) if self.written.len() < WRITTEN_MAX => {
-                self.written.insert(*token);
+                let oldest = self.written.entry(*token).or_insert(i64::MAX);
+                for entry in &mutation.entries {
+                    *oldest = oldest_timestamp(&entry.fragment)
+                        .unwrap_or(i64::MIN)
+                        .min(*oldest);
+                }
             }
             Some(_) | None => self.overflowed = true,
         }
@@ -45,9 +53,14 @@ impl SweepWatch {
         self.overflowed |= table == self.table;
     }
 
-    /// Returns whether the partition of a storage key may have been written.
-    pub(crate) fn is_written(&self, table: TableId, key: &[u8]) -> bool {
-        let noted = |token: &[u8; PREFIX_BYTES]| self.written.contains(token);
-        table != self.table || self.overflowed || key.first_chunk().is_none_or(noted)
+    /// Returns a lower bound on the timestamps written to the partition of a storage key, or `None` if it was not
+    /// written.
+    pub(crate) fn oldest_write(&self, table: TableId, key: &[u8]) -> Option<i64> {
+        match key.first_chunk() {
+            Some(token) if table == self.table && !self.overflowed => {
+                self.written.get(token).copied()
+            }
+            Some(_) | None => Some(i64::MIN),
+        }
     }
 }

@@ -6,6 +6,7 @@ use crate::index_set::{CleanupQueue, Indexes};
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;
+use quorate_data::skip_index::SkipIndex;
 use quorate_types::sync::{IgnorePoison, lock};
 use quorate_types::{Epoch, TableId};
 use rocksdb::{BoundColumnFamily, DB};
@@ -35,6 +36,9 @@ pub(crate) struct Table {
     truncated: AtomicU64,
     /// The version summaries for detecting overwrites. Written only in commit batches.
     versions: Mutex<AllVersions>,
+    skip_index: Mutex<SkipIndex>,
+    /// The skip index version of the last change that reads can see.
+    visible_version: AtomicU64,
     /// The segment of the oldest unflushed record. Written only in commit batches.
     pub(crate) dirty_segment: AtomicU64,
     pub(crate) counters: Counters,
@@ -83,6 +87,8 @@ impl Table {
             contents: AtomicU64::new(0),
             truncated: AtomicU64::new(Epoch::NONE.0),
             versions: Mutex::new(AllVersions::NONE),
+            skip_index: Mutex::default(),
+            visible_version: AtomicU64::new(0),
             dirty_segment: AtomicU64::new(CLEAN),
             counters: Counters::default(),
             written: WriteTracker::default(),
@@ -126,7 +132,7 @@ impl Table {
         replace: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
         let _gate = self.gate.write().ignore_poison();
-        let replaced = replace();
+        let replaced = self.change_any_keys(replace);
         if replaced.is_ok() {
             *self.versions() = AllVersions::NONE;
             *self.corrupt_file() = None;
@@ -135,6 +141,29 @@ impl Table {
         let next = |contents| Some((contents | 1) + 1 + rest);
         let _ = self.contents.fetch_update(AcqRel, Acquire, next);
         replaced
+    }
+
+    pub(crate) fn skip_index(&self) -> MutexGuard<'_, SkipIndex> {
+        lock(&self.skip_index)
+    }
+
+    /// Returns the skip index version of a read. Must be called before the read gets its column family and snapshot.
+    pub(crate) fn visible_version(&self) -> u64 {
+        self.visible_version.load(Acquire)
+    }
+
+    /// Records that all changes noted in the skip index have become visible. Called only in commit batches.
+    pub(crate) fn publish_changes(&self) {
+        self.visible_version
+            .store(self.skip_index().version(), Release);
+    }
+
+    /// Runs a change whose keys are not noted in the skip index.
+    pub(crate) fn change_any_keys<R>(&self, change: impl FnOnce() -> R) -> R {
+        self.skip_index().reset();
+        let result = change();
+        self.publish_changes();
+        result
     }
 
     pub(crate) fn corrupt_file(&self) -> MutexGuard<'_, Option<String>> {

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::iter;
 
 const FILE_NAME: &str = "rows.sst";
+const SAMPLE_BYTES: usize = 64 << 10;
 
 /// A partition whose entries are sorted and distinct.
 struct Partition {
@@ -54,11 +55,16 @@ pub(crate) fn ingest(
     mut next_page: impl FnMut() -> Result<Option<Vec<PartitionData>>, EngineError>,
 ) -> Result<(), EngineError> {
     let target = Target::new(state, planned)?;
-    let options = state
-        .shared
-        .ingested_file_options(target.table.schema().as_deref());
+    let mut first = next_page()?;
+    let options = state.shared.ingested_file_options(
+        target.table.schema().as_deref(),
+        first.as_deref().is_none_or(is_compressible),
+    );
     let (mut file, mut late) = (NewFile::create(state, &options, planned.0)?, Vec::new());
-    while let Some(page) = next_page()? {
+    while let Some(page) = first
+        .take()
+        .map_or_else(&mut next_page, |page| Ok(Some(page)))?
+    {
         state.health.check_writable()?;
         state
             .health
@@ -188,14 +194,29 @@ impl<'a> NewFile<'a> {
             // Otherwise a concurrent read of any table gives the file a sequence number, and RocksDB later rewrites it
             // only to remove that.
             options.set_snapshot_consistency(false);
-            let ingested =
+            options.set_fill_cache(false);
+            options.set_prefetch_lmax_index_and_filter_blocks(false);
+            let ingested = target.table.change_any_keys(|| {
                 context
                     .state
                     .db
-                    .ingest_external_file_cf_opts(&family, &options, vec![path]);
+                    .ingest_external_file_cf_opts(&family, &options, vec![path])
+            });
             ingested.map_err(|error| error::rocksdb("ingest an SST file", &error))
         })
     }
+}
+
+/// Returns whether LZ4 shrinks a sample of the rows by an eighth. RocksDB stores a block uncompressed if it saves less.
+fn is_compressible(page: &[PartitionData]) -> bool {
+    let entries = page.iter().flat_map(|partition| {
+        partition
+            .entries
+            .iter()
+            .flat_map(|entry| [&partition.key, &entry.suffix, &entry.fragment])
+    });
+    let sample: Vec<u8> = entries.flatten().copied().take(SAMPLE_BYTES).collect();
+    lz4_flex::block::compress(&sample).len() < sample.len() / 8 * 7
 }
 
 /// Copies an entry, so that it does not keep its whole page in memory.
@@ -214,6 +235,7 @@ fn write_failed(error: &rocksdb::Error) -> EngineError {
 fn is_vacant(state: &State, target: &Target, (first, last): &Span) -> Result<bool, EngineError> {
     let mut options = ReadOptions::default();
     options.set_total_order_seek(true);
+    options.fill_cache(false);
     options.set_iterate_upper_bound([last, &[0][..]].concat());
     let mut cursor = state
         .db

@@ -85,7 +85,7 @@ impl Target {
         Ok(position)
     }
 
-    /// Flushes the table. Unlike [`State::flush`], it expects concurrent truncations, and never poisons the engine.
+    /// Flushes the table. Unlike [`State::flush`], it fails after a concurrent truncation, and never poisons the engine.
     pub(super) fn flush(&self, state: &State) -> Result<(), EngineError> {
         let flushed = state
             .db

@@ -23,6 +23,7 @@ mod lost_writes;
 mod model;
 mod snapshots;
 mod sweeps;
+mod work;
 
 /// Turns a hang into a failure. No test depends on its value.
 const HANG_LIMIT: Duration = Duration::from_mins(2);

@@ -28,6 +28,8 @@ pub(crate) enum CandidateKind {
     Hidden,
     /// A range tombstone. The data that it covers must be purged first (**E5**).
     RangeTombstone,
+    /// A range tombstone that a newer one contains. It can be removed at any time.
+    Superseded,
     /// A partition's header (**E5**).
     Header {
         /// Whether no range tombstone remains, so that the header's flag can be cleared.
@@ -40,6 +42,7 @@ impl CandidateKind {
     pub(crate) const fn purge_before_secs(self, purge_before_secs: u32) -> u32 {
         match self {
             Self::Hidden => u32::MAX,
+            Self::Superseded => 0,
             Self::Row | Self::RangeTombstone | Self::Header { .. } => purge_before_secs,
         }
     }
@@ -81,12 +84,6 @@ impl SweepChunk {
         };
         let mut batch = WriteBatch::default();
         for candidate in &self.candidates {
-            let written = watch.is_none_or(|watch| watch.is_written(self.table.id, &candidate.key));
-            let is_row = matches!(candidate.what, CandidateKind::Row | CandidateKind::Hidden);
-            if !is_row && written {
-                counts.postponed += 1;
-                continue;
-            }
             let stored = state
                 .db
                 .get_pinned_cf(&family, &candidate.key)
@@ -94,7 +91,20 @@ impl SweepChunk {
             let Some(stored) = stored else {
                 continue;
             };
-            match self.decide(candidate, &stored) {
+            let oldest_write = watch.map_or(Some(i64::MIN), |watch| {
+                watch.oldest_write(self.table.id, &candidate.key)
+            });
+            if matches!(
+                candidate.what,
+                CandidateKind::RangeTombstone | CandidateKind::Header { .. }
+            ) && oldest_write.is_some_and(|oldest| {
+                oldest <= reconcile::newest_timestamp(&stored).unwrap_or(i64::MAX)
+            }) {
+                // E5
+                counts.postponed += 1;
+                continue;
+            }
+            match self.decide(candidate, &stored, oldest_write.is_some()) {
                 Ok(SweepVerdict::Keep) => {}
                 Ok(SweepVerdict::Rewrite(fragment)) => {
                     batch.put_cf(&family, &candidate.key, &fragment);
@@ -108,10 +118,12 @@ impl SweepChunk {
             }
         }
         if !batch.is_empty() {
+            self.table.skip_index().note_purge();
             state
                 .db
                 .write_opt(&batch, context.options)
                 .map_err(|error| state.health.rocksdb_failed("write", &error))?;
+            self.table.publish_changes();
         }
         Ok(counts)
     }
@@ -120,6 +132,7 @@ impl SweepChunk {
         &self,
         candidate: &Candidate,
         stored: &[u8],
+        is_written: bool,
     ) -> Result<SweepVerdict, CorruptFragment> {
         let purge_before_secs = candidate
             .what
@@ -130,13 +143,11 @@ impl SweepChunk {
             self.policy.now,
             purge_before_secs,
         )?;
-        match candidate.what {
-            CandidateKind::Header { clear_mark: true } => without_mark(stored, verdict),
-            CandidateKind::Row
-            | CandidateKind::Hidden
-            | CandidateKind::RangeTombstone
-            | CandidateKind::Header { clear_mark: false } => Ok(verdict),
+        // A concurrent write may have added a range tombstone.
+        if candidate.what == (CandidateKind::Header { clear_mark: true }) && !is_written {
+            return without_mark(stored, verdict);
         }
+        Ok(verdict)
     }
 }
 

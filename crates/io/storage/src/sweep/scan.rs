@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;
 use quorate_data::key::{is_hidden, split_key, split_range_tombstone, token_bounds};
-use quorate_data::partition::PairCursor;
+use quorate_data::partition::{PairCursor, RangeTombstones, supersedes};
 use quorate_data::reconcile::SweepVerdict;
 use quorate_data::{EntryKind, Row, Slice, Tombstone, reconcile};
 use quorate_engine::{EngineError, PurgePolicy};
@@ -76,10 +76,8 @@ struct PartitionScan {
     deletion: Option<Tombstone>,
     header: Option<HeaderScan>,
     ranges: Vec<RangeScan>,
-    /// The index of the first of `ranges` that starts after the last row read.
-    ranges_begun: usize,
-    /// The indexes of the `ranges` that may cover the last row read.
-    ranges_open: Vec<usize>,
+    /// The same ranges for lookups, from the first row on.
+    segments: Option<RangeTombstones>,
     /// Whether the partition has a corrupt entry, which any of its tombstones might cover.
     unreadable: bool,
 }
@@ -92,8 +90,7 @@ struct HeaderScan {
 
 struct RangeScan {
     key: Vec<u8>,
-    slice: Slice,
-    tombstone: Tombstone,
+    range: (Slice, Tombstone),
     purgeable: bool,
 }
 
@@ -150,21 +147,21 @@ impl Sweeper<'_> {
 
     /// Sweeps the collected candidates on the writer thread.
     fn send(&mut self) -> Result<(), EngineError> {
-        if self.candidates.is_empty() {
-            return Ok(());
+        let mut candidates = std::mem::take(&mut self.candidates).into_iter();
+        while candidates.len() > 0 && !self.is_cancelled {
+            let chunk = SweepChunk {
+                table: Arc::clone(&self.table),
+                generation: self.generation,
+                policy: self.policy.clone(),
+                candidates: candidates.by_ref().take(CHUNK_ENTRIES).collect(),
+            };
+            let counts = run_on_writer(self.state, self.writer, move |context| chunk.run(context))?;
+            self.report.entries_dropped += counts.dropped;
+            self.report.entries_rewritten += counts.rewritten;
+            self.report.tombstones_postponed += counts.postponed;
+            self.report.entries_corrupt += counts.corrupt;
+            self.is_cancelled |= counts.is_cancelled;
         }
-        let chunk = SweepChunk {
-            table: Arc::clone(&self.table),
-            generation: self.generation,
-            policy: self.policy.clone(),
-            candidates: std::mem::take(&mut self.candidates),
-        };
-        let counts = run_on_writer(self.state, self.writer, move |context| chunk.run(context))?;
-        self.report.entries_dropped += counts.dropped;
-        self.report.entries_rewritten += counts.rewritten;
-        self.report.tombstones_postponed += counts.postponed;
-        self.report.entries_corrupt += counts.corrupt;
-        self.is_cancelled |= counts.is_cancelled;
         Ok(())
     }
 
@@ -240,7 +237,7 @@ impl Sweeper<'_> {
     }
 
     fn range(
-        &self,
+        &mut self,
         partition: &mut PartitionScan,
         key: &[u8],
         suffix: &[u8],
@@ -249,10 +246,31 @@ impl Sweeper<'_> {
         let slice = split_range_tombstone(suffix).map_err(|error| error.to_string())?;
         let row = Row::decode(fragment).map_err(|error| error.to_string())?;
         let tombstone = row.deletion.ok_or("a range tombstone without deletion")?;
+        let (key, range) = (key.to_vec(), (slice, tombstone));
+        let mut remove = |key, covering| {
+            self.candidates.push(Candidate {
+                key,
+                covering: Some(covering),
+                what: CandidateKind::Superseded,
+            });
+        };
+        if let Some(last) = partition
+            .ranges
+            .last()
+            .filter(|last| supersedes(&last.range, &range))
+        {
+            remove(key, last.range.1);
+            return Ok(());
+        }
+        while let Some(last) = partition
+            .ranges
+            .pop_if(|last| supersedes(&range, &last.range))
+        {
+            remove(last.key, tombstone);
+        }
         partition.ranges.push(RangeScan {
-            key: key.to_vec(),
-            slice,
-            tombstone,
+            key,
+            range,
             purgeable: self.verdict(fragment, partition.deletion)?,
         });
         Ok(())
@@ -309,24 +327,12 @@ impl Sweeper<'_> {
 }
 
 impl PartitionScan {
-    /// Returns the tombstone that covers a row. Must be called in clustering order.
+    /// Returns the tombstone that covers a row.
     fn covering(&mut self, clustering: &[u8]) -> Option<Tombstone> {
-        while let Some(next) = self.ranges.get(self.ranges_begun) {
-            if next.slice.start.0.as_ref() >= clustering {
-                break;
-            }
-            self.ranges_open.push(self.ranges_begun);
-            self.ranges_begun += 1;
-        }
-        let ranges = &self.ranges;
-        let is_open = |range: &RangeScan| range.slice.end.0.as_ref() > clustering;
-        self.ranges_open
-            .retain(|index| ranges.get(*index).is_some_and(is_open));
-        let open = self
-            .ranges_open
-            .iter()
-            .filter_map(|index| ranges.get(*index));
-        open.map(|range| range.tombstone).chain(self.deletion).max()
+        let segments = self.segments.get_or_insert_with(|| {
+            RangeTombstones::new(self.ranges.iter().map(|scan| scan.range.clone()).collect())
+        });
+        segments.covering(clustering).max(self.deletion)
     }
 }
 

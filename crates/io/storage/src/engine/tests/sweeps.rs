@@ -271,3 +271,29 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     });
     assert!(counts.unwrap().is_cancelled);
 }
+
+#[test]
+fn newer_writes_do_not_keep_a_deletion_from_being_purged() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    apply(&engine, delete_partition(b"k", 20, 1_000));
+    let (state, writer) = (&engine.inner.state, &engine.inner.writer);
+    let generation = run_on_writer(state, writer, |context| {
+        Ok(context.watch_writes(&*context.state.table(table_id(1))?))
+    });
+    apply(&engine, insert(1, b"k", 1, b"new", 21));
+    let key = [
+        &quorate_data::key::partition_prefix(Token::of_key(b"k"), b"k")[..],
+        &header_suffix(),
+    ]
+    .concat();
+    let chunk =
+        sweep::SweepChunk::of_header(&state.table(table_id(1)).unwrap(), generation.unwrap(), key);
+    assert_eq!(
+        run_on_writer(state, writer, move |context| chunk.run(context))
+            .unwrap()
+            .dropped,
+        1
+    );
+    assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "new");
+}

@@ -1,0 +1,334 @@
+//! Counts the work of reads and writes, which must not grow with the history of a row or partition.
+
+use super::*;
+use crate::pairs::{STEPS, Tier};
+use quorate_data::read::{ReadOutput, ReplicaFilter, live_rows};
+use quorate_data::{Bound, Mutation, PartitionData, Slice};
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+const KEY: &[u8] = b"k";
+
+fn start() -> (DiskEngine, TempDir) {
+    let dir = temp_dir();
+    (open(dir.path(), &[schema(1, 100)]).0, dir)
+}
+
+/// Returns one of RocksDB's counters for some work on this thread.
+fn counted(metric: PerfMetric, work: impl FnOnce()) -> u64 {
+    let mut counters = PerfContext::default();
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    counters.reset();
+    work();
+    counters.metric(metric)
+}
+
+/// Runs a read on this thread. Returns the numbers of live rows and of cursor moves.
+fn measure(engine: &DiskEngine, command: &ReadCommand) -> (usize, u64) {
+    let state = &engine.inner.state;
+    STEPS.set(0);
+    let reply = crate::read::execute(
+        state,
+        &state.table(command.table).unwrap(),
+        command,
+        Tier::Disk { fill_cache: true },
+    )
+    .unwrap();
+    let rows = reply
+        .partitions
+        .iter()
+        .map(|partition| live_rows(partition, command.now).unwrap().rows.len());
+    (rows.sum(), STEPS.get())
+}
+
+#[track_caller]
+fn expect_rows(engine: &DiskEngine, command: &ReadCommand, rows: usize, steps_max: u64) {
+    let (found, steps) = measure(engine, command);
+    assert!(
+        found == rows && steps <= steps_max,
+        "{found} rows in {steps} steps"
+    );
+}
+
+fn partition(reversed: bool) -> ReadCommand {
+    let mut command = command(
+        1,
+        ReadTarget::Partition(KEY.into()),
+        vec![Slice::everything()],
+    );
+    (command.reversed, command.limits.tombstones) = (reversed, 1_000);
+    command
+}
+
+fn apply_all(engine: &DiskEngine, writes: impl Iterator<Item = EncodedMutation>) {
+    for some in writes.collect::<Vec<_>>().chunks(5_000) {
+        block_on(engine.apply_many(some.to_vec())).unwrap();
+    }
+}
+
+fn tombstone(at: i32) -> Tombstone {
+    Tombstone {
+        deleted_at: at.into(),
+        local_deletion_secs: 1_000,
+    }
+}
+
+fn delete(key: &[u8], suffix: Bytes, at: i32) -> EncodedMutation {
+    let mut write = mutation(1, key);
+    write.insert(
+        suffix,
+        &Row {
+            deletion: Some(tombstone(at)),
+            ..Row::default()
+        },
+    );
+    write.into()
+}
+
+/// Deletes an inclusive range of rows.
+fn delete_range(from: i32, to: i32, at: i32) -> EncodedMutation {
+    let (mut write, prefix) = (mutation(1, KEY), |c| {
+        clustering(c).split_last().unwrap().1.to_vec()
+    });
+    write.insert_range_tombstone(
+        &Slice {
+            start: Bound::starting(&prefix(from), true),
+            end: Bound::ending(&prefix(to), true),
+        },
+        tombstone(at),
+    );
+    write.into()
+}
+
+#[test]
+fn reading_a_queue_does_not_revisit_earlier_trims() {
+    for direction in [1, -1] {
+        let (engine, _dir) = start();
+        for round in 0..300 {
+            apply_all(
+                &engine,
+                (round * 10..round * 10 + 10).flat_map(|n| {
+                    let c = n * direction;
+                    [
+                        insert(1, KEY, c + direction, b"v", n.into()),
+                        delete_range(c.min(0), c.max(0), n),
+                    ]
+                }),
+            );
+            expect_rows(&engine, &partition(round % 2 == 0), 1, 80);
+            expect_rows(
+                &engine,
+                &point(1, KEY, (round * 10 + 10) * direction),
+                1,
+                40,
+            );
+        }
+        apply(
+            &engine,
+            insert(1, KEY, 1_500 * direction, b"rewritten", 9_000),
+        );
+        expect_rows(&engine, &partition(false), 2, 80);
+    }
+}
+
+#[test]
+fn a_point_read_skips_the_range_tombstones_of_other_rows() {
+    let (engine, _dir) = start();
+    apply_all(&engine, (0..10_000).map(|c| insert(1, KEY, c, b"v", 1)));
+    apply_all(&engine, (0..5_000).map(|n| delete_range(2 * n, 2 * n, 2)));
+    assert!(measure(&engine, &point(1, KEY, 9_999)).1 >= 5_000);
+    for c in (0..10_000).step_by(37) {
+        expect_rows(&engine, &point(1, KEY, c), c as usize % 2, 80);
+    }
+}
+
+#[test]
+fn a_deleted_partition_is_scanned_at_most_once() {
+    for has_newer_writes in [false, true] {
+        let (engine, _dir) = start();
+        apply_all(&engine, (0..5_000).map(|c| insert(1, KEY, c, b"v", 1)));
+        apply(
+            &engine,
+            insert(1, b"other", 0, b"v", if has_newer_writes { 9 } else { 1 }),
+        );
+        apply(&engine, delete(KEY, header_suffix(), 2));
+        expect_rows(
+            &engine,
+            &partition(false),
+            0,
+            if has_newer_writes { 5_010 } else { 10 },
+        );
+        expect_rows(&engine, &partition(true), 0, 10);
+
+        apply(&engine, insert(1, KEY, 100, b"written", 3));
+        expect_rows(&engine, &partition(false), 1, 20);
+        let entries = insert(1, KEY, 200, b"ingested", 3).entries.clone();
+        ingest_pages(
+            &engine,
+            (table_id(1), Epoch(1)),
+            [vec![PartitionData {
+                key: KEY.into(),
+                entries,
+            }]],
+        )
+        .unwrap();
+        expect_rows(&engine, &partition(false), 2, 5_010);
+    }
+}
+
+#[test]
+fn a_partition_with_many_shadowed_entries_is_swept_early() {
+    let (engine, _dir) = start();
+    apply_all(&engine, (0..=100_000).map(|n| delete_range(0, n, n)));
+    expect_rows(&engine, &partition(false), 0, 100_010);
+    until("the partition is swept", || {
+        engine.table_stats(table_id(1)).sweeps == 1
+    });
+    assert_eq!(engine.table_stats(table_id(1)).swept_entries, 100_000);
+    apply(&engine, insert(1, KEY, 5, b"late", 5));
+    expect_rows(&engine, &partition(false), 0, 10);
+}
+
+#[test]
+fn a_count_ends_its_reply_before_the_tombstone_limit() {
+    let (engine, _dir) = start();
+    apply_all(
+        &engine,
+        (0..3_000).map(|c| delete(KEY, row_suffix(&clustering(c)), 1)),
+    );
+    apply_all(
+        &engine,
+        (0..3_000_i32).map(|key| delete(&key.to_be_bytes(), header_suffix(), 1)),
+    );
+    apply(&engine, insert(1, KEY, 5_000, b"v", 1));
+    let choice = ReplicaFilter {
+        tests: Vec::new(),
+        indexed: 0,
+        wanted: ReadOutput::Count,
+        has_static_rows: true,
+        is_compared: true,
+        rows_read_max: u32::MAX,
+    };
+    let (mut command, mut count) = (
+        ReadCommand {
+            choice: Some(choice),
+            target: ReadTarget::Range(TokenRange::FULL),
+            ..partition(false)
+        },
+        0,
+    );
+    loop {
+        let reply = block_on(engine.read(command.clone())).unwrap();
+        (count, command.after) = (count + reply.chosen.unwrap().count, reply.stopped_at);
+        if command.after.is_none() {
+            break;
+        }
+    }
+    assert_eq!(count, 1);
+}
+
+/// Sets elements of a collection in row 0.
+fn set_elements(elements: std::ops::Range<u32>, timestamp: i64) -> EncodedMutation {
+    let cell = |element: u32| quorate_data::Cell {
+        path: Some(element.to_be_bytes().to_vec().into()),
+        ..live_row(b"v", timestamp).cells.remove(0)
+    };
+    let mut write: Mutation = mutation(1, KEY);
+    write.insert(
+        row_suffix(&clustering(0)),
+        &Row {
+            cells: elements.map(cell).collect(),
+            ..Row::default()
+        },
+    );
+    write.into()
+}
+
+/// Counts the merge operands of row 0 without having it collapsed.
+fn operands(engine: &DiskEngine) -> u64 {
+    let state = &engine.inner.state;
+    let key = [
+        &quorate_data::key::partition_prefix(Token::of_key(KEY), KEY)[..],
+        &row_suffix(&clustering(0)),
+    ]
+    .concat();
+    let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
+    counted(PerfMetric::InternalMergePointLookupCount, || {
+        drop(state.db.get_cf(&family, key))
+    })
+}
+
+#[test]
+fn a_hot_row_is_collapsed_whether_or_not_it_is_read() {
+    let (engine, dir) = start();
+    apply(&engine, set_elements(0..2, 0));
+    block_on(engine.flush(None)).unwrap();
+    apply_all(&engine, (1..20).map(|at| set_elements(0..1, at)));
+    assert_eq!(operands(&engine), 20);
+    value(&engine, 1, KEY, 0);
+    until("the row that was read is collapsed", || {
+        operands(&engine) == 0
+    });
+
+    block_on(engine.flush(None)).unwrap();
+    apply_all(&engine, (20..10_000).map(|at| set_elements(0..1, at)));
+    until("the unread row is collapsed", || operands(&engine) < 2_000);
+    let before = block_on(engine.read(point(1, KEY, 0)));
+    drop(engine);
+    assert_eq!(
+        block_on(open(dir.path(), &[schema(1, 100)]).0.read(point(1, KEY, 0))),
+        before
+    );
+}
+
+#[test]
+fn updating_an_element_does_not_rewrite_its_collection() {
+    let (engine, _dir) = start();
+    apply(&engine, set_elements(0..50_000, 1));
+    apply_all(
+        &engine,
+        (50_000..50_800).map(|element| set_elements(element..element + 1, 1)),
+    );
+    assert_eq!(operands(&engine), 801);
+    let reply = block_on(engine.read(point(1, KEY, 0))).unwrap();
+    assert!(reply.partitions[0].entries == set_elements(0..50_800, 1).entries);
+}
+
+#[test]
+fn a_cache_miss_reads_only_a_part_of_a_filter() {
+    let (engine, _dir) = start();
+    apply_all(
+        &engine,
+        (0..60_000_u32).map(|key| insert(1, &key.to_be_bytes(), 0, b"v", 1)),
+    );
+    engine.set_memory_pressure(1, false);
+    block_on(engine.compact(table_id(1))).unwrap();
+    let read = |key: u32| {
+        counted(PerfMetric::BlockReadByte, || {
+            expect_rows(&engine, &point(1, &key.to_be_bytes(), 0), 1, 0)
+        })
+    };
+    let bytes = (0..100).map(read).sum::<u64>() / 100;
+    assert!(
+        (1 << 10..32 << 10).contains(&bytes),
+        "{bytes} bytes per read"
+    );
+}
+
+#[test]
+fn repair_scans_for_paxos_state_only_if_the_table_has_some() {
+    let (engine, _dir) = start();
+    apply(&engine, insert(1, KEY, 0, b"v", 1));
+    let command = command(1, ReadTarget::PaxosStates(TokenRange::FULL), Vec::new());
+    expect_rows(&engine, &command, 0, 0);
+    let mut promise = mutation(1, KEY);
+    quorate_data::paxos_state::write_promise(
+        &mut promise,
+        None,
+        Ballot {
+            micros: 1,
+            proposer: HostId(Uuid::max()),
+        },
+    );
+    apply(&engine, promise.into());
+    assert_eq!(block_on(engine.read(command)).unwrap().partitions.len(), 1);
+}

@@ -1,0 +1,67 @@
+//! The maintenance thread: finds rows with many merge operands, and sweeps partitions with many shadowed entries.
+
+use crate::apply::{ApplySink, run_on_writer};
+use crate::state::State;
+use crate::work_queue::WorkQueue;
+use crate::{operands, sweep};
+use quorate_commitlog::LogWriter;
+use quorate_engine::{EngineError, PurgePolicy};
+use quorate_types::{NowInSeconds, Token, TokenRange};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use std::{io, iter, thread};
+
+/// The shortest time between rounds.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The ratio of the pause to the time of reading the samples, which may be large rows.
+const PAUSE_FACTOR: u32 = 20;
+
+/// Starts the thread.
+pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Result<JoinHandle<()>> {
+    thread::Builder::new()
+        .name("maintenance".to_owned())
+        .spawn(move || {
+            let (signal, mut pause) = (&state.backlog.signal, PAUSE_MIN);
+            while signal.wait(Duration::from_hours(1)) && signal.pause(pause) {
+                let begun = Instant::now();
+                read_samples(&state);
+                pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
+                if let Err(error) = run_queued(&state, &writer) {
+                    tracing::debug!(%error, "skipping optional storage maintenance");
+                }
+            }
+        })
+}
+
+fn read_samples(state: &State) {
+    for (id, key) in iter::from_fn(|| state.backlog.samples.pop()).take(WorkQueue::KEYS_MAX) {
+        if let Some(family) = state
+            .stored_table(id)
+            .and_then(|table| table.handle(&state.db))
+        {
+            operands::watching(state, id, || drop(state.db.get_pinned_cf(&family, key)));
+        }
+    }
+}
+
+fn run_queued(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
+    if !state.backlog.collapses.is_empty() {
+        // Any commit batch collapses rows, but an idle node has none.
+        run_on_writer(state, writer, |_| Ok(()))?;
+    }
+    while let Some((id, key)) = state.backlog.sweeps.pop()
+        && let Some(token) = key.first_chunk()
+    {
+        // At time zero nothing has expired and no tombstone is purgeable, so only shadowed entries are removed.
+        let policy = PurgePolicy::after_gc_grace(NowInSeconds(0));
+        sweep::sweep(
+            state,
+            writer,
+            &state.table(id)?,
+            &policy,
+            TokenRange::only(Token::from_sorted_bytes(*token)),
+        )?;
+    }
+    Ok(())
+}
