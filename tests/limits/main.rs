@@ -7,6 +7,7 @@ mod memory;
 #[cfg(target_arch = "x86_64")]
 mod processor;
 mod rows;
+mod tables;
 mod threads;
 
 use quorate_tests::Cluster;

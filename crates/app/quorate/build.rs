@@ -5,7 +5,8 @@
 //! script copies their static archives into a folder that is searched before the system's.
 //!
 //! Also links jemalloc's options into the program. `.cargo/config.toml` cannot supply them, because
-//! `cargo install --git` does not read that file. A check of the processor is linked in the same way.
+//! `cargo install --git` does not read that file. A check of the processor and `short_options_file.cc` are
+//! linked in the same way.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -33,6 +34,10 @@ __attribute__((constructor(101))) static void check_processor(void) {
 #endif
 "#;
 
+/// The mangled name of `rocksdb::PersistRocksDBOptions`. Linking fails if a new RocksDB changes its signature.
+const PERSIST_OPTIONS: &str = "_ZN7rocksdb21PersistRocksDBOptionsERKNS_12WriteOptionsERKNS_9DBOptionsERKSt6vectorINSt7\
+    __cxx1112basic_stringIcSt11char_traitsIcESaIcEEESaISC_EERKS6_INS_19ColumnFamilyOptionsESaISH_EERKSC_PNS_10FileSystemE";
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     if std::env::var("CARGO_CFG_TARGET_ENV")? != "gnu" {
@@ -50,8 +55,34 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("cargo::rustc-link-search=native={}", folder.display());
     let malloc_conf = format!("const char *malloc_conf = \"{MALLOC_CONF}\";\n");
-    link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf)?;
-    link_c(&linker, &folder.join("processor_check.c"), PROCESSOR_CHECK)?;
+    link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf, &[])?;
+    link_c(
+        &linker,
+        &folder.join("processor_check.c"),
+        PROCESSOR_CHECK,
+        &[],
+    )?;
+    println!("cargo::rerun-if-env-changed=ROCKSDB_INCLUDE_DIR");
+    // Only the Makefile's builds provide the headers. Other builds work too, with slower schema changes.
+    if let Ok(headers) = std::env::var("ROCKSDB_INCLUDE_DIR") {
+        let flags = [
+            "-std=c++20",
+            "-O1",
+            "-DNDEBUG",
+            "-I",
+            &headers,
+            &format!("-DSYMBOL=\"{PERSIST_OPTIONS}\""),
+        ];
+        link_c(
+            &linker,
+            &folder.join("short_options_file.cc"),
+            include_str!("short_options_file.cc"),
+            &flags,
+        )?;
+        println!(
+            "cargo::rustc-link-arg-bins=-Wl,--wrap={PERSIST_OPTIONS},--undefined={PERSIST_OPTIONS}"
+        );
+    }
     if std::env::var("PROFILE")? == "release" {
         // Saves a megabyte. Requires glibc 2.36 or later.
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
@@ -59,12 +90,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Compiles C code and links it into the program. In Rust, the same definitions would need unsafe code.
-fn link_c(compiler: &str, source: &Path, code: &str) -> Result<(), Box<dyn Error>> {
+/// Compiles C or C++ code and links it into the program. In Rust, the same definitions would need unsafe code.
+fn link_c(compiler: &str, source: &Path, code: &str, flags: &[&str]) -> Result<(), Box<dyn Error>> {
     let object = source.with_extension("o");
     std::fs::write(source, code)?;
     let mut compile = Command::new(compiler);
-    compile.args(["-fPIC", "-c", "-o"]).arg(&object).arg(source);
+    compile
+        .args(flags)
+        .args(["-fPIC", "-c", "-o"])
+        .arg(&object)
+        .arg(source);
     if !compile.status()?.success() {
         return Err(format!("{compiler} failed to compile {}", source.display()).into());
     }

@@ -46,6 +46,8 @@ impl Level {
     pub const PREPARED_TRUNCATE: Self = Self(4);
     /// The first level with snapshots, backups and restores.
     pub const BACKUPS: Self = Self(4);
+    /// More than 1,000 tables.
+    pub(crate) const MANY_TABLES: Self = Self(4);
 
     /// Returns the name of a build with this level. Every build, including those that predate levels, writes its
     /// name to the metadata when it starts, so a downgraded node can be detected.

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// The maximum number of tables. Each costs every node memory and an open file, and slows every schema change.
-pub(super) const TABLES_MAX: usize = 1_000;
+pub(super) const TABLES_MAX: usize = 2_500;
+/// The same limit below [`Level::MANY_TABLES`](crate::Level::MANY_TABLES).
+const LEGACY_TABLES_MAX: usize = 1_000;
 /// A table's name is at most this long.
 const TABLE_NAME_CHARS_MAX: usize = 222;
 
@@ -66,9 +68,14 @@ impl Metadata {
     }
 
     pub(super) fn check_table_limit(&self) -> Result<(), Refused> {
-        if self.table_count() >= TABLES_MAX {
+        let limit = if self.level < crate::Level::MANY_TABLES {
+            LEGACY_TABLES_MAX
+        } else {
+            TABLES_MAX
+        };
+        if self.table_count() >= limit {
             return invalid(format!(
-                "Cannot create the table: the cluster has reached the limit of {TABLES_MAX} tables"
+                "Cannot create the table: the cluster has reached the limit of {limit} tables"
             ));
         }
         Ok(())

@@ -581,4 +581,6 @@ fn table_count_is_limited() {
         metadata = applied(&metadata, &next).unwrap();
     }
     assert!(refusal(&metadata, &commented(1_000, 0)).contains("1000 tables"));
+    metadata.level = crate::Level::MANY_TABLES;
+    assert!(metadata.apply(&commented(1_000, 0)).is_ok());
 }
