@@ -8,11 +8,13 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Maximum number of open table files.
-const TABLE_FILES_MAX: u64 = 512;
+/// Maximum number of open table files. They hold about 2 TiB.
+const TABLE_FILES_MAX: u64 = 1 << 16;
+/// The number of open table files that takes priority over connections.
+const TABLE_FILES_RESERVED: u64 = 512;
 /// Descriptors reserved for the commit log, hints, small files, streams to other nodes, and one for
 /// each table.
-const OTHER_FILES: u64 = 1_500;
+const OTHER_FILES: u64 = 3_000;
 /// Maximum number of inbound internode connections. Each peer opens up to five: four for data, one
 /// for the rest.
 const PEERS_MAX: u64 = 1_024;
@@ -53,14 +55,13 @@ impl FileBudget {
     /// Divides `limit`. Each port needs a quarter more than its connection limit, for pending
     /// connections.
     fn of(limit: u64, wanted: [u64; 3]) -> Self {
-        let tables = (limit / 4).clamp(16, TABLE_FILES_MAX);
+        let tables = (limit / 4).clamp(16, TABLE_FILES_RESERVED);
         let available = limit.saturating_sub(tables + OTHER_FILES.min(limit / 4));
-        let fits = wanted
+        let needed = wanted
             .iter()
             .map(|connections| connections + connections / 4)
-            .sum::<u64>()
-            <= available;
-        let [native, client, internode] = if fits {
+            .sum::<u64>();
+        let [native, client, internode] = if needed <= available {
             wanted
         } else {
             let [native, client, internode] = wanted;
@@ -72,7 +73,7 @@ impl FileBudget {
             ]
         };
         Self {
-            tables,
+            tables: (tables + available.saturating_sub(needed) / 2).min(TABLE_FILES_MAX),
             native,
             client,
             internode,
@@ -167,6 +168,7 @@ mod tests {
         }
         let plenty = FileBudget::of(1_048_576, WANTED);
         assert_eq!([plenty.native, plenty.client, plenty.internode], WANTED);
+        assert_eq!(plenty.tables, TABLE_FILES_MAX);
     }
 
     #[test]
