@@ -218,7 +218,7 @@ impl Metadata {
         )];
         if state.expired_cells > 0 {
             notes.push(format!(
-                "{} cells have expired since, which --shift-ttl would keep",
+                "cells that have expired since, which --shift-ttl would keep: {}",
                 state.expired_cells
             ));
         }

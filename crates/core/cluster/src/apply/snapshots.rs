@@ -75,7 +75,8 @@ impl Metadata {
         };
         let mut catalog = before.catalog(&selection, |old| {
             let new = self.table(&old.keyspace, &old.name);
-            old.options.allow_auto_snapshot
+            // The table option applies only to DROP and TRUNCATE.
+            (old.options.allow_auto_snapshot || cause == SnapshotCause::Replace)
                 && !new.is_ok_and(|new| (new.id, new.truncated) == (old.id, old.truncated))
         });
         catalog

@@ -233,6 +233,8 @@ fn a_live_table_is_replaced_only_on_request_and_is_snapshotted() {
     cluster.finish_restore();
     assert!(cluster.may_read("other", "u"));
 
+    let option = testing::properties(&[("allow_auto_snapshot", "false")]);
+    cluster.apply(&testing::alter_table("t", TableChange::SetOptions(option)));
     let live = testing::table(&cluster.0, "t").id;
     cluster
         .undrop(&RestoreOptions {
