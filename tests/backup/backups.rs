@@ -220,6 +220,33 @@ fn the_backups_of_all_formats_restore_with_their_roles() -> anyhow::Result<()> {
 }
 
 #[test]
+fn shift_ttl_postpones_expiry_by_the_age_of_the_backup() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        shop::create(cluster, 1).await?;
+        cql(
+            cluster,
+            "UPDATE shop.events USING TTL 1000 SET body = 'x' WHERE k = 1 AND n = 1",
+        )
+        .await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        for _ in 0..3 {
+            crate::point_in_time::next_second().await?;
+        }
+        admin(cluster, "restore main shop.events --as shifted --shift-ttl").await?;
+        let ttl =
+            async |table| number(cluster, &format!("SELECT ttl(body) FROM shop.{table}")).await;
+        let (shifted, original) = (ttl("shifted").await?, ttl("events").await?);
+        ensure!(
+            (original + 3..=1_000).contains(&shifted),
+            "{original} became {shifted}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
 fn a_backup_is_verified_without_a_cluster() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
     fs::remove_dir(repository.path("objects"))?;

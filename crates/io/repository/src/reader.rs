@@ -11,9 +11,13 @@ use quorate_types::Token;
 
 impl Repository {
     /// Downloads, checks and decodes a chunk. Its first and last partition may continue in the adjacent chunks.
+    ///
+    /// Every object is authenticated. `checks_digest` also compares the result of applying a delta with the manifest,
+    /// which is needed only once if several nodes read the same chunk.
     pub async fn read_chunk(
         &self,
         chunk: &Chunk,
+        checks_digest: bool,
     ) -> Result<Vec<(Token, PartitionData)>, RepositoryError> {
         let base = self.read(&chunk.base.name()).await?;
         let delta = match &chunk.delta {
@@ -21,7 +25,9 @@ impl Repository {
             None => None,
         };
         let expected = chunk.clone();
-        let decoded = self.offload(move || decode(&expected, base, delta)).await;
+        let decoded = self
+            .offload(move || decode(&expected, base, delta, checks_digest))
+            .await;
         decoded.map_err(|reason| {
             RepositoryError::corrupt(&chunk.delta.as_ref().unwrap_or(&chunk.base).name(), reason)
         })
@@ -64,7 +70,7 @@ impl Repository {
         }
         if is_deep {
             self.read(&chunk.index.name()).await?;
-            self.read_chunk(chunk).await?;
+            self.read_chunk(chunk, true).await?;
         }
         Ok(())
     }
@@ -74,6 +80,7 @@ fn decode(
     chunk: &Chunk,
     base: Bytes,
     delta: Option<Bytes>,
+    checks_digest: bool,
 ) -> Result<Vec<(Token, PartitionData)>, CorruptChunk> {
     let mut all = blocks::split(base, &[])?;
     if let Some(delta) = delta {
@@ -81,7 +88,9 @@ fn decode(
     }
     let bytes: u64 = all.iter().map(|block| 4 + block.len() as u64).sum();
     // The envelope covers each object and its name. Only the result of applying a delta remains to be checked.
-    if bytes != chunk.bytes || chunk.delta.is_some() && hash_blocks(&all).1 != chunk.digest {
+    if bytes != chunk.bytes
+        || checks_digest && chunk.delta.is_some() && hash_blocks(&all).1 != chunk.digest
+    {
         return Err(CorruptChunk(
             "its rows are not those that the manifest lists",
         ));

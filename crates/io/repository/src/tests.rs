@@ -125,7 +125,7 @@ fn restore(repository: &Repository, id: &str) -> Result<Rows, RepositoryError> {
     let (manifest, mut rows) = (now(repository.manifest(id))?, Rows::new());
     now(repository.verify(&manifest, true, drop))?;
     for (range, chunk) in manifest.tables.iter().flat_map(TableBackup::chunks) {
-        for (token, partition) in now(repository.read_chunk(chunk))? {
+        for (token, partition) in now(repository.read_chunk(chunk, true))? {
             for entry in partition
                 .entries
                 .into_iter()

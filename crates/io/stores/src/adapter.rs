@@ -132,7 +132,6 @@ impl Adapter {
         let lacks_bucket = text.contains("NoSuchBucket");
         let lacks_container = text.contains("ContainerNotFound");
         let text: String = text
-            .replace("Generic LocalFileSystem error: ", "")
             .replace(
                 "Unable to canonicalize filesystem root:",
                 "cannot open the directory",

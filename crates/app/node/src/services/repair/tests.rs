@@ -319,3 +319,43 @@ fn repair_failure_names_the_live_replica_that_failed() {
         assert_eq!(why(), "");
     });
 }
+
+#[test]
+fn tombstones_are_kept_during_a_backup_that_the_archive_will_extend() {
+    use quorate_cluster::{Archive, Job, Selection, Task};
+    with_nodes(1, async |cluster| {
+        let table = cluster.create_table(1, 0);
+        execute(cluster, "DELETE FROM ks.t WHERE k = 1", All).await;
+        let mut metadata = cluster.changed("ALTER TABLE ks.t ADD a int");
+        let (repository, since) = ("main".to_owned(), metadata.epoch);
+        metadata.backups.archive = Some(Archive {
+            repository: repository.clone(),
+            since,
+            keep_secs: 1,
+            created: [].into(),
+            restored: [].into(),
+        });
+        let task = Task::Backup {
+            repository,
+            backup: "b".to_owned(),
+            selection: Selection::default(),
+            tables: Vec::new(),
+        };
+        metadata.backups.jobs.insert(
+            since,
+            Arc::new(Job {
+                task,
+                started_secs: 0,
+                is_scheduled: false,
+                is_paused: true,
+            }),
+        );
+        cluster.publish(&metadata);
+        assert_eq!(left_after_sweeps(cluster, &table).await, [1]);
+
+        let mut metadata = cluster.changed("ALTER TABLE ks.t ADD b int");
+        metadata.backups.jobs.clear();
+        cluster.publish(&metadata);
+        assert_eq!(left_after_sweeps(cluster, &table).await, [0]);
+    });
+}

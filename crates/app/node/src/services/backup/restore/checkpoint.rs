@@ -14,7 +14,7 @@ use uuid::Uuid;
 const BLOB: &str = "restore";
 
 /// The work that this node has made durable in one attempt of a restore.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Checkpoint {
     attempt: Epoch,
     pub(super) steps_done: u8,

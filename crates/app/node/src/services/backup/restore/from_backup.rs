@@ -4,6 +4,7 @@
 use super::Step;
 use crate::World;
 use crate::services::backup::BackupError;
+use futures_util::future::join;
 use quorate_backup::{Chunk, Manifest, shift_expiry};
 use quorate_cluster::LogReplay;
 use quorate_data::{CorruptFragment, PartitionData};
@@ -72,28 +73,52 @@ impl<W: World> Step<'_, W> {
             bytes_of(usize::MAX),
             worker.context().now(),
         );
-        while let Some(first) = downloads.get(self.checkpoint.items_done) {
-            let (mut ingestion, mut bytes) =
-                (worker.context().engine().ingest((first.table, attempt)), 0);
-            while let Some(download) = downloads.get(self.checkpoint.items_done)
-                && download.table == first.table
-                && bytes < INGESTION_BYTES
-            {
-                let (partitions, expired) = worker
-                    .interruptible(Some(attempt), self.download(source, download))
-                    .await?;
-                ingestion.add(partitions).await?;
-                bytes += download.chunk.bytes;
-                self.checkpoint.items_done += 1;
-                self.checkpoint.expired_cells += expired;
-                worker
-                    .progress
-                    .advance(download.chunk.bytes, download.chunk.bytes);
-            }
-            ingestion.finish().await?;
-            self.checkpoint.persist(worker.context().world()).await?;
-            worker.progress.clear_obstacle();
+        // Each file is synced and added to its table while the next one is written.
+        let (mut filled, mut checkpoint) = (None, self.checkpoint.clone());
+        while filled.is_some() || checkpoint.items_done < downloads.len() {
+            let (done, rest) = downloads.split_at(checkpoint.items_done);
+            // Two ingestions must not write the same partition at once.
+            let must_wait = filled.is_some()
+                && done
+                    .last()
+                    .zip(rest.first())
+                    .is_some_and(|(last, next)| last.chunk.last >= next.chunk.first);
+            let (previous, reached) = (filled.take(), checkpoint.clone());
+            let finish = async {
+                if let Some(ingestion) = previous {
+                    Ingestion::finish(ingestion).await?;
+                    reached.persist(worker.context().world()).await?;
+                    worker.progress.clear_obstacle();
+                }
+                Ok::<_, BackupError>(())
+            };
+            let fill = async {
+                let Some(first) = rest.first().filter(|_| !must_wait) else {
+                    return Ok(None);
+                };
+                let (mut ingestion, mut bytes) =
+                    (worker.context().engine().ingest((first.table, attempt)), 0);
+                while let Some(download) = downloads.get(checkpoint.items_done)
+                    && download.table == first.table
+                    && bytes < INGESTION_BYTES
+                {
+                    let (partitions, expired) = worker
+                        .interruptible(Some(attempt), self.download(source, download))
+                        .await?;
+                    ingestion.add(partitions).await?;
+                    bytes += download.chunk.bytes;
+                    checkpoint.items_done += 1;
+                    checkpoint.expired_cells += expired;
+                    worker
+                        .progress
+                        .advance(download.chunk.bytes, download.chunk.bytes);
+                }
+                Ok::<_, BackupError>(Some(ingestion))
+            };
+            let (finished, next) = join(finish, fill).await;
+            filled = finished.and(next)?;
         }
+        self.checkpoint = checkpoint;
         Ok(())
     }
 
@@ -159,7 +184,10 @@ impl<W: World> Step<'_, W> {
             as_of_secs,
             ttl_shift_secs,
         } = *source;
-        let all = repository.read_chunk(download.chunk).await?;
+        let is_first_replica = download.ranges.iter().any(|(_, is_first)| *is_first);
+        let all = repository
+            .read_chunk(download.chunk, is_first_replica)
+            .await?;
         let (ranges, now) = (download.ranges.clone(), self.worker.context().expiry_time());
         let selected = repository.offload(move || {
             let (mut kept, mut expired) = (Vec::new(), 0);
