@@ -36,7 +36,7 @@ use std::time::Duration;
 use write_queues::{Effect, QueueKind, WriteQueues};
 
 /// The detail in the error of a full disk.
-pub(crate) const DISK_FULL: &str = "as drawn";
+const DISK_FULL: &str = "as drawn";
 
 /// The storage engine of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]

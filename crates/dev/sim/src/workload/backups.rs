@@ -112,6 +112,8 @@ impl Operator {
                 .copied()
                 .unwrap_or_default(),
         );
+        // A command whose node crashed may be undecided in the metadata log. The next entry completes it.
+        admin.create_snapshot("after-the-faults".to_owned()).await?;
         wait_for_jobs(cluster).await?;
         self.note_ended_backups();
         let kept = verify_backups(admin).await?;
@@ -245,8 +247,7 @@ impl Operator {
         (message.contains("too few replicas") || message.contains("the commit log archive"))
             && may_lose_exports
             || message.contains("Corruption") && plan.disaster == Some(Disaster::CorruptFile)
-            || message.contains(crate::engine::DISK_FULL)
-                && plan.faults.contains(&FaultKind::FullDisk)
+            || message.contains("the disk is full") && plan.faults.contains(&FaultKind::FullDisk)
     }
 
     /// Returns the names of the keyspaces that restores may have created.
