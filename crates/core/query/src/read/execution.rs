@@ -444,6 +444,10 @@ impl SelectExecution {
     /// then reads the rest of the reply again.
     fn consume(&mut self, index: u32, reply: quorate_data::DataReply) -> Result<(), RequestError> {
         let stopped_at = reply.stopped_at;
+        if let Some(current) = self.current.as_mut().filter(|_| reply.chosen.is_some()) {
+            // An unfiltered reply may have begun this partition. The replica has now decided on its static-only row.
+            current.has_static = false;
+        }
         if let Some(chosen) = &reply.chosen
             && chosen.count > 0
         {
@@ -485,6 +489,10 @@ impl SelectExecution {
         if position.suffix != Position::END && self.current.is_none() {
             // The reply skipped rows of this partition, so the next reply does not start at its beginning.
             self.current = Some(CurrentPartition::at(&self.shape, index, &position)?);
+        }
+        if let Some(current) = self.current.as_mut().filter(|_| reply.chosen.is_some()) {
+            // Include the rows that the replica has only counted or rejected.
+            current.rows_seen = current.rows_seen.max(position.rows_seen.into());
         }
         self.reader.continue_after(position);
         self.end_if_read();

@@ -378,3 +378,24 @@ proptest! {
         prop_assert!(db.page(&plan, &[], Some(&Bytes::from(bytes))).is_err());
     }
 }
+
+#[test]
+fn a_static_row_is_not_counted_again_when_only_some_replies_are_filtered() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE s (k int, c int, s int STATIC, PRIMARY KEY (k, c))",
+        "INSERT INTO s (k, s) VALUES (1, 1)",
+        "INSERT INTO s (k, c, s) VALUES (2, 2, 1)",
+        "DELETE FROM s WHERE k IN (1, 2) AND c IN (1, 3)",
+    ]);
+    db.reply_rows = 1;
+    for mismatches in 0..16 {
+        for k in [1, 2] {
+            db.mismatches.set(mismatches);
+            assert_eq!(
+                db.rows(&format!("SELECT count(*) FROM s WHERE k = {k}")),
+                "1",
+                "{k} {mismatches:b}"
+            );
+        }
+    }
+}

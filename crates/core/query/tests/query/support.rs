@@ -134,6 +134,8 @@ pub(crate) struct TestDb {
     pub(crate) micros: i64,
     /// Replies are cut off after this many rows, regardless of the command's limit.
     pub(crate) reply_rows: u32,
+    /// For each following reply, from the lowest bit: whether it is unfiltered and ends after one entry.
+    pub(crate) mismatches: Cell<u32>,
     /// Whether to simulate replicas that disagree on pushed-down filters.
     pub(crate) differs: bool,
     /// Whether pages end as soon as they can.
@@ -175,6 +177,7 @@ impl TestDb {
             now: 1_700_000_000,
             micros: 1_700_000_000_000_000,
             reply_rows: u32::MAX,
+            mismatches: 0.into(),
             differs: false,
             pauses: false,
             result_bytes_max: usize::MAX,
@@ -470,6 +473,10 @@ impl TestDb {
         command.choice.take_if(|choice| choice.nearest().is_some());
         if self.differs && command.choice.is_some() {
             command.remove_filter();
+        }
+        if self.mismatches.replace(self.mismatches.get() >> 1) & 1 == 1 {
+            command.remove_filter();
+            command.limits.reply_bytes = 1;
         }
         command.limits.rows = command.limits.rows.min(self.reply_rows);
         let table = self.metadata.table_by_id(command.table);
