@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 /// The range tombstones of one partition (or of the part of it that matters).
 #[derive(Debug, Clone, Default)]
 pub struct RangeTombstones {
+    /// Sorted by slice.
     ranges: Vec<(Slice, Tombstone)>,
     /// Disjoint and ascending, each with the greatest tombstone over it.
     segments: Vec<(Slice, Tombstone)>,
@@ -13,7 +14,8 @@ pub struct RangeTombstones {
 
 impl RangeTombstones {
     /// Creates the set from range tombstones in any order. They may overlap.
-    pub fn new(ranges: Vec<(Slice, Tombstone)>) -> Self {
+    pub fn new(mut ranges: Vec<(Slice, Tombstone)>) -> Self {
+        ranges.sort_unstable();
         let mut segments: Vec<(Slice, Tombstone)> = Vec::with_capacity(ranges.len());
         let everything = (0..ranges.len()).collect::<Vec<_>>();
         for_each_segment(&ranges, &everything, |start, end, active| {
@@ -72,20 +74,19 @@ impl RangeTombstones {
                 return;
             };
             if window.iter().any(is_read) {
-                let equal = active
-                    .iter()
-                    .rev()
-                    .take_while(|(tombstone, _)| *tombstone == greatest);
-                visible.extend(equal.map(|&(_, index)| index));
+                for &(tombstone, index) in active.iter().rev() {
+                    // If this one is already visible, so are the equal ones that start before it.
+                    if tombstone != greatest || !visible.insert(index) {
+                        break;
+                    }
+                }
             }
         });
-        let mut found: Vec<(&Slice, Tombstone)> = visible
+        visible
             .into_iter()
             .filter_map(|index| self.ranges.get(index))
             .map(|(slice, tombstone)| (slice, *tombstone))
-            .collect();
-        found.sort_unstable();
-        found
+            .collect()
     }
 }
 

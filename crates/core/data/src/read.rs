@@ -205,6 +205,8 @@ impl ReadCommand {
     pub fn remove_filter(&mut self) {
         self.choice = None;
         self.limits.rows = UNFILTERED_ROWS;
+        // Like the filtered read, end the reply instead of failing. A tombstone takes at least two bytes.
+        self.limits.tombstones = self.limits.tombstones.max(self.limits.reply_bytes / 8 * 5);
     }
 
     /// Removes the filter and raises the limits, so that the whole result arrives in one reply of up to `reply_bytes`.

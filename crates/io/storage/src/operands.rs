@@ -7,13 +7,13 @@
 use crate::state::State;
 use crate::work_queue::WorkQueue;
 use quorate_types::TableId;
-use rocksdb::{ReadOptions, ReadTier, WriteOptions};
+use rocksdb::{MergeOperands, ReadOptions, ReadTier, WriteOptions};
 use std::cell::RefCell;
 
 /// The number of operands from which a row is collapsed. It exceeds the number of levels that usually hold a cold row.
 const OPERANDS_MIN: usize = 5;
-/// A larger row needs one operand for this many of its bytes, which bounds the bytes rewritten per write.
-const BYTES_PER_OPERAND: usize = 256;
+/// The cost of reading an operand apart from its contents, expressed in bytes.
+const OPERAND_BYTES: usize = 256;
 /// Larger rows would hold up the commit log for too long. Flushes merge their operands instead.
 const ROW_BYTES_MAX: usize = 4 << 20;
 /// The bytes after which a commit batch stops collapsing.
@@ -25,9 +25,21 @@ thread_local! {
 }
 
 /// Called by the merge operator for each row that it has merged completely.
-pub(crate) fn note_merge(key: &[u8], operands: usize, merged_bytes: usize) {
-    if operands >= OPERANDS_MIN.max(merged_bytes / BYTES_PER_OPERAND)
-        && merged_bytes <= ROW_BYTES_MAX
+pub(crate) fn note_merge(
+    key: &[u8],
+    existing: Option<&[u8]>,
+    operands: &MergeOperands,
+    merged: &[u8],
+) {
+    let cost = || {
+        existing
+            .into_iter()
+            .chain(operands)
+            .map(|input| OPERAND_BYTES + input.len())
+            .sum::<usize>()
+    };
+    // Requiring twice the cost of the collapsed row bounds the bytes that are rewritten per write.
+    if operands.len() >= OPERANDS_MIN && merged.len() <= ROW_BYTES_MAX && cost() >= 2 * merged.len()
     {
         FOUND.with_borrow_mut(|found| {
             if let Some(found) = found

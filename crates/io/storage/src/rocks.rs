@@ -240,7 +240,7 @@ pub(crate) fn changeable_options(schema: &TableSchema) -> [(&'static str, &'stat
 }
 
 fn merge_full(key: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
-    merge(existing, operands).inspect(|merged| note_merge(key, operands.len(), merged.len()))
+    merge(existing, operands).inspect(|merged| note_merge(key, existing, operands, merged))
 }
 
 fn merge_partial(_key: &[u8], _: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {

@@ -14,13 +14,13 @@ use crate::key::{
 };
 use crate::read::window::Window;
 use crate::read::{NearestRows, ReadOutput};
-use crate::reconcile::{RowVerdict, newest_timestamp, normalize};
+use crate::reconcile::{RowVerdict, SweepVerdict, normalize, sweep};
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
     ReadCommand, Row, Slice, Tombstone,
 };
 use bytes::Bytes;
-use quorate_types::Token;
+use quorate_types::{NowInSeconds, Token};
 use quorate_value::CorruptKey;
 use std::ops::Range;
 
@@ -34,7 +34,7 @@ struct Span {
 /// The result of processing a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RowOutcome {
-    /// A newer partition or range tombstone covers all of it.
+    /// A partition or range tombstone covers all of it.
     Shadowed,
     Read,
     /// A limit stops the read after it.
@@ -621,9 +621,10 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let (verdict, span) = scan
             .keep(suffix, fragment, covering)
             .map_err(|source| self.corrupt_fragment(suffix, source))?;
+        // At time zero, nothing has expired and no tombstone is purgeable.
         if verdict.empty
-            && let Some(covering) = covering
-            && newest_timestamp(fragment).is_ok_and(|newest| newest < covering.deleted_at)
+            && covering.is_some()
+            && sweep(fragment, covering, NowInSeconds(0), 0) == Ok(SweepVerdict::Drop)
         {
             return Ok(RowOutcome::Shadowed);
         }

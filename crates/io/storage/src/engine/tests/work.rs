@@ -150,7 +150,11 @@ fn a_deleted_partition_is_scanned_at_most_once() {
             &engine,
             insert(1, b"other", 0, b"v", if has_newer_writes { 9 } else { 1 }),
         );
-        apply(&engine, delete(KEY, header_suffix(), 2));
+        // A deletion also covers rows with its own timestamp.
+        apply(
+            &engine,
+            delete(KEY, header_suffix(), if has_newer_writes { 1 } else { 2 }),
+        );
         expect_rows(
             &engine,
             &partition(false),
@@ -223,6 +227,10 @@ fn a_count_ends_its_reply_before_the_tombstone_limit() {
             break;
         }
     }
+    // After a digest mismatch, the byte limit must end the reply.
+    command.limits.reply_bytes = 32 << 10;
+    command.remove_filter();
+    assert!(block_on(engine.read(command)).unwrap().stopped_at.is_some());
     assert_eq!(count, 1);
 }
 
@@ -253,7 +261,7 @@ fn operands(engine: &DiskEngine) -> u64 {
     .concat();
     let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
     counted(PerfMetric::InternalMergePointLookupCount, || {
-        drop(state.db.get_cf(&family, key))
+        drop(state.db.get_cf(&family, key));
     })
 }
 
@@ -281,6 +289,14 @@ fn a_hot_row_is_collapsed_whether_or_not_it_is_read() {
 }
 
 #[test]
+fn a_few_large_operands_are_collapsed() {
+    let (engine, _dir) = start();
+    apply_all(&engine, (0..6).map(|at| set_elements(0..10_000, at)));
+    value(&engine, 1, KEY, 0);
+    until("the row is collapsed", || operands(&engine) == 0);
+}
+
+#[test]
 fn updating_an_element_does_not_rewrite_its_collection() {
     let (engine, _dir) = start();
     apply(&engine, set_elements(0..50_000, 1));
@@ -304,7 +320,7 @@ fn a_cache_miss_reads_only_a_part_of_a_filter() {
     block_on(engine.compact(table_id(1))).unwrap();
     let read = |key: u32| {
         counted(PerfMetric::BlockReadByte, || {
-            expect_rows(&engine, &point(1, &key.to_be_bytes(), 0), 1, 0)
+            expect_rows(&engine, &point(1, &key.to_be_bytes(), 0), 1, 0);
         })
     };
     let bytes = (0..100).map(read).sum::<u64>() / 100;
