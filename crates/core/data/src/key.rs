@@ -66,11 +66,16 @@ pub(crate) const ONLY_ROW_SUFFIX: [u8; 2] = [EntryKind::Row.byte(), END];
 /// Returns the common prefix of a partition's storage keys: token · 40 · escaped key · 38.
 pub fn partition_prefix(token: Token, key: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(key.len() + 32);
-    prefix.extend_from_slice(&token.to_sorted_bytes());
-    prefix.push(COMPONENT);
-    encode_blob_escaped(key, &mut prefix);
-    prefix.push(END);
+    write_partition_prefix(token, key, &mut prefix);
     prefix
+}
+
+/// Appends the result of [`partition_prefix`] to `out`.
+pub fn write_partition_prefix(token: Token, key: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(&token.to_sorted_bytes());
+    out.push(COMPONENT);
+    encode_blob_escaped(key, out);
+    out.push(END);
 }
 
 /// Returns the smallest key after all keys with the partition prefix `prefix`.

@@ -4,7 +4,7 @@ use crate::EngineError;
 use quorate_data::PartitionData;
 
 /// The amount of rows after which a caller should finish an [`Ingestion`] and begin the next.
-pub const INGESTION_BYTES: u64 = 64 << 20;
+pub const INGESTION_BYTES: u64 = 128 << 20;
 
 /// An ingestion in progress. Its rows are merged with the stored ones, but it is fast only where the table has none.
 /// If it fails or is dropped, some of the rows may have been stored.

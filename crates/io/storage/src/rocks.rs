@@ -124,6 +124,14 @@ impl Shared {
 
     /// Options of a table's column family.
     pub(crate) fn family_options(&self, schema: Option<&TableSchema>) -> Options {
+        let mut options = self.table_options(schema);
+        // Compact runs of deletions. In an index that is used as a queue, every seek would step over them.
+        options.add_compact_on_deletion_collector_factory(32_768, 16_384, 0.0);
+        options
+    }
+
+    /// The options that a column family shares with the files that are built for it.
+    fn table_options(&self, schema: Option<&TableSchema>) -> Options {
         let mut options = Options::default();
         options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
@@ -133,8 +141,6 @@ impl Shared {
         options.set_arena_block_size(64 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_target_file_size_base(32 << 20);
-        // Compact runs of deletions. In an index that is used as a queue, every seek would step over them.
-        options.add_compact_on_deletion_collector_factory(32_768, 16_384, 0.0);
         let (compression, bottommost) = compression(schema);
         options.set_compression_type(compression);
         options.set_bottommost_compression_type(bottommost);
@@ -148,7 +154,7 @@ impl Shared {
         schema: Option<&TableSchema>,
         is_compressible: bool,
     ) -> Options {
-        let mut options = self.family_options(schema);
+        let mut options = self.table_options(schema);
         options.set_bottommost_compression_type(compression(schema).0);
         if !is_compressible {
             // For LZ4, a negative level is the stride of the search for matches. The other arguments are the defaults.
@@ -162,7 +168,7 @@ impl Shared {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_block_size(8 << 10);
-        // RocksDB's own readahead starts anew with each page of a scan, and its small requests preempt the kernel's.
+        // RocksDB's own readahead restarts with each page of a scan, and its small requests preempt the kernel's.
         blocks.set_max_auto_readahead_size(0);
         blocks.set_format_version(6);
         blocks.set_cache_index_and_filter_blocks(true);

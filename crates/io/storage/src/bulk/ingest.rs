@@ -12,7 +12,7 @@ use crate::state::State;
 use crate::table::Table;
 use bytes::Bytes;
 use quorate_commitlog::LogWriter;
-use quorate_data::key::partition_prefix;
+use quorate_data::key::{partition_prefix, write_partition_prefix};
 use quorate_data::reconcile::merge_or_quarantine;
 use quorate_data::{Entry, EntryKind, Mutation, PartitionData};
 use quorate_engine::{DiskAdmission, EngineError};
@@ -23,13 +23,6 @@ use std::iter;
 
 const FILE_NAME: &str = "rows.sst";
 const SAMPLE_BYTES: usize = 64 << 10;
-
-/// A partition whose entries are sorted and distinct.
-struct Partition {
-    key: Bytes,
-    prefix: Vec<u8>,
-    entries: Vec<Entry>,
-}
 
 /// The first and last key of some entries.
 type Span = (Vec<u8>, Vec<u8>);
@@ -108,12 +101,10 @@ impl<'a> NewFile<'a> {
 
     /// Removes the entries of a page that precede the end of the file, and returns those that the file lacks. A page that
     /// continues a partition begins with its static row and with the tombstones for that page.
-    fn take_out_of_order(&self, page: &mut Vec<Partition>) -> Option<PartitionData> {
-        let Partition {
-            key,
-            prefix,
-            entries,
-        } = page.first_mut()?;
+    fn take_out_of_order(&self, page: &mut Vec<Mutation>) -> Option<PartitionData> {
+        let first = page.first_mut()?;
+        let prefix = partition_prefix(first.token(), &first.key);
+        let Mutation { key, entries, .. } = first;
         let key_of = |entry: &Entry| [&prefix[..], &entry.suffix].concat();
         let is_new = |entry: &Entry| {
             self.last_non_rows.get(&key_of(entry)).is_none_or(|known| {
@@ -129,18 +120,23 @@ impl<'a> NewFile<'a> {
                 .map(|entry| detached(&entry))
                 .collect(),
         };
-        page.retain(|partition| !partition.entries.is_empty());
+        if entries.is_empty() {
+            page.remove(0);
+        }
         (!late.entries.is_empty()).then_some(late)
     }
 
-    fn append(&mut self, page: &[Partition], puts: bool) -> Result<(), rocksdb::Error> {
+    fn append(&mut self, page: &[Mutation], puts: bool) -> Result<(), rocksdb::Error> {
         let (key, mut versions) = (&mut self.last_key, self.summary.versions());
+        let mut prefix = Vec::new();
         for partition in page {
-            if !key.starts_with(&partition.prefix) {
+            prefix.clear();
+            write_partition_prefix(partition.token(), &partition.key, &mut prefix);
+            if !self.last_non_rows.is_empty() && !key.starts_with(&prefix) {
                 self.last_non_rows.clear();
             }
             for Entry { suffix, fragment } in &partition.entries {
-                key.clone_from(&partition.prefix);
+                key.clone_from(&prefix);
                 key.extend_from_slice(suffix);
                 match EntryKind::of_suffix(suffix) {
                     Some(EntryKind::Row) => _ = versions.rows.note(0, fragment),
@@ -247,20 +243,43 @@ fn is_vacant(state: &State, target: &Target, (first, last): &Span) -> Result<boo
     Ok(!cursor.valid())
 }
 
-fn span_of(page: &[Partition]) -> Option<Span> {
+fn span_of(page: &[Mutation]) -> Option<Span> {
     let (first, last) = (page.first()?, page.last()?);
+    let key = |partition: &Mutation, entry: &Entry| {
+        [
+            &partition_prefix(partition.token(), &partition.key)[..],
+            &entry.suffix,
+        ]
+        .concat()
+    };
     Some((
-        [&first.prefix[..], &first.entries.first()?.suffix].concat(),
-        [&last.prefix[..], &last.entries.last()?.suffix].concat(),
+        key(first, first.entries.first()?),
+        key(last, last.entries.last()?),
     ))
 }
 
-fn normalize((table, epoch): (TableId, Epoch), partitions: Vec<PartitionData>) -> Vec<Partition> {
-    Mutation::of_pages(table, epoch, partitions)
-        .map(|mutation| Partition {
-            prefix: partition_prefix(mutation.token(), &mutation.key),
-            entries: mutation.entries,
-            key: mutation.key,
-        })
-        .collect()
+/// Returns each partition once, with sorted and distinct entries.
+fn normalize((table, epoch): (TableId, Epoch), partitions: Vec<PartitionData>) -> Vec<Mutation> {
+    Mutation::of_pages(table, epoch, partitions).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_random::Random;
+
+    #[test]
+    fn text_is_compressible_and_random_bytes_are_not() {
+        let page = |value: Vec<u8>| {
+            [PartitionData {
+                key: Bytes::from_static(b"key"),
+                entries: vec![Entry {
+                    suffix: Bytes::new(),
+                    fragment: value.into(),
+                }],
+            }]
+        };
+        assert!(is_compressible(&page(b"some text ".repeat(10_000))));
+        assert!(!is_compressible(&page(Random::new(1).bytes(100_000))));
+    }
 }

@@ -48,7 +48,11 @@ impl<'a> DiskIngestion<'a> {
 
 impl Ingestion for DiskIngestion<'_> {
     async fn add(&mut self, partitions: Vec<PartitionData>) -> Result<(), EngineError> {
-        self.held.extend(partitions);
+        if self.held.is_empty() {
+            self.held = partitions;
+        } else {
+            self.held.extend(partitions);
+        }
         if self.is_small() {
             return Ok(());
         }

@@ -190,7 +190,7 @@ impl<W: World> Step<'_, W> {
             .await?;
         let (ranges, now) = (download.ranges.clone(), self.worker.context().expiry_time());
         let selected = repository.offload(move || {
-            let (mut kept, mut expired) = (Vec::new(), 0);
+            let (mut kept, mut expired) = (Vec::with_capacity(all.len()), 0);
             for (token, mut partition) in all {
                 if let Some((_, is_first)) = ranges.iter().find(|(range, _)| range.contains(token))
                 {
