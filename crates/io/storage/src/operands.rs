@@ -69,6 +69,8 @@ pub(crate) fn collapse_queued(state: &State, write_options: &WriteOptions) {
     while bytes < BATCH_BYTES
         && let Some((table, key)) = state.backlog.collapses.pop()
     {
+        // Count failed reads too, because readers may refill the queue.
+        bytes += BATCH_BYTES / WorkQueue::KEYS_MAX;
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::BlockCache);
         if state.health.check_writable().is_ok()
