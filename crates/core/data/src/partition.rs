@@ -265,12 +265,7 @@ fn read_range<P: Pairs>(
     let (mut keys, mut prefix) = (KeySplitter::default(), Vec::new());
     let allows_single_rows = scan.allows_single_rows();
     while let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? {
-        let (token, key, suffix) =
-            keys.split(storage_key)
-                .map_err(|source| ReadError::CorruptKey {
-                    key: Bytes::copy_from_slice(storage_key),
-                    source,
-                })?;
+        let (token, key, suffix) = raw_scan::split_storage_key(&mut keys, storage_key)?;
         storage_key
             .split_at(storage_key.len() - suffix.len())
             .0

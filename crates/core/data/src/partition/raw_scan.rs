@@ -142,7 +142,7 @@ fn cursor<'p, P: Pairs>(
     })
 }
 
-fn split_storage_key<'k, E>(
+pub(super) fn split_storage_key<'k, E>(
     keys: &mut KeySplitter,
     storage_key: &'k [u8],
 ) -> Result<(Token, Bytes, &'k [u8]), ReadError<E>> {

@@ -22,6 +22,7 @@ use crate::{
 use bytes::Bytes;
 use quorate_types::{NowInSeconds, Token};
 use quorate_value::CorruptKey;
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// The byte ranges of an entry in [`Scan::buffer`].
@@ -51,7 +52,7 @@ pub(super) struct Scan<'c> {
     /// a large static row would reduce every page to one row.
     repeated_bytes: usize,
     /// The key of each finished partition, and its number of `spans`.
-    partitions: Vec<(Bytes, usize)>,
+    partitions: SmallVec<[(Bytes, usize); 1]>,
     spans: Vec<Span>,
     /// The number of live rows in the reply. With a filter, only matching rows count.
     live_rows: u32,
@@ -90,7 +91,7 @@ impl<'c> Scan<'c> {
             stopped_at: None,
             buffer: Vec::with_capacity(command.reply_capacity()),
             repeated_bytes: 0,
-            partitions: Vec::new(),
+            partitions: SmallVec::new(),
             spans: Vec::new(),
             live_rows: 0,
             tombstones: 0,
