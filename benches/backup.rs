@@ -16,7 +16,8 @@ use std::{fs, thread};
 use tokio::runtime::Runtime;
 
 /// The length of one sample of client latencies.
-const ROUND: Duration = Duration::from_secs(6);
+const ROUND: Duration = Duration::from_secs(10);
+const CLIENT_ROUNDS: u32 = 7;
 
 fn main() -> anyhow::Result<()> {
     let Some(run) = Run::begin("backup") else {
@@ -56,18 +57,14 @@ fn main() -> anyhow::Result<()> {
         );
         runtime.block_on(cluster.wait_until_ready())?;
     }
+    let data = directory.path().join("data");
     if run.wants("jobs") {
-        jobs(
-            &cluster,
-            &directory.path().join("data"),
-            rows_in(megabytes),
-            &mut note,
-        )?;
+        jobs(&cluster, &data, rows_in(megabytes), &mut note)?;
     }
     if run.wants("clients") {
         note(
             "backup beside clients",
-            clients(&cluster, rows_in(megabytes))?,
+            clients(&cluster, &data, rows_in(megabytes))?,
         );
     }
     if run.wants("archive") {
@@ -103,22 +100,28 @@ fn measure(cluster: &Cluster, command: &str) -> anyhow::Result<String> {
     ))
 }
 
+fn stored_bytes(data: &Path) -> anyhow::Result<f64> {
+    fs::create_dir_all(data)?;
+    // An upload may rename a file meanwhile.
+    let files = fs::read_dir(data)?.filter_map(|file| file.ok()?.metadata().ok());
+    Ok(files.map(|file| file.len() as f64).sum())
+}
+
 fn jobs(
     cluster: &Cluster,
     data: &Path,
     rows: usize,
     note: &mut impl FnMut(&str, String),
 ) -> anyhow::Result<()> {
-    let stored = || {
-        fs::read_dir(data)?
-            .map(|file| Ok(file?.metadata()?.len() as f64))
-            .sum::<anyhow::Result<f64>>()
-    };
     let mut connection = connect(cluster)?;
     note("snapshot", measure(cluster, "snapshot create all")?);
     cluster.admin(1, "snapshot drop all")?;
     note("first backup", measure(cluster, "backup run main")?);
-    let (full, insert, mut random) = (stored()?, connection.prepare(INSERT)?, Random::new(18));
+    let (full, insert, mut random) = (
+        stored_bytes(data)?,
+        connection.prepare(INSERT)?,
+        Random::new(18),
+    );
     connection.drive(IN_FLIGHT, up_to(rows / 1_000), || {
         insert.execute(row(random.below(rows as u64), &mut random))
     })?;
@@ -127,7 +130,7 @@ fn jobs(
         "backup after 0.1% of the rows changed",
         format!(
             "{measured}; {:.1}% of {:.0} MB uploaded",
-            (stored()? / full - 1.0) * 100.0,
+            (stored_bytes(data)? / full - 1.0) * 100.0,
             full / 1e6
         ),
     );
@@ -147,7 +150,7 @@ fn jobs(
 
 /// Measures the latency of clients that use a quarter of the cluster's peak throughput. The backup is alternately running
 /// and cancelled, so that both samples include the compactions that the clients cause.
-fn clients(cluster: &Cluster, rows: usize) -> anyhow::Result<String> {
+fn clients(cluster: &Cluster, data: &Path, rows: usize) -> anyhow::Result<String> {
     let (mut connection, mut random) = (connect(cluster)?, Random::new(17));
     let (insert, select) = (connection.prepare(INSERT)?, connection.prepare(SELECT)?);
     let mut next = || match (random.below(2), random.below(rows as u64)) {
@@ -158,7 +161,8 @@ fn clients(cluster: &Cluster, rows: usize) -> anyhow::Result<String> {
     let rate = most.latencies.len() as f64 / most.elapsed.as_secs_f64() / 4.0;
     connection.drive_open_loop(rate, ROUND, &mut next)?;
     let (mut samples, mut failed) = ([Vec::new(), Vec::new()], 0);
-    for _ in 0..7 {
+    let before = stored_bytes(data)?;
+    for _ in 0..CLIENT_ROUNDS {
         for (backs_up, sample) in [false, true].into_iter().zip(&mut samples) {
             if backs_up {
                 cluster.admin(1, "backup run main --detach")?;
@@ -178,12 +182,13 @@ fn clients(cluster: &Cluster, rows: usize) -> anyhow::Result<String> {
             ),
         )?;
     }
+    let uploaded = (stored_bytes(data)? - before) / 1e6 / (ROUND * CLIENT_ROUNDS).as_secs_f64();
     let [without, with] = samples.map(|mut rounds| {
         rounds.sort_unstable();
         rounds
     });
     Ok(format!(
-        "{rate:.0} requests a second, {failed} failed; p99 of each round {without:.1?} without a backup, {with:.1?} with one"
+        "{rate:.0} requests a second, {failed} failed; p99 of each round {without:.1?} without a backup, {with:.1?} with one at {uploaded:.1} MB/s"
     ))
 }
 

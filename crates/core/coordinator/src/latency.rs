@@ -1,6 +1,7 @@
 //! Tracks read latencies. The mean per replica orders replicas by proximity. The overall histogram sets the delay
 //! for speculative retries, and throttles streaming when it slows down client reads.
 
+use crate::throttle::StreamThrottle;
 use hdrhistogram::Histogram;
 use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
@@ -15,18 +16,6 @@ const HISTOGRAM_SAMPLES_MIN: u64 = 100;
 /// Samples after which a cached percentile is recomputed, which walks the histogram.
 const PERCENTILE_REFRESH_SAMPLES: u64 = 100;
 
-/// Streaming slows down when more than 1% of reads take longer than this multiple of the p99 latency before
-/// streaming.
-const SLOWDOWN_FACTOR: u32 = 2;
-/// The throttle's measurement window. After ten windows without streaming, the baseline latency is measured again.
-const WINDOW: Duration = Duration::from_millis(500);
-/// The minimum number of reads in a window for a meaningful p99.
-const WINDOW_SAMPLES_MIN: u64 = 50;
-/// The maximum delay of a streamed page.
-const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The minimum streaming rate in bytes per second, and the initial rate while clients are active.
-const STREAM_RATE_MIN: f64 = (4 << 20) as f64;
-
 /// Latencies of reads, in microseconds.
 #[derive(Debug)]
 pub struct LatencyTracker {
@@ -35,27 +24,7 @@ pub struct LatencyTracker {
     previous: Option<Histogram<u64>>,
     /// The most recently requested percentile and its value.
     cached: Option<CachedPercentile>,
-    /// The time of the last read response.
-    answered: Option<Monotonic>,
     pace: StreamThrottle,
-}
-
-/// Adaptive rate limit for streaming that competes with client requests.
-#[derive(Debug, Default)]
-struct StreamThrottle {
-    /// The latency above which a read counts as slow, derived from latencies before streaming began.
-    slow_after: Duration,
-    answers: u64,
-    slow: u64,
-    /// The start of the current window; `bytes` counts the bytes streamed since.
-    window_start: Monotonic,
-    bytes: f64,
-    /// The rate limit in bytes per second, or `None` for no limit.
-    limit: Option<f64>,
-    /// The earliest time at which the next page may be sent.
-    next: Monotonic,
-    /// The time of the last request to send a page.
-    last: Option<Monotonic>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -74,19 +43,17 @@ impl LatencyTracker {
             current: empty_histogram(),
             previous: None,
             cached: None,
-            answered: None,
+
             pace: StreamThrottle::default(),
         }
     }
 
     /// Records the latency of a replica's response to a read.
     pub fn record(&mut self, now: Monotonic, replica: HostId, took: Duration) {
-        self.answered = Some(now);
         let micros = took.as_micros() as f64;
         let mean = self.means.entry(replica).or_insert(micros);
         *mean += (micros - *mean) * SAMPLE_WEIGHT;
-        self.pace.answers += 1;
-        self.pace.slow += u64::from(took > self.pace.slow_after);
+        self.pace.record(now, took);
         self.current
             .saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         if self.current.len() >= HISTOGRAM_SAMPLES_MAX {
@@ -97,33 +64,12 @@ impl LatencyTracker {
 
     /// Reserves bandwidth for streaming `bytes` to another node, and returns the delay before they may be sent.
     pub fn pace(&mut self, now: Monotonic, bytes: usize) -> Duration {
-        let window = now.since(self.pace.window_start);
-        let last = self.pace.last.replace(now);
-        if last.is_none_or(|last| now.since(last) >= 10 * WINDOW) {
-            let baseline = self.percentile(99.0).unwrap_or(Duration::MAX);
-            let has_clients = self.answered.is_some_and(|then| now.since(then) < WINDOW);
-            self.pace = StreamThrottle {
-                limit: has_clients.then_some(STREAM_RATE_MIN),
-                slow_after: baseline.saturating_mul(SLOWDOWN_FACTOR),
-                window_start: now,
-                last: Some(now),
-                ..StreamThrottle::default()
-            };
-        } else if window >= 4 * WINDOW
-            || window >= WINDOW && self.pace.answers >= WINDOW_SAMPLES_MIN
-        {
-            self.pace.adapt(window);
-            self.pace.window_start = now;
-        }
-        let pace = &mut self.pace;
-        pace.bytes += bytes as f64;
-        let Some(limit) = pace.limit else {
-            return Duration::ZERO;
-        };
-        // Cap the delay, because a request that waits too long times out and is retried.
-        let begins = pace.next.clamp(now, now.after(WAIT_MAX));
-        pace.next = begins.after(Duration::from_secs_f64(bytes as f64 / limit));
-        begins.since(now)
+        let histogram = usable(self.previous.as_ref(), &self.current);
+        self.pace.reserve(now, bytes, |percentile| {
+            Some(Duration::from_micros(
+                histogram?.value_at_percentile(percentile),
+            ))
+        })
     }
 
     /// The running mean of a replica, microseconds; zero for one never measured, so that it is tried.
@@ -140,11 +86,7 @@ impl LatencyTracker {
         {
             return Some(cached.found);
         }
-        let histogram = match &self.previous {
-            Some(previous) => previous,
-            None if self.current.len() >= HISTOGRAM_SAMPLES_MIN => &self.current,
-            None => return None,
-        };
+        let histogram = usable(self.previous.as_ref(), &self.current)?;
         let found = Duration::from_micros(histogram.value_at_percentile(percentile));
         self.cached = Some(CachedPercentile {
             asked: percentile,
@@ -155,28 +97,18 @@ impl LatencyTracker {
     }
 }
 
-impl StreamThrottle {
-    fn adapt(&mut self, window: Duration) {
-        let rate = self.bytes / window.as_secs_f64();
-        let limit = self.limit.unwrap_or(f64::INFINITY);
-        let limit = if self.slow * 100 > self.answers {
-            limit.min(rate) / 2.0
-        } else {
-            // A rate that was allowed but never reached may still slow down reads, so keep the limit near the
-            // actual rate.
-            limit.min(2.0 * rate) * 1.25
-        };
-        // A few fast reads mean that clients are idle. A few slow reads may mean that streaming is starving them.
-        let has_clients = self.answers >= WINDOW_SAMPLES_MIN || self.slow > 0;
-        self.limit = has_clients.then_some(limit.max(STREAM_RATE_MIN));
-        (self.answers, self.slow, self.bytes) = (0, 0, 0.0);
-    }
-}
-
 impl Default for LatencyTracker {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// Returns the histogram from which percentiles are taken, if it has enough samples.
+fn usable<'h>(
+    previous: Option<&'h Histogram<u64>>,
+    current: &'h Histogram<u64>,
+) -> Option<&'h Histogram<u64>> {
+    previous.or_else(|| (current.len() >= HISTOGRAM_SAMPLES_MIN).then_some(current))
 }
 
 /// One microsecond to one minute, two digits: about 20 KB.
@@ -199,52 +131,6 @@ mod tests {
         }
         assert!(tracker.mean_micros(far) > tracker.mean_micros(near));
         assert!(tracker.mean_micros(HostId(Uuid::from_u128(3))) < 1.0);
-    }
-
-    /// Returns the streaming rate in MB per second over ten seconds in which every read takes `took`.
-    fn moved(tracker: &mut LatencyTracker, from: Monotonic, took: Duration) -> f64 {
-        let (mut now, mut pages) = (from, 0);
-        let replica = HostId(Uuid::from_u128(1));
-        while now.since(from) < Duration::from_secs(10) {
-            let wait = tracker.pace(now, 1 << 20).max(Duration::from_millis(5));
-            // A thousand answers a second.
-            (0..wait.as_millis()).for_each(|_| tracker.record(now, replica, took));
-            now = now.after(wait);
-            pages += 1;
-        }
-        f64::from(pages) / 10.0
-    }
-
-    #[test]
-    fn streaming_slows_down_when_read_latency_rises() {
-        let mut tracker = LatencyTracker::new();
-        let replica = HostId(Uuid::from_u128(1));
-        for _ in 0..200 {
-            tracker.record(Monotonic::default(), replica, Duration::from_millis(5));
-        }
-        let start = Monotonic::default().after(Duration::from_mins(1));
-        let later = |secs| start.after(Duration::from_secs(secs));
-        assert!(moved(&mut tracker, start, Duration::from_millis(8)) > 190.0);
-        let slow = moved(&mut tracker, later(10), Duration::from_millis(30));
-        assert!(slow < 40.0, "{slow}");
-        let least = moved(&mut tracker, later(20), Duration::from_millis(30));
-        assert!((3.0..6.0).contains(&least), "{least}");
-        let again = moved(&mut tracker, later(30), Duration::from_millis(8));
-        assert!(again > 20.0, "{again}");
-    }
-
-    #[test]
-    fn streaming_starts_throttled_only_with_active_clients() {
-        let mut tracker = LatencyTracker::new();
-        let start = Monotonic::default().after(Duration::from_mins(1));
-        tracker.record(start, HostId(Uuid::from_u128(1)), Duration::from_millis(5));
-        let mut second_page = |now| {
-            tracker.pace(now, 1 << 20);
-            tracker.pace(now, 1 << 20)
-        };
-        assert_eq!(second_page(start), Duration::from_millis(250));
-        assert_eq!(second_page(start.after(4 * WINDOW)), Duration::ZERO);
-        assert_eq!(second_page(start.after(100 * WINDOW)), Duration::ZERO);
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub mod read;
 mod receipt;
 mod recovery;
 mod ring_read;
+mod throttle;
 pub mod write;
 
 pub use batch::batch_log_replicas;
