@@ -21,7 +21,7 @@ use acceptor::Acceptor;
 use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
 use quorate_data::paxos_state::outcomes_in;
-use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand};
+use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::{DiskAdmission, Engine, EngineError};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, HostId, NowInSeconds, TokenRange};
@@ -184,7 +184,10 @@ impl<W: World> LocalReplica<W> {
             let metadata = self.peek();
             let table = metadata.table_by_id(command.table);
             let range = command.target.tokens();
-            let cutoff = table.map_or(0, |table| self.purge_before(&metadata, table, range));
+            let cutoff = match command.target {
+                ReadTarget::PaxosStates(_) => self.paxos_purge_before(command.table, range),
+                _ => table.map_or(0, |table| self.purge_before(&metadata, table, range)),
+            };
             command.purge_before_secs = command.purge_before_secs.min(cutoff);
         }
         command

@@ -685,6 +685,7 @@ impl Engine for TestEngine {
         let mut stored = lock(&self.0);
         stored.sweeps += 1;
         if let Some(table) = stored.tables.get_mut(&table) {
+            table.purge_paxos_states(range, policy.paxos_before_secs);
             let swept = table.sweep(range, policy.now, policy.purge_before_secs);
             swept.unwrap();
         }

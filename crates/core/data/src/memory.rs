@@ -6,6 +6,7 @@
 
 use crate::key::{is_hidden, partition_prefix, split_key, split_range_tombstone, token_bounds};
 use crate::partition::{Pair, PairCursor, Pairs, RangeTombstones};
+use crate::paxos_state::is_purgeable;
 use crate::reconcile::{SweepVerdict, merge_or_quarantine, sweep};
 use crate::{CorruptFragment, EntryKind, FragmentView, Mutation, Row, Tombstone};
 use bytes::Bytes;
@@ -106,6 +107,19 @@ impl MemoryTable {
             .sum()
     }
 
+    /// Removes the [purgeable](is_purgeable) Paxos state of a token range.
+    pub fn purge_paxos_states(&mut self, range: TokenRange, before_secs: u32) {
+        let is_inside = is_inside(range);
+        let is_state = |key: &[u8]| {
+            split_key(key).is_ok_and(|(.., suffix)| {
+                EntryKind::of_suffix(suffix) == Some(EntryKind::PaxosState)
+            })
+        };
+        self.entries.retain(|key, fragment| {
+            !(is_inside(key) && is_state(key) && is_purgeable(fragment, before_secs))
+        });
+    }
+
     /// Purges shadowed data and tombstones older than `purge_before_secs` from a token range. This is a single step, so
     /// no tombstone disappears before the data that it covers.
     ///
@@ -176,7 +190,7 @@ fn sweep_partition(
         let suffix = key.get(prefix_length..).unwrap_or_default();
         let kind = EntryKind::of_suffix(suffix);
         let covering = match kind {
-            // Paxos state records the outcomes of requests, which must be kept even if their rows are deleted.
+            // No tombstone covers Paxos state.
             Some(EntryKind::PaxosState) => continue,
             Some(EntryKind::Header) | None => None,
             Some(EntryKind::RangeTombstone | EntryKind::Static) => deletion,

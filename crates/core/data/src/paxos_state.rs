@@ -20,7 +20,10 @@ pub use message::{
 use crate::fragment::reader::{ByteReader, DecodeError};
 use crate::key::paxos_state_suffix;
 use crate::read::digest::murmur3;
-use crate::{Cell, CellState, ColumnId, CorruptFragment, Entry, Mutation, Row};
+use crate::{
+    Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, Entry, FragmentView,
+    Mutation, Row,
+};
 use bytes::Bytes;
 use message::Field;
 use quorate_types::Ballot;
@@ -173,6 +176,21 @@ impl PaxosState {
         let accepted = self.accepted.as_ref();
         accepted.map_or(Ballot::NONE, |accepted| accepted.ballot)
     }
+}
+
+/// Returns whether stored Paxos state may be purged: all its ballots precede `before_secs`, and no proposal in it is
+/// undecided. Corrupt state is kept.
+pub fn is_purgeable(fragment: &[u8], before_secs: u32) -> bool {
+    let is_finished = |cell: CellRef<'_>| {
+        let CellStateRef::Live(value) = cell.state else {
+            return false;
+        };
+        cell.timestamp < i64::from(before_secs) * 1_000_000
+            && (cell.column == PROMISED
+                || Accepted::read(0, &Bytes::copy_from_slice(value))
+                    .is_ok_and(|accepted| accepted.is_decided))
+    };
+    before_secs > 0 && FragmentView::parse(fragment).is_ok_and(|view| view.cells().all(is_finished))
 }
 
 fn row(column: ColumnId, datacenter: Option<&Bytes>, ballot: Ballot, value: Bytes) -> Row {

@@ -335,6 +335,8 @@ pub struct PurgePolicy {
     pub now: NowInSeconds,
     /// Tombstones created before this second may be purged, if the table's `gc_grace` also allows it.
     pub purge_before_secs: u32,
+    /// Decided Paxos state with a ballot before this second may be purged, if tombstones of that age may.
+    pub paxos_before_secs: u32,
     /// Returns whether the policy is still valid, and is called immediately before each purge. A range that starts to
     /// move during the sweep may receive rows that are older than their tombstones.
     pub is_still_valid: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -346,6 +348,7 @@ impl PurgePolicy {
         Self {
             now,
             purge_before_secs: now.0,
+            paxos_before_secs: now.0,
             is_still_valid: Arc::new(|| true),
         }
     }

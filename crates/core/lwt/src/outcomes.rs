@@ -17,11 +17,15 @@ pub struct OutcomeCache {
 }
 
 impl OutcomeCache {
+    /// Returns the time, in microseconds, before which the outcomes of request ids have expired.
+    pub const fn oldest_kept(now_micros: u64) -> u64 {
+        now_micros.saturating_sub(KEPT.as_micros() as u64)
+    }
+
     /// Records outcomes, and evicts the oldest ones if they have expired or the cache is full.
     pub fn note(&mut self, outcomes: LwtOutcomes, now_micros: u64) {
         self.outcomes.extend(outcomes);
-        let kept = u64::try_from(KEPT.as_micros()).unwrap_or(u64::MAX);
-        let oldest = now_micros.saturating_sub(kept);
+        let oldest = Self::oldest_kept(now_micros);
         let is_over = |outcomes: &BTreeMap<RequestId, LwtOutcome>| {
             let first = outcomes.first_key_value();
             outcomes.len() > COUNT_MAX || first.is_some_and(|(id, _)| id.micros < oldest)

@@ -85,6 +85,7 @@ fn sweep_entries(
         Arc::clone(table),
         PurgePolicy {
             purge_before_secs,
+            paxos_before_secs: policy.paxos_before_secs.min(purge_before_secs),
             ..policy.clone()
         },
         range,

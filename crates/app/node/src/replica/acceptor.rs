@@ -10,8 +10,10 @@
 //! * **RA2** The Paxos state is read before the rows, so the rows are never older than it.
 //! * **RA3** An accepted proposal is durable before it is acknowledged, and the write completes even if the caller is
 //!   dropped.
+//! * **RA4** No ballot before a repair watermark is promised, because its state could be purged without a repair.
 
 mod promise_bound;
+mod stored;
 
 use super::LocalReplica;
 use crate::World;
@@ -23,22 +25,19 @@ use bytes::Bytes;
 use promise_bound::PromiseBound;
 pub(crate) use promise_bound::PromiseBoundError;
 use quorate_cluster::Access;
-use quorate_data::key::paxos_state_suffix;
-use quorate_data::paxos_state::{
-    LwtOutcome, LwtOutcomes, PaxosInstance, PaxosState, RequestId, write_promise,
-};
-use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand, ReadTarget};
+use quorate_data::paxos_state::{LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise};
+use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
 use quorate_engine::{Engine, EngineError};
 use quorate_lwt::OutcomeCache;
 use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
-use quorate_types::{
-    Ballot, Epoch, HostId, Monotonic, NowInSeconds, Token, TokenRange, WriteTimestamp,
-};
+use quorate_types::{Ballot, Epoch, HostId, Monotonic, Token, TokenRange, WriteTimestamp};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+pub(crate) use stored::decided_entries;
+use stored::{StoredState, read_state};
 use uuid::Uuid;
 
 /// The age at which a promise is evicted from memory. No ballot at or below it is promised afterwards.
@@ -171,12 +170,13 @@ impl Acceptor {
     }
 
     /// Returns the time, in microseconds, at or before which the outcomes of request ids may be forgotten.
-    /// `last` is the ballot of the partition's last change. Every decided request has an earlier id.
+    /// `last_micros` bounds the ballot of the partition's last change, even if that was purged. Every decided request
+    /// has an earlier id.
     fn remembers_since<W: World>(
         &self,
         replica: &LocalReplica<W>,
         known: &OutcomeCache,
-        last: Ballot,
+        last_micros: u64,
     ) -> u64 {
         // Cap the promise bound of the previous run. If the clock once ran ahead, ids from that time would no longer be
         // accepted anyway. The start time is computed from the current clock, because a clock that was behind at
@@ -184,7 +184,9 @@ impl Acceptor {
         let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
         let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
         let before = self.promise_bound.at_start().min(last_id);
-        let moved = self.moved.load(Ordering::Acquire).min(last.micros);
+        // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
+        let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(replica)));
+        let moved = self.moved.load(Ordering::Acquire).min(last_micros);
         before.max(known.remembers_since()).max(moved)
     }
 
@@ -241,7 +243,11 @@ impl Acceptor {
         let promise_lock = self.of(&instance, unix_micros(replica));
         let mut promised = promise_lock.lock().await;
         let admitted = admit(replica, &instance, epoch)?;
-        let (fragment, paxos_state) = stored(replica, &instance).await?;
+        let StoredState {
+            fragment,
+            state: paxos_state,
+            floor_micros,
+        } = read_state(replica, &instance).await?;
         promised.0 = promised.0.max(paxos_state.promised);
         promised.prepare(paxos_state.accepted_ballot(), ballot)?;
         let newest_id = requests.iter().map(|id| id.micros).max().unwrap_or(0);
@@ -260,8 +266,7 @@ impl Acceptor {
         }
         let last = match &paxos_state.accepted {
             Some(last) if last.is_decided && last.ballot > knows => {
-                let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
-                entries(replica, &instance, suffixes.collect()).await?
+                decided_entries(replica, &instance, last).await?
             }
             _ => Vec::new(),
         };
@@ -275,7 +280,11 @@ impl Acceptor {
             last,
             rows,
             outcomes: requests.iter().map(|id| known.of(*id)).collect(),
-            remembers_since: self.remembers_since(replica, &known, paxos_state.accepted_ballot()),
+            remembers_since: self.remembers_since(
+                replica,
+                &known,
+                paxos_state.accepted_ballot().micros.max(floor_micros),
+            ),
         })
     }
 
@@ -321,7 +330,7 @@ impl Acceptor {
                 let accepted = if promised.is_of(ballot) {
                     Ballot::NONE
                 } else {
-                    let (_, paxos_state) = stored(&replica, &instance).await?;
+                    let paxos_state = read_state(&replica, &instance).await?.state;
                     // There must be no await between admitting and applying. View builds rely on this.
                     admit(&replica, &instance, mutation.epoch)?;
                     promised.0 = promised.0.max(paxos_state.promised);
@@ -417,48 +426,6 @@ async fn apply<W: World>(
 
 fn failed(error: impl std::error::Error) -> Refusal {
     Refusal::Failed(error.to_string())
-}
-
-/// Reads the stored entries of a partition.
-pub(crate) async fn entries<W: World>(
-    replica: &LocalReplica<W>,
-    instance: &PaxosInstance,
-    suffixes: Vec<Bytes>,
-) -> Result<Vec<Entry>, Refusal> {
-    let command = ReadCommand {
-        choice: None,
-        table: instance.table,
-        epoch: Epoch::NONE,
-        now: NowInSeconds(0),
-        purge_before_secs: 0,
-        target: ReadTarget::Entries(instance.key.clone(), suffixes),
-        slices: Vec::new(),
-        reversed: false,
-        limits: quorate_data::Limits {
-            rows: 0,
-            rows_per_partition: 0,
-            reply_bytes: 0,
-            tombstones: 0,
-        },
-        after: None,
-    };
-    let reply = replica.engine().read(command).await.map_err(failed)?;
-    let partitions = reply.partitions.into_iter();
-    Ok(partitions.flat_map(|partition| partition.entries).collect())
-}
-
-/// Reads the stored Paxos state of a partition.
-async fn stored<W: World>(
-    replica: &LocalReplica<W>,
-    instance: &PaxosInstance,
-) -> Result<(Option<Bytes>, PaxosState), Refusal> {
-    let entries = entries(replica, instance, vec![paxos_state_suffix()]).await?;
-    let Some(entry) = entries.into_iter().next() else {
-        return Ok((None, PaxosState::NEW));
-    };
-    let paxos_state =
-        PaxosState::read(&entry.fragment, instance.datacenter.as_ref()).map_err(failed)?;
-    Ok((Some(entry.fragment), paxos_state))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::storage_error::StorageError;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use arc_swap::ArcSwap;
-use quorate_cluster::{Access, Metadata, TableSchema};
+use quorate_cluster::{Access, Level, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
 use quorate_internode::{RangeCommand, RangeState};
@@ -88,6 +88,28 @@ impl<W: World> LocalReplica<W> {
         })
     }
 
+    /// Returns the time, in seconds, before which decided Paxos state may be purged throughout a range. Even a single
+    /// replica uses only recorded cutoffs, because [`Self::paxos_floor_micros`] must cover them.
+    pub(crate) fn paxos_purge_before(&self, table: TableId, range: TokenRange) -> u32 {
+        let now = self.now_in_seconds();
+        let cutoff = self
+            .repair_state()
+            .watermarks
+            .load()
+            .purge_before(table, range, now);
+        if self.peek().level >= Level::PAXOS_PURGE && cutoff <= now.0 {
+            cutoff
+        } else {
+            0
+        }
+    }
+
+    /// Returns an upper bound on the ballots whose state may have been purged, or will be without another repair.
+    pub(crate) fn paxos_floor_micros(&self, table: TableId, token: Token) -> u64 {
+        let newest = self.newest_watermark(table, TokenRange::only(token));
+        (u64::from(newest.purge_before_secs) * 1_000_000).saturating_sub(1)
+    }
+
     /// Returns the minimum lifetime of a tombstone in seconds. This is also the maximum age of a late write,
     /// which could otherwise resurrect deleted data. For a replicated table, see [`replicated_grace_secs`].
     pub(crate) fn grace_secs(&self, table: &TableSchema) -> u32 {
@@ -135,16 +157,16 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
-    /// Records, for each table, the time before which tombstones are about to be purged by age alone.
-    pub(crate) fn record_age_cutoffs(&self, tables: &[(TableId, u32)]) {
+    /// Records, for each range, the time before which tombstones are about to be purged by age alone.
+    pub(crate) fn record_age_cutoffs(&self, ranges: &[(TableId, TokenRange, u32)]) {
         let now = self.now_in_seconds();
         self.repair_state().change(|watermarks| {
-            for (table, purge_before_secs) in tables {
+            for (table, range, purge_before_secs) in ranges {
                 let watermark = RepairWatermark {
                     purge_before_secs: *purge_before_secs,
                     received_at: NowInSeconds::default(),
                 };
-                watermarks.record(*table, TokenRange::FULL, watermark, now);
+                watermarks.record(*table, *range, watermark, now);
             }
         });
     }

@@ -78,6 +78,10 @@ impl<W: World> TombstoneGc<W> {
         let policy = PurgePolicy {
             now: self.expiry_time(),
             purge_before_secs,
+            paxos_before_secs: self
+                .replica()
+                .paxos_purge_before(table.id, range)
+                .min(purge_before_secs),
             is_still_valid: Arc::new(move || {
                 let metadata = service.peek();
                 (is_system_keyspace(&of.keyspace) || !metadata.backups.holds_tombstones())
@@ -89,12 +93,14 @@ impl<W: World> TombstoneGc<W> {
 
     /// Persists the purge cutoffs before tombstones are purged. Otherwise a late write could resurrect their
     /// rows.
-    async fn persist_cutoffs<'t>(
+    async fn persist_cutoffs(
         &self,
-        tables: impl Iterator<Item = &'t Arc<TableSchema>>,
+        ranges: Vec<(&Arc<TableSchema>, TokenRange)>,
     ) -> Result<(), EngineError> {
         let (metadata, now) = (self.current_metadata(), self.expiry_time());
-        let ages = tables.filter_map(|table| Some((table.id, metadata.purge_by_age(table, now)?)));
+        let ages = ranges.into_iter().filter_map(|(table, range)| {
+            Some((table.id, range, metadata.purge_by_age(table, now)?))
+        });
         self.replica().record_age_cutoffs(&ages.collect::<Vec<_>>());
         self.replica()
             .persist_watermarks()
@@ -112,7 +118,8 @@ impl<W: World> TombstoneGc<W> {
     ) -> Result<CompactReport, EngineError> {
         let mut ranges = self.sweepable(table);
         if self.purge_time().is_some() {
-            self.persist_cutoffs(std::iter::once(table)).await?;
+            self.persist_cutoffs(ranges.iter().map(|(range, _)| (table, *range)).collect())
+                .await?;
         } else {
             tracing::warn!("compacting without tombstone GC: no peer confirms this node's clock");
             ranges.clear();
@@ -168,7 +175,11 @@ impl<W: World> TombstoneGc<W> {
             if self.purge_time().is_none() {
                 continue;
             }
-            let written = self.persist_cutoffs(due.iter().map(|(table, ..)| table));
+            let written = self.persist_cutoffs(
+                due.iter()
+                    .map(|(table, range, _)| (table, *range))
+                    .collect(),
+            );
             if let Err(failure) = written.await {
                 tracing::error!(%failure, "skipping tombstone GC: failed to store the repair times that it depends on");
                 continue;

@@ -7,6 +7,7 @@
 
 use super::{PairCursor, Pairs, ReadError, read};
 use crate::key::{KeySplitter, header_suffix, partition_prefix, paxos_state_suffix, token_bounds};
+use crate::paxos_state::is_purgeable;
 use crate::{DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, ReadTarget};
 use bytes::Bytes;
 use quorate_types::{Token, TokenRange};
@@ -107,7 +108,10 @@ pub(super) fn paxos_states<P: Pairs>(
         if let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)?
             && storage_key == &paxos_state[..]
         {
-            reply.take(&key, &paxos_state_suffix(), fragment);
+            // Repair would otherwise copy the state back to the replicas that have purged it.
+            if !is_purgeable(fragment, command.purge_before_secs) {
+                reply.take(&key, &paxos_state_suffix(), fragment);
+            }
             cursor.next();
         }
         partitions += 1;

@@ -154,6 +154,7 @@ impl Effect {
                 disk.check_readable(id, range)?;
                 let table = disk.tables.get_mut(&id);
                 let table = table.ok_or(EngineError::UnknownTable(id))?;
+                table.purge_paxos_states(range, policy.paxos_before_secs);
                 let swept = table.sweep(range, policy.now, policy.purge_before_secs);
                 let swept = swept.map_err(|corruption| EngineError::Io(corruption.to_string()))?;
                 let mut report = lock(&report);

@@ -3,6 +3,7 @@
 use crate::apply::WriterContext;
 use crate::error;
 use crate::table::Table;
+use quorate_data::paxos_state::is_purgeable;
 use quorate_data::reconcile::SweepVerdict;
 use quorate_data::{CorruptFragment, Row, Tombstone, reconcile};
 use quorate_engine::{EngineError, PurgePolicy};
@@ -30,6 +31,8 @@ pub(crate) enum CandidateKind {
     RangeTombstone,
     /// A range tombstone that a newer one contains. It can be removed at any time.
     Superseded,
+    /// Paxos state, which is kept or removed as a whole.
+    PaxosState,
     /// A partition's header (**E5**).
     Header {
         /// Whether no range tombstone remains, so that the header's flag can be cleared.
@@ -42,7 +45,7 @@ impl CandidateKind {
     pub(crate) const fn purge_before_secs(self, purge_before_secs: u32) -> u32 {
         match self {
             Self::Hidden => u32::MAX,
-            Self::Superseded => 0,
+            Self::Superseded | Self::PaxosState => 0,
             Self::Row | Self::RangeTombstone | Self::Header { .. } => purge_before_secs,
         }
     }
@@ -134,6 +137,13 @@ impl SweepChunk {
         stored: &[u8],
         is_written: bool,
     ) -> Result<SweepVerdict, CorruptFragment> {
+        if candidate.what == CandidateKind::PaxosState {
+            return Ok(if is_purgeable(stored, self.policy.paxos_before_secs) {
+                SweepVerdict::Drop
+            } else {
+                SweepVerdict::Keep
+            });
+        }
         let purge_before_secs = candidate
             .what
             .purge_before_secs(self.policy.purge_before_secs);

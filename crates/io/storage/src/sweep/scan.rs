@@ -11,6 +11,7 @@ use crate::table::Table;
 use quorate_commitlog::LogWriter;
 use quorate_data::key::{is_hidden, split_key, split_range_tombstone, token_bounds};
 use quorate_data::partition::{PairCursor, RangeTombstones, supersedes};
+use quorate_data::paxos_state::is_purgeable;
 use quorate_data::reconcile::SweepVerdict;
 use quorate_data::{EntryKind, Row, Slice, Tombstone, reconcile};
 use quorate_engine::{EngineError, PurgePolicy};
@@ -194,8 +195,16 @@ impl Sweeper<'_> {
                 let covering = partition.covering(clustering);
                 self.row(key, fragment, covering, CandidateKind::Row)
             }
-            // Paxos state records the outcomes of requests, which must be kept even if their rows are deleted.
-            Some(EntryKind::PaxosState) => Ok(()),
+            Some(EntryKind::PaxosState) => {
+                if is_purgeable(fragment, self.policy.paxos_before_secs) {
+                    self.candidates.push(Candidate {
+                        key: key.to_vec(),
+                        covering: None,
+                        what: CandidateKind::PaxosState,
+                    });
+                }
+                Ok(())
+            }
             None => Err("unknown entry kind".to_owned()),
         };
         if let Err(what) = read {

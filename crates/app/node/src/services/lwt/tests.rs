@@ -1,5 +1,7 @@
 //! Tests of LWTs on a few nodes: leaders, round trips, and outcomes when replicas do not reply.
 
+mod purging;
+
 use crate::NodeConfig;
 use crate::testing::{Faults, TestCluster, host, with_config, with_datacenters, with_nodes};
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 use super::*;
 use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::{EncodedMutation, Row, Slice, Tombstone};
-use quorate_types::NowInSeconds;
+use quorate_types::{Ballot, NowInSeconds};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -296,4 +296,26 @@ fn newer_writes_do_not_keep_a_deletion_from_being_purged() {
         1
     );
     assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "new");
+}
+
+#[test]
+fn decided_paxos_state_is_purged_after_gc_grace() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
+    let proposal = |key| Proposal {
+        ballot: Ballot {
+            micros: 1_000_000_000,
+            ..Ballot::NONE
+        },
+        datacenter: None,
+        evaluated: Vec::new(),
+        reproposed: Vec::new(),
+        rows: mutation(1, key),
+    };
+    apply(&engine, proposal(b"a").decided().into());
+    apply(&engine, proposal(b"b").undecided().into());
+    sweep_at(&engine, 1_000 + GC_GRACE_SECS);
+    assert_eq!(stored_entries(&engine), 2);
+    sweep_at(&engine, 1_001 + GC_GRACE_SECS);
+    assert_eq!(stored_entries(&engine), 1);
 }

@@ -4,7 +4,7 @@
 use super::{RoundContext, Rounds};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::acceptor::{Prepare, Refusal, entries};
+use crate::replica::acceptor::{Prepare, Refusal, decided_entries};
 use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -173,8 +173,7 @@ impl<W: World> Rounds<W> {
         let stored = if let Some(received) = Promises(promises).entries_of(last, self.lwt.me()) {
             received.to_vec()
         } else {
-            let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
-            entries(self.lwt.replica(), &self.instance, suffixes.collect()).await?
+            decided_entries(self.lwt.replica(), &self.instance, last).await?
         };
         let decided =
             match reproposal.with_decided(last, stored, self.lwt.config().mutation_bytes_max) {
