@@ -498,6 +498,8 @@ pub(crate) struct Faults {
     pub(crate) hints_stall: bool,
     /// Reads that include one of these tokens fail as corrupt.
     pub(crate) corrupt_tokens: Vec<Token>,
+    /// A filtered read takes this much of the cluster's time for each row.
+    pub(crate) time_per_row: Option<(TestCluster, Duration)>,
 }
 
 impl TestEngine {
@@ -594,11 +596,23 @@ impl Engine for TestEngine {
                 table: command.table,
                 key: Bytes::new(),
                 what: "injected".to_owned(),
-            }));
+            }))
+            .boxed();
         }
         let table = stored.tables.get(&command.table).unwrap();
         let reply = quorate_data::partition::read(table, &command).unwrap();
-        ready(Ok(reply))
+        let Some(((cluster, each), chosen)) = stored
+            .faults
+            .time_per_row
+            .as_ref()
+            .zip(reply.chosen.as_ref())
+        else {
+            return ready(Ok(reply)).boxed();
+        };
+        cluster
+            .sleep(*each * chosen.rows_read)
+            .map(|()| Ok(reply))
+            .boxed()
     }
 
     // This engine has no snapshots and no commit log. The simulator's has both.

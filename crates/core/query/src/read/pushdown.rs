@@ -11,6 +11,8 @@ use quorate_value::{CqlType, Scalar};
 
 /// The maximum number of live rows that a replica examines for one reply.
 pub(super) const ROWS_READ_MAX: u32 = 100_000;
+/// The same limit for the first reply of a scan. A page can end early only once that reply has arrived.
+const ROWS_READ_FIRST: u32 = 10_000;
 
 /// Returns the work to push down to replicas, and whether it includes all filters. Returns `None` if replicas
 /// should return unfiltered rows.
@@ -53,13 +55,18 @@ pub(super) fn of(
         None if tests.is_empty() => return None,
         None => ReadOutput::Rows,
     };
+    let is_scan = indexed == 0 && !matches!(wanted, ReadOutput::Nearest(_));
     let choice = ReplicaFilter {
         tests: tests.into_iter().map(|(test, _)| test).collect(),
         indexed,
         wanted,
         has_static_rows: shape.shows_static_only,
         is_compared: true,
-        rows_read_max: ROWS_READ_MAX,
+        rows_read_max: if is_scan {
+            ROWS_READ_FIRST
+        } else {
+            ROWS_READ_MAX
+        },
     };
     Some((choice, is_all))
 }

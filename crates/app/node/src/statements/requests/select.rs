@@ -84,11 +84,12 @@ impl<W: World> Executor<W> {
             } else {
                 Box::pin(join_all(commands.into_iter().map(read_one))).await
             };
-            // Earlier reads of this page have used most of its time, so a timeout does not show that a
-            // replica is failing. The next page repeats these reads with the whole timeout.
+            // Earlier reads of this page have used much of its time, so a timeout does not show that a
+            // replica is failing. The next page repeats these reads with the whole timeout. A read
+            // examines at most twice as many rows as the previous one, so a quarter covers a steady scan.
             let timed_out =
                 |read: &Result<_, _>| matches!(read, Err(RequestError::ReadTimeout { .. }));
-            if elapsed >= timeout / 2 && reads.iter().any(timed_out) && execution.pause() {
+            if elapsed >= timeout / 4 && reads.iter().any(timed_out) && execution.pause() {
                 break;
             }
             let mut replies = Vec::with_capacity(reads.len());

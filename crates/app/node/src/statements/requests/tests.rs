@@ -2,4 +2,5 @@
 
 mod large_pages;
 mod prepared;
+mod slow_scans;
 mod system_keyspaces;

@@ -243,7 +243,7 @@ impl Reader {
                 // reply then.
                 let agreed = reply.chosen.as_ref().is_some_and(|chosen| chosen.is_whole);
                 choice.rows_read_max = if agreed {
-                    choice.rows_read_max.saturating_mul(10).min(ROWS_READ_MAX)
+                    choice.rows_read_max.saturating_mul(2).min(ROWS_READ_MAX)
                 } else {
                     (choice.rows_read_max / 10).max(ROWS_READ_MIN)
                 };
