@@ -6,11 +6,11 @@
 mod ingestion;
 
 use crate::apply::{
-    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, run_on_writer,
+    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, run_on_writer,
 };
 use crate::clear::{clear, compact_soon, drop_files};
 use crate::counts::SAMPLE_PERIOD;
-use crate::dirty::mark_clean;
+use crate::dropping::{delete_family, drop_tables};
 use crate::hints::Hints;
 use crate::index::spawn_indexer;
 use crate::open::{OpenReport, Opened, open_files};
@@ -35,7 +35,7 @@ use quorate_engine::{
     DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, Ingestion,
     LogPage, PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
-use quorate_types::sync::{IgnorePoison, lock};
+use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -596,23 +596,6 @@ impl Engine for DiskEngine {
     }
 }
 
-/// Drops the column family of a table that has already been removed from the table map.
-fn drop_family(context: &mut WriterContext<'_>, table: &Table) -> Result<(), EngineError> {
-    let state = context.state;
-    let oldest_segment = state.log.oldest_segment.load(Relaxed);
-    state
-        .truncations
-        .record_drop(table.id, context.position, |id, position| {
-            position.segment < oldest_segment && state.stored_table(id).is_none()
-        })?;
-    table.mark_dropped();
-    mark_clean(context.dirty, table);
-    state
-        .db
-        .drop_cf(&table.family)
-        .map_err(|error| error::rocksdb("drop column family", &error))
-}
-
 fn update_table(state: &State, table: &Table, schema: &Arc<TableSchema>) {
     let before = table.schema();
     let options = changeable_options(schema);
@@ -637,11 +620,9 @@ impl Inner {
         check_space_for_schema_change(&state.config)?;
         let _guard = lock(&self.schema_lock);
         let kept: BTreeSet<TableId> = tables.iter().map(|schema| schema.id).collect();
-        for table in state.all_tables() {
-            if !kept.contains(&table.id) {
-                self.drop_table(table)?;
-            }
-        }
+        let mut dropped = state.all_tables();
+        dropped.retain(|table| !kept.contains(&table.id));
+        drop_tables(state, &self.writer, &dropped)?;
         let is_stored = |schema: &&Arc<TableSchema>| state.stored_table(schema.id).is_some();
         let (stored, new): (Vec<_>, Vec<_>) = tables.iter().partition(is_stored);
         // Existing tables come first, because truncating them may free disk space.
@@ -650,6 +631,8 @@ impl Inner {
                 update_table(state, &table, schema);
                 table
             } else {
+                // A new table can have the ID of a dropped one.
+                delete_family(state, schema.id)?;
                 let table = Table::new(schema.id, Some(Arc::clone(schema)));
                 state.create_family(&table)?;
                 state.insert_table(table)
@@ -668,20 +651,6 @@ impl Inner {
             }
         }
         Ok(())
-    }
-
-    fn drop_table(&self, table: Arc<Table>) -> Result<(), EngineError> {
-        let state = &self.state;
-        state.tables.write().ignore_poison().remove(&table.id);
-        let dropping = Arc::clone(&table);
-        let dropped = run_on_writer(state, &self.writer, move |context| {
-            drop_family(context, &dropping)
-        });
-        if dropped.is_err() && table.handle(&state.db).is_some() {
-            // Restore the table so that the drop can be retried.
-            state.tables.write().ignore_poison().insert(table.id, table);
-        }
-        dropped
     }
 
     fn flush_all(&self) -> Result<(), EngineError> {

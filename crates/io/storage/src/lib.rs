@@ -31,6 +31,7 @@ mod config;
 mod corruption;
 mod counts;
 mod dirty;
+mod dropping;
 mod engine;
 mod error;
 mod export;

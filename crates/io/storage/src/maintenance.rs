@@ -1,9 +1,10 @@
-//! The maintenance thread: finds rows with many merge operands, and sweeps partitions with many shadowed entries.
+//! The maintenance thread: finds rows with many merge operands, sweeps partitions with many shadowed entries, and
+//! deletes dropped tables.
 
 use crate::apply::{ApplySink, run_on_writer};
 use crate::state::State;
 use crate::work_queue::WorkQueue;
-use crate::{operands, sweep};
+use crate::{dropping, operands, sweep};
 use quorate_commitlog::LogWriter;
 use quorate_engine::{EngineError, PurgePolicy};
 use quorate_types::{NowInSeconds, Token, TokenRange};
@@ -27,6 +28,7 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
                 let begun = Instant::now();
                 read_samples(&state);
                 pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
+                dropping::delete_some(&state);
                 if let Err(error) = run_queued(&state, &writer) {
                     tracing::debug!(%error, "skipping optional storage maintenance");
                 }

@@ -8,6 +8,7 @@ use crate::apply::PreparedEntries;
 use crate::blob::{read_checked, write_checked};
 use crate::config::guarantee;
 use crate::dirty::{DirtyTables, note_dirty};
+use crate::dropping::resume_drops;
 use crate::health::Health;
 use crate::log_hold::{self, LogHold};
 use crate::rocks::{
@@ -113,6 +114,7 @@ pub(crate) fn open_files(
         offset: 0,
     };
     state.log.acknowledged.store(start.ordinal(), Relaxed);
+    resume_drops(&state, snapshots)?;
     finish_truncations(&state, &mut report)?;
     for table in state.all_tables() {
         match index::load_generations(&state, &table) {
@@ -208,6 +210,7 @@ fn open_rocksdb(
         db,
         shared,
         tables: RwLock::new(tables),
+        dropped: Mutex::default(),
         truncations,
         snapshots,
         health,

@@ -157,6 +157,11 @@ impl Catalog {
         self.handled.fetch_max(epoch.0, Relaxed) < epoch.0
     }
 
+    /// Returns whether a snapshot has been attempted.
+    pub(crate) fn is_handled(&self, epoch: Epoch) -> bool {
+        epoch.0 <= self.handled.load(Relaxed)
+    }
+
     /// Makes the handled epoch durable. No export may be in progress.
     pub(crate) fn persist_handled(&self) {
         self.raise_marker(Epoch(self.handled.load(Relaxed)));

@@ -14,6 +14,7 @@
 //! deleted if another process fills the disk, so that tables can still be dropped and the node can start.
 //! Automatic snapshots are deleted, oldest first, before any write is rejected.
 
+use crate::dropping::delete_next;
 use crate::snapshot_catalog::Catalog;
 use crate::state::State;
 use crate::stats::{engine_stats, note_stall};
@@ -171,7 +172,9 @@ fn check_space(state: &State, has_reserve: &mut bool) {
         } else {
             next_admission(before, free, mark)
         };
-        if admission == DiskAdmission::Everything || !state.snapshots.evict_oldest() {
+        if admission == DiskAdmission::Everything
+            || !(delete_next(state) || state.snapshots.evict_oldest())
+        {
             break (free, mark, for_compactions, admission);
         }
     };

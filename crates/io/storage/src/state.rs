@@ -16,7 +16,7 @@ use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
 use quorate_types::sync::{IgnorePoison, lock};
 use rocksdb::{DB, FlushOptions};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
@@ -29,6 +29,8 @@ pub(crate) struct State {
     pub(crate) db: DB,
     pub(crate) shared: Shared,
     pub(crate) tables: RwLock<BTreeMap<TableId, Arc<Table>>>,
+    /// The dropped tables whose column families have not been deleted yet.
+    pub(crate) dropped: Mutex<BTreeSet<TableId>>,
     pub(crate) truncations: Truncations,
     pub(crate) snapshots: Catalog,
     pub(crate) health: Arc<Health>,

@@ -71,18 +71,18 @@ impl Truncations {
         })
     }
 
-    /// Records that a table is dropped at `position`, so that replay cannot restore its rows into a new table
+    /// Records that tables are dropped at `position`, so that replay cannot restore their rows into a new table
     /// with the same id. Removes the records for which `is_obsolete` holds.
-    pub(crate) fn record_drop(
+    pub(crate) fn record_drops(
         &self,
-        table: TableId,
+        tables: impl Iterator<Item = TableId>,
         position: LogPosition,
         is_obsolete: impl Fn(TableId, LogPosition) -> bool,
     ) -> Result<(), EngineError> {
         self.change(|by_table| {
             by_table.retain(|id, truncation| !is_obsolete(*id, truncation.position));
             let epoch = Epoch::NONE;
-            by_table.insert(table, Truncation { position, epoch });
+            by_table.extend(tables.map(|table| (table, Truncation { position, epoch })));
         })
     }
 
@@ -171,7 +171,9 @@ mod tests {
             Some(truncation)
         );
         let position = truncation.position;
-        known.record_drop(two, position, |id, _| id == one).unwrap();
+        known
+            .record_drops([two].into_iter(), position, |id, _| id == one)
+            .unwrap();
         let epoch = Epoch::NONE;
         let dropped = BTreeMap::from([(two, Truncation { position, epoch })]);
         assert_eq!(Truncations::load(path).unwrap().all(), dropped);

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 mod corruption;
 mod crash;
+mod dropping;
 mod failures;
 mod indexes;
 mod log_hold;
