@@ -8,8 +8,10 @@
 //! pieces remain.
 
 use quorate_cluster::{Keyspace, Metadata, Replica, ReplicaSet};
-use quorate_data::read::{Chosen, live_rows};
-use quorate_data::{DataReply, PartitionData, Position, ReadCommand, ReadTarget, RowDigest};
+use quorate_data::read::{Chosen, LiveCells};
+use quorate_data::{
+    DataReply, EntryKind, PartitionData, Position, ReadCommand, ReadTarget, RowDigest,
+};
 use quorate_types::{NowInSeconds, RequestError, Token, TokenRange};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -281,9 +283,16 @@ fn same_hosts(one: &ReplicaSet, other: &ReplicaSet) -> bool {
 
 /// Counts live rows as replicas do: a partition with only static values counts as one row.
 fn live_rows_of(partition: &PartitionData, now: NowInSeconds) -> Result<u32, RequestError> {
-    let live = live_rows(partition, now).map_err(|corruption| {
-        RequestError::Server(format!("a replica sent a corrupt row: {corruption}"))
-    })?;
-    let alone = usize::from(live.static_row.is_some());
-    Ok(live.rows.len().max(alone) as u32)
+    let (mut rows, mut has_static, mut cells) = (0, false, LiveCells::default());
+    for entry in &partition.entries {
+        let is_live = cells.load(&entry.fragment, now).map_err(|corruption| {
+            RequestError::Server(format!("a replica sent a corrupt row: {corruption}"))
+        })?;
+        match EntryKind::of_suffix(&entry.suffix) {
+            Some(EntryKind::Row) => rows += u32::from(is_live),
+            Some(EntryKind::Static) => has_static = is_live,
+            _ => {}
+        }
+    }
+    Ok(rows.max(has_static.into()))
 }

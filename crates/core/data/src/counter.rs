@@ -17,7 +17,9 @@
 
 pub mod operation;
 
-use crate::{Cell, CellState, ColumnId, CorruptFragment, Entry, Mutation, Row};
+use crate::{
+    Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, Entry, Mutation, Row,
+};
 use bytes::Bytes;
 use quorate_types::{Epoch, TableId};
 
@@ -36,7 +38,11 @@ impl Shard {
     /// Returns the leader's own shard of `column`. `row` is the leader's local row with deleted data removed.
     pub fn of_leader(row: &Row, column: ColumnId, leader: &Bytes) -> Option<Self> {
         let mut cells = row.cells.iter().filter(|cell| cell.column == column);
-        Self::of(cells.find(|cell| cell.path.as_ref() == Some(leader))?)
+        Self::of(
+            cells
+                .find(|cell| cell.path.as_ref() == Some(leader))?
+                .as_ref(),
+        )
     }
 
     /// Returns the time of the last increment, in microseconds since 1970.
@@ -45,8 +51,8 @@ impl Shard {
     }
 
     /// Decodes a cell. Returns `None` if the cell is deleted or is not a shard.
-    fn of(cell: &Cell) -> Option<Self> {
-        let CellState::Live(value) = &cell.state else {
+    fn of(cell: CellRef<'_>) -> Option<Self> {
+        let CellStateRef::Live(value) = cell.state else {
             return None;
         };
         let (clock, count) = value.split_first_chunk::<8>()?;
@@ -81,7 +87,7 @@ impl Shard {
 
 /// Returns a counter's value and the time of its last increment, in microseconds since 1970, given its live cells.
 /// Returns `None` if the counter was never incremented or is deleted.
-pub fn total<'c>(cells: impl Iterator<Item = &'c Cell>) -> Option<(i64, i64)> {
+pub fn total<'c>(cells: impl Iterator<Item = CellRef<'c>>) -> Option<(i64, i64)> {
     let shards = cells.filter_map(Shard::of);
     let shards = shards.map(|shard| (shard.count, shard.clock));
     shards.reduce(|(sum, latest), (count, clock)| (sum.wrapping_add(count), latest.max(clock)))
@@ -251,7 +257,7 @@ mod tests {
     }
 
     fn value(row: &Row) -> Option<i64> {
-        total(row.cells.iter()).map(|(value, _)| value)
+        total(row.cells.iter().map(Cell::as_ref)).map(|(value, _)| value)
     }
 
     #[test]
@@ -261,7 +267,7 @@ mod tests {
         let later = counted(&a, "a", -1, 100);
         assert_eq!(value(&merge_rows(&both, &later)), Some(6));
         assert_eq!(value(&merge_rows(&later, &both)), Some(6));
-        assert_eq!(total(both.cells.iter()), Some((7, 100)));
+        assert_eq!(total(both.cells.iter().map(Cell::as_ref)), Some((7, 100)));
     }
 
     #[test]

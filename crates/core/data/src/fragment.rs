@@ -16,6 +16,7 @@ pub(crate) mod reader;
 use crate::reconcile::merge_rows;
 use bytes::Bytes;
 use codec::{ActiveTombstones, FragmentWriter, Head, ItemRef, Items};
+use quorate_types::NowInSeconds;
 
 /// A column's number, unique for the life of its table: a dropped and re-added column gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -270,6 +271,18 @@ pub enum CellStateRef<'a> {
         /// The coordinator's time of the deletion, in seconds since 1970.
         local_deletion_secs: u32,
     },
+}
+
+impl<'a> CellStateRef<'a> {
+    /// Returns the value, unless the cell is deleted or has expired.
+    #[inline]
+    pub const fn live_value(self, now: NowInSeconds) -> Option<&'a [u8]> {
+        match self {
+            Self::Live(value) => Some(value),
+            Self::Expiring(value, expiring) if !expiring.has_expired(now) => Some(value),
+            Self::Expiring(..) | Self::Tombstone { .. } => None,
+        }
+    }
 }
 
 /// A row fragment read in place.

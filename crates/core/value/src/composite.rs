@@ -44,8 +44,10 @@ fn put_sized(out: &mut BytesMut, bytes: &[u8]) {
 /// Encodes a composite value from its parts; the inverse of [`parts`]. Sets and maps must already
 /// be sorted; see [`in_order`].
 pub fn encode_parts(cql_type: &CqlType, parts: &[Option<Bytes>]) -> Bytes {
-    let mut out = BytesMut::new();
     let filled = parts.iter().flatten();
+    let mut out = BytesMut::with_capacity(
+        4 * (1 + parts.len()) + filled.clone().map(Bytes::len).sum::<usize>(),
+    );
     match cql_type.unfrozen() {
         CqlType::Vector(element, _) if width(element).is_some() => {
             filled.for_each(|part| out.put_slice(part));

@@ -13,7 +13,7 @@ use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::vector::Similarity;
-use crate::{CellRef, CellStateRef, ColumnId, CorruptFragment, Position, RowDigest};
+use crate::{CellRef, ColumnId, CorruptFragment, Position, RowDigest};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 
@@ -111,15 +111,10 @@ fn each_live<'f>(
     }
     let (_, mut items) = codec::open(fragment)?;
     while let Some(item) = items.next()? {
-        let ItemRef::Cell(cell) = item else {
-            continue;
-        };
-        match cell.state {
-            CellStateRef::Live(value) => take(&cell, value),
-            CellStateRef::Expiring(value, expiring) if !expiring.has_expired(now) => {
-                take(&cell, value);
-            }
-            CellStateRef::Expiring(..) | CellStateRef::Tombstone { .. } => {}
+        if let ItemRef::Cell(cell) = item
+            && let Some(value) = cell.state.live_value(now)
+        {
+            take(&cell, value);
         }
     }
     Ok(())
@@ -162,7 +157,7 @@ impl ReplicaFilter {
         &self,
         fragment: &[u8],
         now: NowInSeconds,
-        source: fn(ColumnId) -> Source,
+        source: impl Fn(ColumnId) -> Source,
     ) -> Result<u64, CorruptFragment> {
         let mut match_mask = 0;
         if self.tests.is_empty() {

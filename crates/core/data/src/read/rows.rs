@@ -1,8 +1,13 @@
 //! Decodes the live rows of a reply, for building query results.
 
-use crate::{CellState, CorruptFragment, EntryKind, PartitionData, Row};
+use crate::fragment::codec;
+use crate::fragment::codec::ItemRef;
+use crate::{
+    CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, EntryKind, PartitionData, Row,
+};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
+use smallvec::SmallVec;
 
 /// The live data in one partition of a reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,4 +66,68 @@ fn live_part(fragment: &Bytes, now: NowInSeconds) -> Result<Option<Row>, Corrupt
         CellState::Tombstone { .. } => false,
     });
     Ok((!row.is_empty()).then_some(row))
+}
+
+/// The live cells of one row of a reply, read in place. Unlike [`live_rows`], it needs no allocation for each row.
+#[derive(Debug, Default)]
+pub struct LiveCells<'a> {
+    fragment: Option<&'a Bytes>,
+    has_liveness: bool,
+    cells: SmallVec<[CellRef<'a>; 16]>,
+}
+
+impl<'a> LiveCells<'a> {
+    /// Replaces the contents with those of another row, and returns whether that row is live.
+    pub fn load(
+        &mut self,
+        fragment: &'a Bytes,
+        now: NowInSeconds,
+    ) -> Result<bool, CorruptFragment> {
+        let (head, mut items) = codec::open(fragment)?;
+        self.fragment = Some(fragment);
+        self.has_liveness = head.liveness.is_some_and(|liveness| {
+            !liveness
+                .expiring
+                .is_some_and(|expiring| expiring.has_expired(now))
+        });
+        self.cells.clear();
+        while let Some(item) = items.next()? {
+            if let ItemRef::Cell(cell) = item
+                && cell.state.live_value(now).is_some()
+            {
+                self.cells.push(cell);
+            }
+        }
+        Ok(self.has_liveness || !self.cells.is_empty())
+    }
+
+    /// Returns whether the row has a live row marker.
+    pub const fn has_liveness(&self) -> bool {
+        self.has_liveness
+    }
+
+    /// Returns all cells, sorted by column and then path.
+    #[inline]
+    pub fn all(&self) -> &[CellRef<'a>] {
+        &self.cells
+    }
+
+    /// Returns the cells of one column.
+    #[inline]
+    pub fn of_column(&self, column: ColumnId) -> &[CellRef<'a>] {
+        let (_, rest) = self
+            .cells
+            .split_at(self.cells.partition_point(|cell| cell.column < column));
+        rest.split_at(rest.iter().take_while(|cell| cell.column == column).count())
+            .0
+    }
+
+    /// Returns the value of one of this row's cells, without copying it.
+    #[inline]
+    pub fn value(&self, cell: &CellRef<'a>) -> Option<Bytes> {
+        let (CellStateRef::Live(value) | CellStateRef::Expiring(value, _)) = cell.state else {
+            return None;
+        };
+        Some(self.fragment?.slice_ref(value))
+    }
 }

@@ -22,7 +22,7 @@ use super::group::{Collector, OutputRow, SortKey, SortedPage};
 use super::message_limit::{MessageBudget, MessageLimit};
 use super::nearest::{Filters, NearestCollector};
 use super::paging::PagingState;
-use super::rows::corrupt_fragment;
+use super::rows::entries_of;
 use super::{Grouping, RowLimits, Shape, pushdown};
 use crate::ResultSet;
 use crate::expr::{RowValues, Scope};
@@ -30,9 +30,8 @@ use crate::function::{Runner, Sandbox};
 use crate::term::{Bound, Context};
 use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_data::key::row_suffix;
-use quorate_data::read::{ReplicaFilter, live_rows};
-use quorate_data::{PartitionData, Position, Row};
+use quorate_data::read::{LiveCells, ReplicaFilter};
+use quorate_data::{Entry, EntryKind, PartitionData, Position};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use reader::Reader;
 use resumption::ResumedQuery;
@@ -522,11 +521,10 @@ impl SelectExecution {
 
     /// Consumes the rows of a new partition, or of the one in which the last reply ended.
     fn partition(&mut self, index: u32, data: &PartitionData) -> Result<(), RequestError> {
-        let live = live_rows(data, self.now).map_err(|error| corrupt_fragment(&error))?;
         if self
             .current
             .as_ref()
-            .is_none_or(|current| current.key != live.key)
+            .is_none_or(|current| current.key != data.key)
         {
             self.leave_partition()?;
             if self.state != State::Reading {
@@ -534,9 +532,9 @@ impl SelectExecution {
             }
             self.current = Some(CurrentPartition {
                 index,
-                token: Token::of_key(&live.key),
-                base: self.shape.partition_values(&live.key)?,
-                key: live.key,
+                token: Token::of_key(&data.key),
+                base: self.shape.partition_values(&data.key)?,
+                key: data.key.clone(),
                 has_static: false,
                 is_accepted: false,
                 rows_seen: 0,
@@ -548,14 +546,17 @@ impl SelectExecution {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        if let Some(row) = live.static_row.filter(|row| self.shape.is_visible(row)) {
+        let mut row = LiveCells::default();
+        if let Some(entry) = entries_of(data, EntryKind::Static).next()
+            && self.shape.load_visible(entry, self.now, &mut row)?
+        {
             current.has_static = true;
             self.shape.add_cells(&row, self.now, &mut current.base)?;
         }
         current.is_accepted = accept_partition(&self.filters, &current.base);
-        for (framed, row) in &live.rows {
-            if self.shape.is_visible(row) {
-                self.row(framed, row)?;
+        for entry in entries_of(data, EntryKind::Row) {
+            if self.shape.load_visible(entry, self.now, &mut row)? {
+                self.row(entry, &row)?;
             }
             let is_done = self.current.as_ref().is_none_or(|current| current.is_done);
             if is_done || self.state != State::Reading {
@@ -565,7 +566,8 @@ impl SelectExecution {
         Ok(())
     }
 
-    fn row(&mut self, framed: &Bytes, row: &Row) -> Result<(), RequestError> {
+    fn row(&mut self, entry: &Entry, row: &LiveCells<'_>) -> Result<(), RequestError> {
+        let framed = entry.suffix.get(1..).unwrap_or_default();
         let Some(current) = &mut self.current else {
             return Ok(());
         };
@@ -578,12 +580,12 @@ impl SelectExecution {
         };
         let prefix = self.shape.add_clustering(framed, prefix, &mut values)?;
         self.shape.add_cells(row, self.now, &mut values)?;
-        self.collector.source_bytes = row.value_bytes();
+        self.collector.source_bytes = entry.fragment.len();
         let prefix = framed.get(..prefix).unwrap_or_default();
         match self.collector.group_value(&values)? {
-            None => self.offer(row_suffix(framed), prefix, &values)?,
+            None => self.offer(entry.suffix.clone(), prefix, &values)?,
             Some(value) => {
-                self.offer(row_suffix(framed), &[prefix, &value].concat(), &values)?;
+                self.offer(entry.suffix.clone(), &[prefix, &value].concat(), &values)?;
             }
         }
         self.values = values;
@@ -630,7 +632,8 @@ impl SelectExecution {
             // The next page begins after the last returned row, because its filters may differ.
             return Ok(());
         }
-        let sorted_suffix = (!self.shape.sort.is_empty()).then(|| suffix.clone());
+        // A sort key must not keep the whole reply in memory.
+        let sorted_suffix = (!self.shape.sort.is_empty()).then(|| Bytes::copy_from_slice(&suffix));
         let previous = self.resume.replace(Resume {
             index: current.index,
             taken: current.taken,

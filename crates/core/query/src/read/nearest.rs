@@ -3,7 +3,7 @@
 
 use super::Shape;
 use super::filter::{BoundFilter, accept_partition, accept_row, value_of};
-use super::rows::corrupt_fragment;
+use super::rows::entries_of;
 use crate::error::invalid;
 use crate::expr::{Expr, RowValues, Scope};
 use crate::typing::{Compiler, Receiver, undefined_column};
@@ -12,9 +12,9 @@ use quorate_cluster::Column;
 use quorate_cql::ast;
 use quorate_cql::ast::Direction;
 use quorate_data::key::row_suffix;
-use quorate_data::read::{Nearest, NearestRows, live_rows};
+use quorate_data::read::{LiveCells, Nearest, NearestRows};
 use quorate_data::vector::Similarity;
-use quorate_data::{DataReply, PartitionData};
+use quorate_data::{DataReply, EntryKind, PartitionData};
 use quorate_types::{NowInSeconds, RequestError};
 use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeSet;
@@ -155,17 +155,25 @@ impl Filters {
         if filters.is_empty() {
             return Ok(failing);
         }
-        let live = live_rows(partition, now).map_err(|error| corrupt_fragment(&error))?;
-        let mut shared = shape.partition_values(&live.key)?;
-        if let Some(statics) = &live.static_row {
-            shape.add_cells(statics, now, &mut shared)?;
+        let (mut shared, mut row) = (
+            shape.partition_values(&partition.key)?,
+            LiveCells::default(),
+        );
+        if let Some(entry) = entries_of(partition, EntryKind::Static).next()
+            && shape.load_visible(entry, now, &mut row)?
+        {
+            shape.add_cells(&row, now, &mut shared)?;
         }
         let is_accepted = accept_partition(filters, &shared);
         let mut values = RowValues::default();
-        for (framed, row) in &live.rows {
+        for entry in entries_of(partition, EntryKind::Row) {
+            if !shape.load_visible(entry, now, &mut row)? {
+                continue;
+            }
+            let framed = entry.suffix.get(1..).unwrap_or_default();
             values.cells.clone_from(&shared.cells);
             shape.add_clustering(framed, 0, &mut values)?;
-            shape.add_cells(row, now, &mut values)?;
+            shape.add_cells(&row, now, &mut values)?;
             if !(is_accepted && accept_row(filters, &values)) {
                 failing.insert(row_suffix(framed));
             }

@@ -4,7 +4,10 @@ use super::Shape;
 use crate::expr::{CellTimes, RowValues, SlotValue, Times};
 use bytes::Bytes;
 use quorate_cluster::{Column, ColumnKind};
-use quorate_data::{Cell, CellState, CorruptFragment, Row, counter};
+use quorate_data::read::LiveCells;
+use quorate_data::{
+    CellRef, CellStateRef, CorruptFragment, Entry, EntryKind, PartitionData, counter,
+};
 use quorate_types::{NowInSeconds, RequestError};
 use quorate_value::ordered::decode_component;
 use quorate_value::{
@@ -48,19 +51,24 @@ impl Shape {
             },
             ..SlotValue::default()
         });
-        Ok(RowValues {
-            cells: cells.collect(),
-        })
+        let mut values = RowValues {
+            cells: Vec::with_capacity(self.selected.slots.positions().len()),
+        };
+        values.cells.extend(cells);
+        Ok(values)
     }
 
     /// Adds the cells of a row, static or regular, to those of its partition.
     pub(super) fn add_cells(
         &self,
-        row: &Row,
+        row: &LiveCells<'_>,
         now: NowInSeconds,
         values: &mut RowValues,
     ) -> Result<(), RequestError> {
         for (column, slot) in self.slots().zip(&mut values.cells) {
+            if column.is_primary_key() {
+                continue;
+            }
             if column.cql_type.is_multi_cell() {
                 if let Some(whole) = collection(column, row)? {
                     slot.value = Some(whole);
@@ -71,7 +79,9 @@ impl Shape {
                 continue;
             }
             if column.cql_type == Scalar::Counter {
-                if let Some((value, counted_at)) = counter::total(cells_of(column, row)) {
+                if let Some((value, counted_at)) =
+                    counter::total(row.of_column(column.id).iter().copied())
+                {
                     let times = CellTimes {
                         timestamp: counted_at,
                         ttl: None,
@@ -83,14 +93,10 @@ impl Shape {
                 }
                 continue;
             }
-            let Some(cell) = cells_of(column, row).next() else {
-                continue;
-            };
-            let (CellState::Live(value) | CellState::Expiring(value, _)) = &cell.state else {
-                continue;
-            };
-            slot.value = Some(value.clone());
-            slot.times = Times::Cell(times(cell, now));
+            if let Some(cell) = row.of_column(column.id).first() {
+                slot.value = row.value(cell);
+                slot.times = Times::Cell(times(cell, now));
+            }
         }
         Ok(())
     }
@@ -122,37 +128,38 @@ impl Shape {
         Ok(prefix_bytes)
     }
 
-    /// Returns whether the row has a liveness marker or a cell of an existing column. Cells of dropped columns
-    /// do not keep a row alive.
-    pub(super) fn is_visible(&self, row: &Row) -> bool {
-        row.liveness.is_some()
+    /// Loads an entry into `row`. Returns whether it has a liveness marker or a live cell of an existing column. Cells
+    /// of dropped columns do not keep a row alive.
+    pub(super) fn load_visible<'a>(
+        &self,
+        entry: &'a Entry,
+        now: NowInSeconds,
+        row: &mut LiveCells<'a>,
+    ) -> Result<bool, RequestError> {
+        row.load(&entry.fragment, now)
+            .map_err(|error| corrupt_fragment(&error))?;
+        Ok(row.has_liveness()
             || row
-                .cells
+                .all()
                 .iter()
-                .any(|cell| self.table.column_by_id(cell.column).is_some())
+                .any(|cell| self.table.column_by_id(cell.column).is_some()))
     }
 }
 
-/// Returns the cells of a static or regular column, which are adjacent in the row.
-fn cells_of<'r>(column: &Column, row: &'r Row) -> impl Iterator<Item = &'r Cell> {
-    let first = match column.kind {
-        ColumnKind::Static | ColumnKind::Regular => {
-            row.cells.partition_point(|cell| cell.column < column.id)
-        }
-        ColumnKind::PartitionKey(_) | ColumnKind::Clustering { .. } => row.cells.len(),
-    };
-    let id = column.id;
-    let cells = row.cells.get(first..).unwrap_or_default().iter();
-    cells.take_while(move |cell| cell.column == id)
+/// Returns the entries of one kind, in read order.
+pub(super) fn entries_of(data: &PartitionData, kind: EntryKind) -> impl Iterator<Item = &Entry> {
+    data.entries
+        .iter()
+        .filter(move |entry| entry.suffix.first() == Some(&kind.byte()))
 }
 
-fn times(cell: &Cell, now: NowInSeconds) -> CellTimes {
+fn times(cell: &CellRef<'_>, now: NowInSeconds) -> CellTimes {
     let ttl = match &cell.state {
-        CellState::Expiring(_, expiring) => {
+        CellStateRef::Expiring(_, expiring) => {
             let left = expiring.expiry.saturating_sub(now.0);
             Some(i32::try_from(left).unwrap_or(i32::MAX))
         }
-        CellState::Live(_) | CellState::Tombstone { .. } => None,
+        CellStateRef::Live(_) | CellStateRef::Tombstone { .. } => None,
     };
     CellTimes {
         timestamp: cell.timestamp,
@@ -161,15 +168,14 @@ fn times(cell: &Cell, now: NowInSeconds) -> CellTimes {
 }
 
 /// Returns the cell times of each collection element, or of each UDT field including absent ones.
-fn element_times(column: &Column, row: &Row, now: NowInSeconds) -> Times {
-    let cells = cells_of(column, row);
-    let live = cells.filter(|cell| !matches!(cell.state, CellState::Tombstone { .. }));
+fn element_times(column: &Column, row: &LiveCells<'_>, now: NowInSeconds) -> Times {
+    let live = row.of_column(column.id).iter();
     let mut each = match &column.cql_type {
         CqlType::UserType(user_type) => vec![None; user_type.fields.len()],
         _ => return Times::Elements(live.map(|cell| Some(times(cell, now))).collect()),
     };
     for cell in live {
-        let field = cell.path.as_ref().and_then(field_of_path);
+        let field = cell.path.and_then(field_of_path);
         if let Some(slot) = field.and_then(|field| each.get_mut(field)) {
             *slot = Some(times(cell, now));
         }
@@ -178,40 +184,41 @@ fn element_times(column: &Column, row: &Row, now: NowInSeconds) -> Times {
 }
 
 /// Returns the index of the UDT field that a cell path refers to.
-fn field_of_path(path: &Bytes) -> Option<usize> {
-    let index = path[..].try_into().ok()?;
+fn field_of_path(path: &[u8]) -> Option<usize> {
+    let index = path.try_into().ok()?;
     Some(usize::from(u16::from_be_bytes(index)))
 }
 
 /// Assembles a non-frozen collection or UDT from its cells, which are in element order. Without cells, it is
 /// null. System tables store the whole value in one cell.
-fn collection(column: &Column, row: &Row) -> Result<Option<Bytes>, RequestError> {
-    let of_path = |cql_type: &CqlType, path: &Bytes| {
+fn collection(column: &Column, row: &LiveCells<'_>) -> Result<Option<Bytes>, RequestError> {
+    let of_path = |cql_type: &CqlType, path: &[u8]| {
         let element = decode_component(cql_type, false, &mut &path[..]);
         element.map(Some).map_err(|error| corrupt_key(&error))
     };
-    let mut parts = Vec::new();
+    let cells = row.of_column(column.id);
+    let mut parts = Vec::with_capacity(2 * cells.len());
     if let CqlType::UserType(user_type) = &column.cql_type {
         parts.resize(user_type.fields.len(), None);
     }
-    for cell in cells_of(column, row) {
-        let (CellState::Live(value) | CellState::Expiring(value, _)) = &cell.state else {
+    for cell in cells {
+        let Some(value) = row.value(cell) else {
             continue;
         };
-        let Some(path) = &cell.path else {
-            return Ok(Some(value.clone()));
+        let Some(path) = cell.path else {
+            return Ok(Some(value));
         };
         match &column.cql_type {
             // The cell value holds the element as it was written, if the path normalizes it.
-            CqlType::Set(_) if !value.is_empty() => parts.push(Some(value.clone())),
+            CqlType::Set(_) if !value.is_empty() => parts.push(Some(value)),
             CqlType::Set(element) => parts.push(of_path(element, path)?),
             CqlType::UserType(_) => {
                 if let Some(part) = field_of_path(path).and_then(|field| parts.get_mut(field)) {
-                    *part = Some(value.clone());
+                    *part = Some(value);
                 }
             }
-            CqlType::Map(key, _) => parts.extend([of_path(key, path)?, Some(value.clone())]),
-            _ => parts.push(Some(value.clone())),
+            CqlType::Map(key, _) => parts.extend([of_path(key, path)?, Some(value)]),
+            _ => parts.push(Some(value)),
         }
     }
     Ok((parts.iter().any(Option::is_some)).then(|| encode_parts(&column.cql_type, &parts)))
