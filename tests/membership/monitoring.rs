@@ -167,6 +167,59 @@ async fn exercise_slow_replica(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Takes a snapshot, makes a backup wait for a node, fails a verification, and leaves a gap in the archive.
+async fn exercise_backups(
+    cluster: &mut Cluster,
+    seen: &mut Observations,
+    repository: &Path,
+) -> anyhow::Result<()> {
+    let admin = async |cluster: &Cluster, command: &str| {
+        cluster
+            .admin(1, &command.split(' ').collect::<Vec<_>>())
+            .await
+    };
+    for statement in [
+        "CREATE KEYSPACE single WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE single.t (k int PRIMARY KEY)",
+    ] {
+        cluster
+            .direct(1)?
+            .execute(statement, Vec::new(), Consistency::One)
+            .await?;
+    }
+    for command in [
+        "snapshot create all",
+        "backup init main --no-encryption",
+        "backup archive main --on",
+        "backup run main",
+    ] {
+        admin(cluster, command).await?;
+    }
+    std::fs::remove_dir_all(repository.join("data"))?;
+    ensure!(admin(cluster, "backup verify main").await.is_err());
+    seen.until(
+        cluster,
+        1,
+        "quorate_backup_failed{repository=\"main\",kind=\"verify\"} 1",
+    )
+    .await?;
+
+    seen.scrape(cluster, 3).await?;
+    cluster.kill(3)?;
+    admin(cluster, "backup run main --detach").await?;
+    admin(cluster, "backup schedule main --every 365d --keep 1").await?;
+    seen.until(cluster, 1, "quorate_jobs_running 1").await?;
+    std::fs::remove_dir_all(cluster.data_directory(3)?.join("commitlog"))?;
+    cluster.start(3)?;
+    until("the gap is counted", MINUTE, async || {
+        seen.scrape(cluster, 3).await?;
+        ensure!(seen.has_changed("quorate_archive_gaps_total"));
+        Ok(())
+    })
+    .await?;
+    seen.until(cluster, 1, "quorate_jobs_running 0").await
+}
+
 #[test]
 #[ignore = "release tier: process"]
 fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
@@ -355,7 +408,13 @@ mod real_time {
     #[test]
     #[ignore = "release tier: process"]
     fn each_metric_changes_with_its_event() -> anyhow::Result<()> {
-        with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
+        let repository = tempfile::tempdir()?;
+        let setting = format!(
+            "repositories={{ main = {{ url = 'file://{}' }} }}",
+            repository.path().display()
+        );
+        let setup = Setup::nodes(3).short_timeouts().set(&setting);
+        with_cluster(setup, async |cluster| {
             let mut seen = Observations::default();
             seen.scrape(cluster, 1).await?;
             let load = Load::begin(cluster).await?;
@@ -423,6 +482,7 @@ mod real_time {
             seen.until(cluster, new, "quorate_node_state{state=\"Normal\"}")
                 .await?;
             cluster.wait_until_ready().await?;
+            exercise_backups(cluster, &mut seen, repository.path()).await?;
             let text = seen.scrape(cluster, new).await?;
             seen.scrape(cluster, 1).await?;
             for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {
