@@ -177,7 +177,9 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
     }
     execute_on_all_nodes(cluster, &statements.create_ledger()).await?;
     execute_on_all_nodes(cluster, counters::CREATE).await?;
-    execute_on_all_nodes(cluster, lwt::CREATE).await?;
+    let grace_secs = cluster.plan().gc_grace.as_secs();
+    let create = format!("{} WITH gc_grace_seconds = {grace_secs}", lwt::CREATE);
+    execute_on_all_nodes(cluster, &create).await?;
     execute_on_all_nodes(cluster, truncation::CREATE).await?;
     if cluster.plan().view_share > 0.0 {
         execute_on_all_nodes(cluster, views::CREATE).await?;
