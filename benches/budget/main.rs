@@ -41,14 +41,14 @@ const BUDGETS: [Budget; KINDS] = [
     },
     Budget {
         request: "read",
-        instructions: 68_500.0,
-        allocations: 84.0,
+        instructions: 67_500.0,
+        allocations: 81.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
-        instructions: 360_000.0,
-        allocations: 480.0,
+        instructions: 345_000.0,
+        allocations: 470.0,
         switches: 7.0,
     },
 ];
