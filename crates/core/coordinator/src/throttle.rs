@@ -158,7 +158,7 @@ mod tests {
         let (node, slow_tail) = (&mut baseline(5), [&[5; 30][..], &[30]].concat());
         assert!(rate(node, &[6]) > 190);
         assert!(rate(node, &slow_tail) < 40);
-        assert!((1..6).contains(&rate(node, &slow_tail)));
+        assert!((3..6).contains(&rate(node, &slow_tail)));
         assert!(rate(node, &[6]) > 20);
     }
 
