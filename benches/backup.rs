@@ -1,5 +1,5 @@
 //! Benchmarks snapshots, backups and restores on three nodes at replication factor 3, with an encrypted repository on the
-//! same disk. The sections are `jobs`, `clients` and `archive`. `QUORATE_MOVED_MB` sets the size of the table.
+//! same disk. The sections are `undrop`, `jobs`, `clients` and `archive`. `QUORATE_MOVED_MB` sets the size of the table.
 
 use anyhow::{Context, anyhow};
 use quorate_benches::bulk::{
@@ -10,6 +10,7 @@ use quorate_benches::nodes::Cluster;
 use quorate_benches::{Run, Table};
 use quorate_random::Random;
 use quorate_types::{ConsistencyLevel, Token};
+use rustix::fs::{Advice, fadvise};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -18,6 +19,7 @@ use tokio::runtime::Runtime;
 /// The length of one sample of client latencies.
 const ROUND: Duration = Duration::from_secs(10);
 const CLIENT_ROUNDS: u32 = 7;
+const CACHE_METRIC: &str = r#"quorate_memory_bytes{use="cache"}"#;
 
 fn main() -> anyhow::Result<()> {
     let Some(run) = Run::begin("backup") else {
@@ -58,6 +60,9 @@ fn main() -> anyhow::Result<()> {
         runtime.block_on(cluster.wait_until_ready())?;
     }
     let data = directory.path().join("data");
+    if run.wants("undrop") {
+        note("undrop", undrop(&cluster)?);
+    }
     if run.wants("jobs") {
         jobs(&cluster, &data, rows_in(megabytes), &mut note)?;
     }
@@ -107,6 +112,38 @@ fn stored_bytes(data: &Path) -> anyhow::Result<f64> {
     Ok(files.map(|file| file.len() as f64).sum())
 }
 
+/// Measures an undrop from disk. A small table would otherwise be read from the page cache, and a large one would not.
+fn undrop(cluster: &Cluster) -> anyhow::Result<String> {
+    connect(cluster)?.query("DROP TABLE elastic.kv")?;
+    wait_until_idle(cluster)?;
+    for node in 1..=3 {
+        evict_from_page_cache(&cluster.folder().join(format!("node{node}/data/snapshots")))?;
+    }
+    let cache_mib = || {
+        (1..=3)
+            .map(|node| Ok(cluster.metric(node, CACHE_METRIC)? as u64 >> 20))
+            .collect::<anyhow::Result<Vec<_>>>()
+    };
+    let before = (cluster.resident_mib()?, cache_mib()?);
+    let measured = measure(cluster, "undrop elastic.kv")?;
+    let after = (cluster.resident_mib()?, cache_mib()?);
+    let mut exports = fs::read_dir(cluster.folder().join("node1/data/snapshots"))?.flatten();
+    let epoch: u64 = exports
+        .find_map(|export| export.file_name().to_str()?.parse().ok())
+        .context("there is no snapshot")?;
+    cluster.admin(1, &format!("snapshot drop auto-{epoch}"))?;
+    Ok(format!(
+        "{measured}; memory and block cache of each node: {before:?} MiB before, {after:?} after"
+    ))
+}
+
+fn evict_from_page_cache(path: &Path) -> anyhow::Result<()> {
+    if path.is_dir() {
+        return fs::read_dir(path)?.try_for_each(|entry| evict_from_page_cache(&entry?.path()));
+    }
+    Ok(fadvise(fs::File::open(path)?, 0, None, Advice::DontNeed)?)
+}
+
 fn jobs(
     cluster: &Cluster,
     data: &Path,
@@ -134,16 +171,9 @@ fn jobs(
             full / 1e6
         ),
     );
-    connection.query("DROP TABLE elastic.kv")?;
-    note("undrop", measure(cluster, "undrop elastic.kv")?);
     // Free the disk space for the restore.
     connection.query("ALTER TABLE elastic.kv WITH allow_auto_snapshot = false")?;
     connection.query("DROP TABLE elastic.kv")?;
-    let mut exports = fs::read_dir(cluster.folder().join("node1/data/snapshots"))?.flatten();
-    let epoch: u64 = exports
-        .find_map(|export| export.file_name().to_str()?.parse().ok())
-        .context("there is no snapshot")?;
-    cluster.admin(1, &format!("snapshot drop auto-{epoch}"))?;
     note("restore", measure(cluster, "restore main")?);
     Ok(())
 }
