@@ -109,12 +109,32 @@ impl KeySplitter {
         &mut self,
         storage_key: &'k [u8],
     ) -> Result<(Token, Bytes, &'k [u8]), CorruptKey> {
-        let (token, suffix) = split_key_into(storage_key, &mut self.key)?;
+        let (token, suffix) = self.decode(storage_key)?;
+        Ok((token, self.shared_key(), suffix))
+    }
+
+    /// Like [`Self::split`], but keeps the partition key until the next call.
+    #[inline]
+    pub(crate) fn decode<'k>(
+        &mut self,
+        storage_key: &'k [u8],
+    ) -> Result<(Token, &'k [u8]), CorruptKey> {
+        split_key_into(storage_key, &mut self.key)
+    }
+
+    /// Returns the partition key that was decoded last.
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    /// Returns a copy of [`Self::key`].
+    #[inline]
+    pub(crate) fn shared_key(&mut self) -> Bytes {
         if self.arena.capacity() < self.key.len() {
             self.arena = BytesMut::with_capacity(Self::ARENA_BYTES.max(self.key.len()));
         }
         self.arena.extend_from_slice(&self.key);
-        Ok((token, self.arena.split().freeze(), suffix))
+        self.arena.split().freeze()
     }
 }
 

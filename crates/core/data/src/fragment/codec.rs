@@ -134,7 +134,11 @@ pub(crate) struct Items<'a> {
 }
 
 /// Decodes the header of a fragment. The items are decoded lazily.
-#[inline]
+#[expect(
+    clippy::inline_always,
+    reason = "a scan would otherwise copy the large result for every row"
+)]
+#[inline(always)]
 pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
     let mut input = ByteReader::new(bytes);
     match input.byte("a version")? {
@@ -232,6 +236,9 @@ impl<'a> Items<'a> {
     )]
     #[inline(always)]
     pub(crate) fn next(&mut self) -> Result<Option<ItemRef<'a>>, CorruptFragment> {
+        if let Some(cell) = self.next_simple() {
+            return Ok(Some(ItemRef::Cell(cell)));
+        }
         if self.input.is_at_end() {
             return Ok(None);
         }
@@ -248,6 +255,48 @@ impl<'a> Items<'a> {
         }
         self.previous = Some(key);
         Ok(Some(item))
+    }
+
+    /// Reads the next item if it is of the most common kind, which needs few checks: a short value with the base
+    /// timestamp, in a new column of a row without a tombstone.
+    #[expect(
+        clippy::inline_always,
+        reason = "lets callers drop their branches for other items"
+    )]
+    #[inline(always)]
+    fn next_simple(&mut self) -> Option<CellRef<'a>> {
+        let mut input = self.input;
+        let [column @ ..0x80, KIND_LIVE, length @ ..0x80] = input.array("an item").ok()? else {
+            return None;
+        };
+        let (column, value) = (
+            ColumnId(column.into()),
+            input.slice(length.into(), "a value").ok()?,
+        );
+        if self.active.row.is_some()
+            || self
+                .previous
+                .is_some_and(|(previous, _)| previous >= column)
+        {
+            return None;
+        }
+        let timestamp = self.context.timestamp?;
+        (self.input, self.first_timestamp, self.previous) =
+            (input, None, Some((column, InColumn::Cell(None))));
+        Some(CellRef {
+            column,
+            path: None,
+            timestamp,
+            state: CellStateRef::Live(value),
+        })
+    }
+
+    /// Skips the items that [`Self::next_simple`] reads, which are live cells. Returns whether there were any.
+    #[inline]
+    pub(crate) fn skip_simple(&mut self) -> bool {
+        let before = self.input.offset();
+        while self.next_simple().is_some() {}
+        self.input.offset() > before
     }
 
     #[expect(

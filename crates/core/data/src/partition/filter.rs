@@ -3,9 +3,8 @@
 use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
 use crate::read::digest::murmur3;
-use crate::read::{Chosen, NearestRows, ReadOutput, ReplicaFilter, Source, put_content};
+use crate::read::{Chosen, NearestRows, ReadOutput, ReplicaFilter, put_content};
 use crate::{CorruptFragment, PartitionData, Position, RowDigest};
-use bytes::Bytes;
 use quorate_types::{NowInSeconds, Token};
 
 /// The maximum size of the keys in a reply to a nearest-neighbour search.
@@ -16,6 +15,8 @@ const NEAREST_BYTES_MAX: usize = 4 << 20;
 pub(super) struct FilterState<'c> {
     pub(super) choice: &'c ReplicaFilter,
     now: NowInSeconds,
+    /// The number of predicates on key columns.
+    key_tests: usize,
     digest: u128,
     count: u64,
     /// The number of live rows that were candidates.
@@ -30,7 +31,7 @@ pub(super) struct FilterState<'c> {
     partition_matches: u64,
     /// Whether the digest already includes the current partition's key and static row.
     is_partition_digested: bool,
-    last: Option<(Token, Bytes)>,
+    last: Option<(Token, Vec<u8>)>,
     content: Vec<u8>,
     pub(super) nearest: Option<NearestRows>,
     /// The hash of the vector in the row that was evaluated last.
@@ -51,6 +52,11 @@ impl<'c> FilterState<'c> {
         Box::new(Self {
             choice,
             now,
+            key_tests: choice
+                .tests
+                .iter()
+                .filter(|test| test.source.column().is_none())
+                .count(),
             digest: 0,
             count: 0,
             candidates: 0,
@@ -78,8 +84,10 @@ impl<'c> FilterState<'c> {
     /// Enters a partition. `statics` is its live static row, or empty. Returns whether its rows must be read.
     pub(super) fn enter(&mut self, key: &[u8], statics: &[u8]) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
-        self.partition_matches = choice.match_mask(statics, self.now, Source::Static)?
-            | choice.key_match_mask(key, None);
+        self.partition_matches = choice.match_mask(statics, self.now, true)?;
+        if self.key_tests > 0 {
+            self.partition_matches |= choice.key_match_mask(key, None);
+        }
         match self.partition_matches_lead() {
             None => return Ok(true),
             Some(false) => self.skipped = self.skipped.saturating_add(1),
@@ -107,9 +115,11 @@ impl<'c> FilterState<'c> {
     /// separately and returns `false`.
     pub(super) fn selects(&mut self, row: Candidate<'_>) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
-        let match_mask = self.partition_matches
-            | choice.match_mask(row.fragment, self.now, Source::Row)?
-            | choice.key_match_mask(row.key, Some(row.suffix));
+        let mut match_mask =
+            self.partition_matches | choice.match_mask(row.fragment, self.now, false)?;
+        if self.key_tests > 0 {
+            match_mask |= choice.key_match_mask(row.key, Some(row.suffix));
+        }
         if choice.is_candidate(match_mask) {
             self.candidates = self.candidates.saturating_add(1);
             if choice.is_compared {
@@ -148,15 +158,17 @@ impl<'c> FilterState<'c> {
     }
 
     /// Resets the per-partition state, and records the partition as the last one read.
-    pub(super) fn leave(&mut self, token: Token, key: &Bytes) {
+    pub(super) fn leave(&mut self, token: Token, key: &[u8]) {
         self.partition_matches = 0;
         self.is_partition_digested = false;
-        self.last = Some((token, key.clone()));
+        let last = self.last.get_or_insert((token, Vec::new()));
+        last.0 = token;
+        key.clone_into(&mut last.1);
     }
 
     /// Returns the filter's summary. For a nearest-neighbour search, also appends the keys found to `partitions`.
     pub(super) fn finish(self, partitions: &mut Vec<PartitionData>) -> Chosen {
-        let after = |(token, key)| Position::after_partition(token, key, 0);
+        let after = |(token, key): (_, Vec<u8>)| Position::after_partition(token, key.into(), 0);
         let is_count = self.choice.wanted == ReadOutput::Count;
         let rows_read = self.rows_read();
         let is_cut = self.nearest.as_ref().is_some_and(|rows| rows.is_cut);

@@ -8,7 +8,7 @@
 //! If the digests differ, the coordinator reads unfiltered rows. When an index serves the first predicate, which is
 //! then called the **lead**, it reads only the rows that are candidates on some replica. Otherwise it reads all rows.
 
-use super::{Source, Test};
+use super::Test;
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
@@ -157,16 +157,18 @@ impl ReplicaFilter {
         &self,
         fragment: &[u8],
         now: NowInSeconds,
-        source: impl Fn(ColumnId) -> Source,
+        is_static: bool,
     ) -> Result<u64, CorruptFragment> {
         let mut match_mask = 0;
         if self.tests.is_empty() {
             return Ok(match_mask);
         }
         each_live(fragment, now, |cell, value| {
-            let source = source(cell.column);
             for (bit, test) in self.tests.iter().enumerate() {
-                if test.source == source && test.fits(cell.path, value) {
+                if test.source.column() == Some(cell.column)
+                    && test.source.is_of_partition() == is_static
+                    && test.fits(cell.path, value)
+                {
                     match_mask |= 1 << bit;
                 }
             }

@@ -2,9 +2,7 @@
 
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
-use crate::{
-    CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, EntryKind, PartitionData, Row,
-};
+use crate::{CellRef, CellStateRef, ColumnId, CorruptFragment, EntryKind, PartitionData, Row};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use smallvec::SmallVec;
@@ -60,11 +58,8 @@ fn live_part(fragment: &Bytes, now: NowInSeconds) -> Result<Option<Row>, Corrupt
     row.deletion = None;
     row.has_range_tombstones = false;
     row.column_deletions.clear();
-    row.cells.retain(|cell| match cell.state {
-        CellState::Live(_) => true,
-        CellState::Expiring(_, expiring) => !expiring.has_expired(now),
-        CellState::Tombstone { .. } => false,
-    });
+    row.cells
+        .retain(|cell| cell.as_ref().state.live_value(now).is_some());
     Ok((!row.is_empty()).then_some(row))
 }
 

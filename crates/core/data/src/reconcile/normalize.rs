@@ -151,7 +151,13 @@ impl PurgeRules {
         let verdict = &mut analysis.verdict;
         let (mut items, mut active) = (analysis.items.clone(), active);
         let mut column_deletions = 0;
-        while let Some(item) = items.next()? {
+        loop {
+            if covering.is_none() && items.skip_simple() {
+                (verdict.live, verdict.empty) = (true, false);
+            }
+            let Some(item) = items.next()? else {
+                break;
+            };
             let is_column = matches!(item, ItemRef::ColumnDeletion(..));
             match self.classify(item, &mut active) {
                 ItemStatus::Dead if is_column => {

@@ -8,13 +8,11 @@ use crate::partition::{PairCursor, ReadError};
 use crate::read::ReadOutput;
 use crate::reconcile::normalize;
 use crate::{CorruptFragment, EntryKind, Slice};
-use bytes::Bytes;
 use quorate_types::Token;
 
 /// A row that is in the buffer. It counts once the next entry shows that its partition has no other row.
 struct PendingRow {
     token: Token,
-    key: Bytes,
     span: Span,
 }
 
@@ -53,7 +51,7 @@ impl Scan<'_> {
                 return Ok(());
             }
             if let Some(row) = pending {
-                self.add_single_row(row)
+                self.add_single_row(row, keys)
                     .map_err(|source| ReadError::CorruptFragment {
                         key: [&prefix[..], &ONLY_ROW_SUFFIX].concat().into(),
                         source,
@@ -63,13 +61,12 @@ impl Scan<'_> {
                 storage_key
                     .strip_suffix(&ONLY_ROW_SUFFIX)?
                     .clone_into(prefix);
-                let (token, key, _) = keys
-                    .split(storage_key)
+                let (token, _) = keys
+                    .decode(storage_key)
                     .ok()
                     .filter(|(.., suffix)| suffix.len() == ONLY_ROW_SUFFIX.len())?;
                 Some(PendingRow {
                     token,
-                    key,
                     span: self.buffer_single_row(fragment)?,
                 })
             });
@@ -113,23 +110,24 @@ impl Scan<'_> {
     #[inline]
     fn add_single_row(
         &mut self,
-        PendingRow { token, key, span }: PendingRow,
+        PendingRow { token, span }: PendingRow,
+        keys: &mut KeySplitter,
     ) -> Result<(), CorruptFragment> {
         let mut is_selected = true;
         if let Some(filter) = &mut self.filter_state {
             let fragment = self.buffer.get(span.fragment.clone()).unwrap_or_default();
-            filter.enter(&key, &[])?;
+            filter.enter(keys.key(), &[])?;
             is_selected = filter.selects(Candidate {
-                key: &key,
+                key: keys.key(),
                 statics: &[],
                 suffix: &ONLY_ROW_SUFFIX,
                 fragment,
             })?;
-            filter.leave(token, &key);
+            filter.leave(token, keys.key());
         }
         self.live_rows += u32::from(is_selected);
         if is_selected && !self.wants(&ReadOutput::Count) {
-            self.partitions.push((key, 1));
+            self.partitions.push((keys.shared_key(), 1));
             self.spans.push(span);
         } else {
             self.buffer.truncate(span.suffix.start);
