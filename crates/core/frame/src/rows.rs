@@ -101,6 +101,8 @@ pub struct RowsRef<'a, C> {
     /// The new result metadata id, if the client's cached metadata is stale. The columns are then
     /// sent even if `skip_metadata` is set. Version 5.
     pub new_metadata_id: Option<&'a [u8]>,
+    /// The number and the encoded values of the rows that precede `rows`.
+    pub encoded_rows: (usize, &'a [u8]),
     /// The rows. Each is truncated or padded with nulls to the number of columns.
     pub rows: &'a [Vec<Option<Bytes>>],
 }
@@ -118,7 +120,7 @@ where
         let count = self.columns.clone().count();
         let specs = (!skips).then(|| self.columns.clone());
         metadata.write(writer, version, count, specs);
-        write_rows(writer, count, self.rows);
+        write_rows(writer, count, self.encoded_rows, self.rows);
     }
 }
 
@@ -133,7 +135,7 @@ impl Rows {
             Columns::Specs(specs) => (specs.len(), Some(specs.iter().map(ColumnRef::from))),
         };
         metadata.write(writer, version, count, specs);
-        write_rows(writer, count, &self.rows);
+        write_rows(writer, count, (0, &[]), &self.rows);
     }
 
     pub(crate) fn read(reader: &mut Reader, version: Version) -> Result<Self> {
@@ -158,8 +160,14 @@ impl Rows {
     }
 }
 
-fn write_rows(writer: &mut Writer<'_>, columns: usize, rows: &[Vec<Option<Bytes>>]) {
-    let count = writer.int_count(rows.len());
+fn write_rows(
+    writer: &mut Writer<'_>,
+    columns: usize,
+    (encoded_count, encoded): (usize, &[u8]),
+    rows: &[Vec<Option<Bytes>>],
+) {
+    let count = writer.int_count(encoded_count + rows.len());
+    writer.slice(encoded);
     for row in rows.iter().take(count) {
         for value in row.iter().take(columns) {
             writer.bytes(value.as_deref());

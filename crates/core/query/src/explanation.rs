@@ -1,7 +1,7 @@
 //! The result set of EXPLAIN CONSISTENCY: one name and value per row.
 
-use crate::ResultSet;
 use crate::spec::ColumnSpec;
+use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_value::Scalar;
 use std::sync::Arc;
@@ -24,6 +24,7 @@ pub fn explanation(lines: impl IntoIterator<Item = (&'static str, String)>) -> R
         vec![Some(name), Some(Bytes::from(value))]
     };
     ResultSet {
+        encoded_rows: EncodedRows::default(),
         columns: columns(),
         rows: lines.into_iter().map(row).collect(),
         paging_state: None,

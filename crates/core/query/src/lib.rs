@@ -66,7 +66,7 @@ pub use function::{Instance, Sandbox};
 pub use plan::{Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_statement};
 pub use quorate_cql::ast::BatchKind;
 pub use read::{Filters, MessageLimit, SelectExecution, SelectPlan};
-pub use result::ResultSet;
+pub use result::{EncodedRows, ResultSet};
 pub use schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 pub use spec::ColumnSpec;
 pub use term::{BoundValue, Context, TimestampLimits};

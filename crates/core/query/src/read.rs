@@ -12,6 +12,7 @@ mod nearest;
 mod order;
 mod paging;
 mod planner;
+mod projection;
 mod pushdown;
 mod rows;
 
@@ -50,6 +51,8 @@ struct Shape {
     json_names: Option<Vec<String>>,
     distinct: bool,
     outputs: Vec<Typed>,
+    /// The sources of `outputs`, if they can be copied without evaluation.
+    projection: Option<Vec<projection::Source>>,
     selected: Selected,
     clause: Where,
     /// The slot of each of the clause's filters.

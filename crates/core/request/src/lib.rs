@@ -41,6 +41,7 @@ pub enum Statement {
 
 /// Execution options of a request. Options that are not set default to the node's configuration.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Options {
     /// The consistency level.
     pub consistency: Option<ConsistencyLevel>,
@@ -66,6 +67,8 @@ pub struct Options {
     /// when that changes. This includes protocol version 5, because some drivers take a new result
     /// metadata id only from the response to PREPARE.
     pub caches_result_metadata: bool,
+    /// Whether a result may have [`ResultSet::encoded_rows`].
+    pub accepts_encoded_rows: bool,
     /// Whether to record a trace of the request in `system_traces`.
     pub trace: bool,
     /// The client's address, recorded in the trace.

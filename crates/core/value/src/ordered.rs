@@ -146,6 +146,38 @@ pub fn decode_component(
     Ok(wire)
 }
 
+/// Like [`decode_component`], but appends the value to `out`. The most common key types need no allocation.
+#[inline]
+pub fn append_decoded(
+    cql_type: &CqlType,
+    descending: bool,
+    input: &mut &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), CorruptKey> {
+    let mut reader = Reader::new(input, descending);
+    match (cql_type, reader.separator()?) {
+        (CqlType::Scalar(Scalar::Bigint), SEPARATOR) => {
+            out.extend_from_slice(&number::decode_bigint(&mut reader)?.to_be_bytes());
+        }
+        (CqlType::Scalar(Scalar::Int), SEPARATOR) => flip_sign(&reader.take::<4>()?, out),
+        (CqlType::Scalar(Scalar::Timestamp), SEPARATOR) => flip_sign(&reader.take::<8>()?, out),
+        (CqlType::Scalar(Scalar::Text), SEPARATOR) => {
+            let start = out.len();
+            decode_escaped_into(&mut reader, out)?;
+            let text = out.split_at(start).1;
+            if !text.is_ascii() && Scalar::Text.validate(text).is_err() {
+                return Err(reader.corrupt("a value of the column's type"));
+            }
+        }
+        _ => {
+            out.extend_from_slice(&decode_component(cql_type, descending, input)?);
+            return Ok(());
+        }
+    }
+    *input = reader.rest;
+    Ok(())
+}
+
 /// Decodes and validates a scalar that follows the separator `40`.
 #[inline]
 fn decode_scalar(scalar: Scalar, reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {
@@ -226,6 +258,7 @@ pub fn encode_blob_escaped(bytes: &[u8], out: &mut Vec<u8>) {
 /// The result replaces the contents of `out`.
 pub fn decode_blob_escaped(input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), CorruptKey> {
     let mut reader = Reader::new(input, false);
+    out.clear();
     decode_escaped_into(&mut reader, out)?;
     *input = reader.rest;
     Ok(())
@@ -244,14 +277,10 @@ fn decode_escaped_into(reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(),
     let plain = reader.rest.iter().position(|byte| *byte == zero);
     let plain = plain.unwrap_or(reader.rest.len());
     let (plain, rest) = reader.rest.split_at(plain);
-    out.clear();
-    out.reserve_exact(plain.len());
-    out.extend_from_slice(plain);
-    if reader.inversion != 0 {
-        for byte in &mut *out {
-            *byte ^= reader.inversion;
-        }
+    if out.capacity() == 0 {
+        out.reserve_exact(plain.len());
     }
+    out.extend(plain.iter().map(|byte| byte ^ reader.inversion));
     reader.rest = rest;
     loop {
         match reader.next()? {

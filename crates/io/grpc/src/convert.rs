@@ -114,6 +114,7 @@ fn options(
         now: None,
         // gRPC results always include their column metadata.
         caches_result_metadata: false,
+        accepts_encoded_rows: false,
         trace: false,
         client: None,
         login: None,

@@ -134,6 +134,7 @@ fn encode_rows_answer(
             skip_metadata: answer.skip_metadata,
             paging_state: result.paging_state.as_deref(),
             new_metadata_id: answer.new_metadata_id.as_ref().map(|id| &id[..]),
+            encoded_rows: (result.encoded_rows.count, &result.encoded_rows.bytes),
             rows: &result.rows,
         },
     };

@@ -229,6 +229,7 @@ impl<F: Frontend> RequestContext<F> {
             timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
             now: now.transpose()?,
             caches_result_metadata: true,
+            accepts_encoded_rows: true,
             trace: self.tracing,
             receipt: self.wants_receipt,
             operation: self.operation,

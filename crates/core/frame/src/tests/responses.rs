@@ -336,6 +336,7 @@ fn borrowed_rows_are_the_same_bytes() {
     let owned = rows(Columns::Specs(specs.clone().into()));
     let borrowed = |skip_metadata, new_metadata_id| {
         let rows = RowsRef {
+            encoded_rows: (0, &[]),
             columns: specs.iter().map(ColumnRef::from),
             skip_metadata,
             paging_state: None,

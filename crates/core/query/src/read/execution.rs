@@ -13,6 +13,7 @@
 //! exceptions are also Cassandra's: LIMIT is reached, or the last partition that the query names
 //! cannot give another row.
 
+mod encoding;
 mod reader;
 mod resumption;
 mod setup;
@@ -40,6 +41,7 @@ use std::sync::Arc;
 /// A running SELECT. The caller performs the reads from `next_reads` and passes the replies to `feed`, until
 /// there are no more reads.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct SelectExecution {
     shape: Arc<Shape>,
     reader: Reader,
@@ -69,6 +71,8 @@ pub struct SelectExecution {
     is_paged: bool,
     /// Whether the page has as many rows as were asked for.
     has_all_rows: bool,
+    /// Whether the next row may be added in encoded form.
+    encodes_rows: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,7 +90,7 @@ struct CurrentPartition {
     index: u32,
     key: Bytes,
     token: Token,
-    /// The values that all its rows share.
+    /// The values that all its rows share. Empty until they are needed.
     base: RowValues,
     has_static: bool,
     /// Whether the partition key and static values pass the filters.
@@ -109,6 +113,20 @@ struct Resume {
 }
 
 impl CurrentPartition {
+    /// Returns the position after the row with this suffix.
+    fn resume_after(&self, suffix: Bytes) -> Resume {
+        Resume {
+            index: self.index,
+            taken: self.taken,
+            position: Position {
+                token: self.token,
+                key: self.key.clone(),
+                suffix,
+                rows_seen: u32::try_from(self.rows_seen).unwrap_or(u32::MAX),
+            },
+        }
+    }
+
     /// Returns the state for continuing in the middle of a partition.
     fn at(shape: &Shape, index: u32, position: &Position) -> Result<Self, RequestError> {
         Ok(Self {
@@ -218,6 +236,7 @@ impl SelectExecution {
             sorted_page: page_rows.filter(|_| is_sorted),
             is_paged: page_rows.is_some(),
             has_all_rows: false,
+            encodes_rows: false,
             collector,
             warnings: setup::warnings(&shape),
             state: State::Reading,
@@ -350,6 +369,7 @@ impl SelectExecution {
     pub fn finish(mut self) -> Result<ResultSet, RequestError> {
         let (mut rows, mut next, mut carried) = (Vec::new(), None, None);
         let mut rows_left = self.limits.total;
+        let encoded_rows = self.take_encoded_rows();
         if self.has_all_rows {
             let resume = self.resume.take();
             next = resume.filter(|resume| !self.ends_last_partition(resume));
@@ -398,6 +418,7 @@ impl SelectExecution {
         });
         Ok(ResultSet {
             columns: Arc::clone(&self.shape.columns),
+            encoded_rows,
             rows,
             paging_state,
             warnings: self.warnings,
@@ -452,6 +473,7 @@ impl SelectExecution {
         {
             self.collector.count_rows(chosen.count)?;
         }
+        self.reserve_encoded_rows(&reply.partitions);
         for data in &reply.partitions {
             self.partition(index, data)?;
             if self.state != State::Reading {
@@ -533,7 +555,7 @@ impl SelectExecution {
             self.current = Some(CurrentPartition {
                 index,
                 token: Token::of_key(&data.key),
-                base: self.shape.partition_values(&data.key)?,
+                base: RowValues::default(),
                 key: data.key.clone(),
                 has_static: false,
                 is_accepted: false,
@@ -546,8 +568,15 @@ impl SelectExecution {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
+        self.encodes_rows = self.encodes_rows && encoding::has_small_rows(data);
+        let statics = entries_of(data, EntryKind::Static).next();
+        let needs_base =
+            !self.encodes_rows || statics.is_some() || self.shape.table.partition_key().len() > 1;
+        if needs_base && current.base.cells.is_empty() {
+            current.base = self.shape.partition_values(&data.key)?;
+        }
         let mut row = LiveCells::default();
-        if let Some(entry) = entries_of(data, EntryKind::Static).next()
+        if let Some(entry) = statics
             && self.shape.load_visible(entry, self.now, &mut row)?
         {
             current.has_static = true;
@@ -556,7 +585,11 @@ impl SelectExecution {
         current.is_accepted = accept_partition(&self.filters, &current.base);
         for entry in entries_of(data, EntryKind::Row) {
             if self.shape.load_visible(entry, self.now, &mut row)? {
-                self.row(entry, &row)?;
+                if self.encodes_rows {
+                    self.encode_row(entry, &row)?;
+                } else {
+                    self.row(entry, &row)?;
+                }
             }
             let is_done = self.current.as_ref().is_none_or(|current| current.is_done);
             if is_done || self.state != State::Reading {
@@ -600,6 +633,7 @@ impl SelectExecution {
         let static_only = current.has_static && current.rows_seen == 0 && !current.is_done;
         if static_only && self.shape.shows_static_only {
             let values = current.base.clone();
+            self.encodes_rows = false;
             self.offer(Position::END, &[], &values)?;
             if self.state != State::Reading {
                 return Ok(());
@@ -634,16 +668,7 @@ impl SelectExecution {
         }
         // A sort key must not keep the whole reply in memory.
         let sorted_suffix = (!self.shape.sort.is_empty()).then(|| Bytes::copy_from_slice(&suffix));
-        let previous = self.resume.replace(Resume {
-            index: current.index,
-            taken: current.taken,
-            position: Position {
-                token: current.token,
-                key: current.key.clone(),
-                suffix,
-                rows_seen: u32::try_from(current.rows_seen).unwrap_or(u32::MAX),
-            },
-        });
+        let previous = self.resume.replace(current.resume_after(suffix));
         if !is_wanted {
             return Ok(());
         }

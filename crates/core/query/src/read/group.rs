@@ -3,7 +3,9 @@
 
 use super::ids::DerivedIds;
 use super::paging::refused;
+use super::projection::StoredRow;
 use super::{Grouping, Shape};
+use crate::EncodedRows;
 use crate::error::invalid;
 use crate::expr::{Expr, RowValues, Scope};
 use crate::function::{Accumulator, Runner};
@@ -32,8 +34,10 @@ pub(super) struct Collector {
     /// The UDF runner, present while UDFs may be called.
     pub(super) runner: Option<Box<Runner>>,
     open: Option<Group>,
+    /// The rows that precede `rows`.
+    pub(super) encoded_rows: EncodedRows,
     rows: Vec<Collected>,
-    /// The memory used by `rows`.
+    /// The memory that all rows use, or would use if they were not encoded.
     bytes: usize,
     /// For a sorted result, the part that belongs to this page.
     page: SortedPage,
@@ -102,6 +106,7 @@ impl Collector {
             ids,
             runner: None,
             open: None,
+            encoded_rows: EncodedRows::default(),
             rows: Vec::new(),
             bytes: 0,
             bytes_max,
@@ -144,6 +149,14 @@ impl Collector {
     /// Adds an ungrouped row to the result.
     pub(super) fn emit(&mut self, values: &RowValues) -> Result<(), RequestError> {
         self.output(values, &[], None)
+    }
+
+    /// Like [`Self::emit`], for a query with a projection. No other kind of row may have been added.
+    pub(super) fn emit_encoded(&mut self, row: &StoredRow<'_, '_>) -> Result<(), RequestError> {
+        self.shape.project(row, &mut self.encoded_rows, |length| {
+            self.bytes += VALUE_BYTES + length;
+            check_size(self.bytes, self.bytes_max)
+        })
     }
 
     /// Like [`Self::emit`], for a sorted result. `index` and `suffix` identify the partition and the row.

@@ -75,31 +75,34 @@ pub(crate) fn select(
             Some((slot, mask))
         })
         .collect();
+    let mut shape = Shape {
+        table: Arc::clone(table),
+        markers: markers.finish(),
+        computed_markers: names.calls.borrow().computed(),
+        columns,
+        json_names,
+        distinct: select.distinct,
+        outputs,
+        selected,
+        clause,
+        filter_slots,
+        condition_slots,
+        reversed: ordering.reversed,
+        sort: ordering.sort,
+        search,
+        masks,
+        masked_conditions: masked_conditions(names, table, select),
+        grouping,
+        group_function,
+        limit,
+        per_partition_limit,
+        shows_static_only,
+        text: select.to_string(),
+        projection: None,
+    };
+    shape.projection = shape.plan_projection();
     Ok(SelectPlan {
-        shape: Arc::new(Shape {
-            table: Arc::clone(table),
-            markers: markers.finish(),
-            computed_markers: names.calls.borrow().computed(),
-            columns,
-            json_names,
-            distinct: select.distinct,
-            outputs,
-            selected,
-            clause,
-            filter_slots,
-            condition_slots,
-            reversed: ordering.reversed,
-            sort: ordering.sort,
-            search,
-            masks,
-            masked_conditions: masked_conditions(names, table, select),
-            grouping,
-            group_function,
-            limit,
-            per_partition_limit,
-            shows_static_only,
-            text: select.to_string(),
-        }),
+        shape: Arc::new(shape),
     })
 }
 

@@ -9,19 +9,19 @@ use quorate_data::{
     CellRef, CellStateRef, CorruptFragment, Entry, EntryKind, PartitionData, counter,
 };
 use quorate_types::{NowInSeconds, RequestError};
-use quorate_value::ordered::decode_component;
+use quorate_value::ordered::{append_decoded, decode_component};
 use quorate_value::{
     CorruptKey, CqlType, InvalidValue, Scalar, encode_parts, partition_key_components,
 };
 
 /// The byte that terminates the framed clustering of a row.
-const ROW_END: u8 = 0x38;
+pub(super) const ROW_END: u8 = 0x38;
 
 pub(super) fn corrupt_fragment(error: &CorruptFragment) -> RequestError {
     RequestError::Server(format!("cannot decode a replica's response: {error}"))
 }
 
-fn corrupt_key(error: &CorruptKey) -> RequestError {
+pub(super) fn corrupt_key(error: &CorruptKey) -> RequestError {
     RequestError::Server(format!("cannot decode a replica's response: {error}"))
 }
 
@@ -70,8 +70,9 @@ impl Shape {
                 continue;
             }
             if column.cql_type.is_multi_cell() {
-                if let Some(whole) = collection(column, row)? {
-                    slot.value = Some(whole);
+                let mut whole = Vec::new();
+                if append_collection(column, row, now, &mut whole)? {
+                    slot.value = Some(whole.into());
                     if self.selected.element_times {
                         slot.times = element_times(column, row, now);
                     }
@@ -189,37 +190,81 @@ fn field_of_path(path: &[u8]) -> Option<usize> {
     Some(usize::from(u16::from_be_bytes(index)))
 }
 
-/// Assembles a non-frozen collection or UDT from its cells, which are in element order. Without cells, it is
-/// null. System tables store the whole value in one cell.
-fn collection(column: &Column, row: &LiveCells<'_>) -> Result<Option<Bytes>, RequestError> {
-    let of_path = |cql_type: &CqlType, path: &[u8]| {
-        let element = decode_component(cql_type, false, &mut &path[..]);
-        element.map(Some).map_err(|error| corrupt_key(&error))
-    };
-    let cells = row.of_column(column.id);
-    let mut parts = Vec::with_capacity(2 * cells.len());
-    if let CqlType::UserType(user_type) = &column.cql_type {
-        parts.resize(user_type.fields.len(), None);
+/// Appends a length in four bytes, and the value that `append` writes. If that returns `false`, it must have written
+/// nothing, and the value is null. Returns the length of the value.
+#[inline]
+pub(super) fn append_sized(
+    out: &mut Vec<u8>,
+    append: impl FnOnce(&mut Vec<u8>) -> Result<bool, RequestError>,
+) -> Result<usize, RequestError> {
+    out.extend_from_slice(&(-1_i32).to_be_bytes());
+    let start = out.len();
+    let is_present = append(out)?;
+    let (before, value) = out.split_at_mut(start);
+    if is_present && let Some(length) = before.last_chunk_mut() {
+        *length = (value.len() as u32).to_be_bytes();
     }
-    for cell in cells {
-        let Some(value) = row.value(cell) else {
-            continue;
-        };
-        let Some(path) = cell.path else {
-            return Ok(Some(value));
-        };
-        match &column.cql_type {
-            // The cell value holds the element as it was written, if the path normalizes it.
-            CqlType::Set(_) if !value.is_empty() => parts.push(Some(value)),
-            CqlType::Set(element) => parts.push(of_path(element, path)?),
-            CqlType::UserType(_) => {
-                if let Some(part) = field_of_path(path).and_then(|field| parts.get_mut(field)) {
-                    *part = Some(value);
-                }
+    Ok(value.len())
+}
+
+/// Assembles a non-frozen collection or UDT from its cells, which are in element order. Returns `false` if it has none,
+/// and is therefore null. System tables store the whole value in one cell.
+pub(super) fn append_collection<'a>(
+    column: &Column,
+    row: &LiveCells<'a>,
+    now: NowInSeconds,
+    out: &mut Vec<u8>,
+) -> Result<bool, RequestError> {
+    let value_of = |cell: &CellRef<'a>| cell.state.live_value(now).unwrap_or_default();
+    let cells = row.of_column(column.id);
+    let Some(first) = cells.first() else {
+        return Ok(false);
+    };
+    if first.path.is_none() {
+        out.extend_from_slice(value_of(first));
+        return Ok(true);
+    }
+    if let CqlType::UserType(user_type) = &column.cql_type {
+        let mut fields = vec![None; user_type.fields.len()];
+        for cell in cells {
+            if let Some(field) = cell
+                .path
+                .and_then(field_of_path)
+                .and_then(|field| fields.get_mut(field))
+            {
+                *field = row.value(cell);
             }
-            CqlType::Map(key, _) => parts.extend([of_path(key, path)?, Some(value)]),
-            _ => parts.push(Some(value)),
+        }
+        let has_fields = fields.iter().any(Option::is_some);
+        if has_fields {
+            out.extend_from_slice(&encode_parts(&column.cql_type, &fields));
+        }
+        return Ok(has_fields);
+    }
+    let sizes = cells
+        .iter()
+        .map(|cell| 8 + cell.path.map_or(0, <[u8]>::len) + value_of(cell).len());
+    out.reserve(4 + sizes.sum::<usize>());
+    out.extend_from_slice(&(cells.len() as u32).to_be_bytes());
+    for cell in cells {
+        let value = value_of(cell);
+        let (path_type, has_value) = match &column.cql_type {
+            // The cell value holds the element as it was written, if the path normalizes it.
+            CqlType::Set(element) if value.is_empty() => (Some(element), false),
+            CqlType::Map(key, _) => (Some(key), true),
+            _ => (None, true),
+        };
+        if let Some(path_type) = path_type {
+            append_sized(out, |out| {
+                append_decoded(path_type, false, &mut cell.path.unwrap_or_default(), out)
+                    .map_err(|error| corrupt_key(&error))?;
+                Ok(true)
+            })?;
+        }
+        if has_value {
+            out.extend_from_slice(&(value.len() as u32).to_be_bytes());
+            out.extend_from_slice(value);
         }
     }
-    Ok((parts.iter().any(Option::is_some)).then(|| encode_parts(&column.cql_type, &parts)))
+    Ok(true)
 }

@@ -1,9 +1,9 @@
 //! Executes DESCRIBE: lists schema objects, or returns the statements that recreate them.
 
-use crate::ResultSet;
 use crate::error::invalid;
 use crate::names::Names;
 use crate::spec::ColumnSpec;
+use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_cluster::{
     IndexSchema, Keyspace, Metadata, Routine, RoutineKind, TableSchema, create_index_cql,
@@ -72,6 +72,7 @@ impl DescribePlan {
     /// Returns the result for this metadata.
     pub(super) fn execute(&self, metadata: &Metadata) -> Result<ResultSet, RequestError> {
         Ok(ResultSet {
+            encoded_rows: EncodedRows::default(),
             columns: Arc::clone(&self.columns),
             rows: self.rows(metadata)?,
             paging_state: None,

@@ -1,10 +1,10 @@
 //! Executes LIST ROLES, LIST USERS and LIST PERMISSIONS, limited to the rows that the requesting role may see.
 
 use super::roles::{columns as columns_of, resource};
-use crate::ResultSet;
 use crate::error::invalid;
 use crate::names::Names;
 use crate::spec::ColumnSpec;
+use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Resource, Role};
 use quorate_cql::ast;
@@ -133,6 +133,7 @@ impl RoleListPlan {
             }
         };
         Ok(ResultSet {
+            encoded_rows: EncodedRows::default(),
             columns: Arc::clone(&self.columns),
             rows,
             paging_state: None,

@@ -5,10 +5,10 @@
 //! or generates one, and passes its hash back.
 
 use super::routines::full_name;
-use crate::ResultSet;
 use crate::error::{invalid, unsupported};
 use crate::names::Names;
 use crate::spec::ColumnSpec;
+use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Resource, RoleChange, SaltedHash, Transformation};
 use quorate_cql::ast;
@@ -328,6 +328,7 @@ impl RolePlan {
     pub fn generated(&self, password: Option<&str>) -> ResultSet {
         let row = |text: &str| vec![Some(Bytes::copy_from_slice(text.as_bytes()))];
         ResultSet {
+            encoded_rows: EncodedRows::default(),
             columns: self.columns(),
             rows: password.into_iter().map(row).collect(),
             paging_state: None,

@@ -11,13 +11,13 @@ use super::batch::{Merged, with_values};
 use super::condition::{If, Predicate};
 use super::restamp::restamp;
 use super::{Found, ModifyPlan};
-use crate::ResultSet;
 use crate::error::invalid;
 use crate::expr::Scope;
 use crate::plan::RowPlan;
 use crate::restrict::StatementKind;
 use crate::spec::ColumnSpec;
 use crate::term::{Bound, BoundValue, Context, bind_markers};
+use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_cql::ast::BatchKind;
@@ -368,6 +368,7 @@ fn encode_applied(is_applied: bool) -> Bytes {
 /// Returns a result with only the `[applied]` column.
 pub fn verdict(table: &TableSchema, is_applied: bool) -> ResultSet {
     ResultSet {
+        encoded_rows: EncodedRows::default(),
         columns: Arc::from([applied(table)]),
         rows: vec![vec![Some(encode_applied(is_applied))]],
         paging_state: None,

@@ -4,7 +4,7 @@
 //! from it), but without a network.
 
 use crate::user_functions::FakeSandbox;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quorate_cluster::{Level, Metadata, Node, NodeChange, NodeState, SaltedHash, Transformation};
 use quorate_data::counter::{Increments, Shard};
 use quorate_data::key::partition_prefix;
@@ -433,17 +433,42 @@ impl TestDb {
         Ok(whole)
     }
 
+    /// Returns one page, and checks that encoding its rows makes no difference.
     pub(crate) fn page(
         &self,
         plan: &SelectPlan,
         values: &[BoundValue],
         state: Option<&[u8]>,
     ) -> Result<ResultSet, RequestError> {
+        let (ids, mismatches) = (self.ids.get(), self.mismatches.get());
+        let mut encoded = self.page_with(plan, values, state, true);
+        if encoded
+            .as_ref()
+            .is_ok_and(|page| page.encoded_rows.count > 0)
+        {
+            encoded = encoded.map(decode_rows);
+            self.ids.set(ids);
+            self.mismatches.set(mismatches);
+            assert_eq!(encoded, self.page_with(plan, values, state, false));
+        }
+        encoded
+    }
+
+    fn page_with(
+        &self,
+        plan: &SelectPlan,
+        values: &[BoundValue],
+        state: Option<&[u8]>,
+        encodes: bool,
+    ) -> Result<ResultSet, RequestError> {
         let bind =
             |context: &mut Context<'_>| plan.bind(&self.metadata, context, self.page_size, state);
         let mut execution = self.in_context(values, bind)?;
         if let Some(limit) = self.message_limit {
             execution.limit_message(limit);
+        }
+        if encodes {
+            execution.allow_encoded_rows();
         }
         for _ in 0..10_000 {
             execution.lend(Some(Arc::new(FakeSandbox)));
@@ -587,4 +612,18 @@ pub(crate) fn run_script(db: &mut TestDb, script: &str) {
             }
         }
     }
+}
+
+fn decode_rows(mut page: ResultSet) -> ResultSet {
+    let encoded = std::mem::take(&mut page.encoded_rows);
+    let mut bytes = Bytes::from(encoded.bytes);
+    let mut value = || {
+        usize::try_from(bytes.get_i32())
+            .ok()
+            .map(|length| bytes.split_to(length))
+    };
+    let rows = (0..encoded.count).map(|_| page.columns.iter().map(|_| value()).collect());
+    page.rows.splice(..0, rows);
+    assert!(bytes.is_empty());
+    page
 }

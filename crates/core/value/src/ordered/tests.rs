@@ -17,7 +17,15 @@ fn decode_component(
     descending: bool,
     input: &mut &[u8],
 ) -> Result<Bytes, CorruptKey> {
-    super::decode_component(&scalar.into(), descending, input)
+    let (mut rest, mut out) = (*input, vec![0xFF]);
+    let appended = append_decoded(&scalar.into(), descending, &mut rest, &mut out);
+    let decoded = super::decode_component(&scalar.into(), descending, input);
+    assert_eq!(
+        appended.map(|()| Bytes::copy_from_slice(&out[1..])),
+        decoded
+    );
+    assert_eq!((rest, out[0]), (*input, 0xFF));
+    decoded
 }
 
 /// Bytes written in hexadecimal, spaces ignored; `00*5` repeats a byte.

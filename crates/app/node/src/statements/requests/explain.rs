@@ -16,7 +16,10 @@ pub(super) fn explained(outcome: &Outcome, receipt: Option<&Receipt>) -> ResultS
             _ => "a condition was not met: nothing was written".to_owned(),
         },
         Outcome::Rows(rows) => {
-            format!("the read was executed: {} rows, not shown", rows.rows.len())
+            format!(
+                "the read was executed: {} rows, not shown",
+                rows.encoded_rows.count + rows.rows.len()
+            )
         }
         Outcome::Void | Outcome::SetKeyspace(_) | Outcome::SchemaChange(_) => {
             "the write was executed".to_owned()

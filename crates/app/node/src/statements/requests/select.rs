@@ -138,6 +138,9 @@ impl<W: World> Executor<W> {
         if let Some(limit) = request.options.message_limit {
             execution.limit_message(limit);
         }
+        if request.options.accepts_encoded_rows {
+            execution.allow_encoded_rows();
+        }
         Ok(execution)
     }
 

@@ -1,10 +1,10 @@
 //! The result of a conditional request. If a condition did not hold, it has the rows and columns that Cassandra's has.
 
 use super::{Conditional, applied, encode_applied, verdict};
-use crate::ResultSet;
 use crate::spec::ColumnSpec;
 use crate::term::Context;
 use crate::write::condition::Predicate;
+use crate::{EncodedRows, ResultSet};
 use quorate_cluster::{Column, Metadata};
 use quorate_data::{ColumnId, DataReply, EntryKind, Row};
 use quorate_types::RequestError;
@@ -46,6 +46,7 @@ impl Conditional<'_> {
                 .collect()
         });
         Ok(ResultSet {
+            encoded_rows: EncodedRows::default(),
             columns: columns.collect(),
             rows: rows.collect(),
             paging_state: None,

@@ -1,0 +1,129 @@
+//! Copies the columns of a stored row straight into [`EncodedRows`], for a SELECT that only names columns.
+//!
+//! This saves the allocations and reference counts that values need in order to be evaluated. The rows and the ends of
+//! pages are the same either way.
+
+use super::rows::{ROW_END, append_collection, append_sized, corrupt_key};
+use super::{Grouping, Shape};
+use crate::EncodedRows;
+use crate::expr::{Expr, RowValues};
+use quorate_cluster::{Column, ColumnKind};
+use quorate_data::ColumnId;
+use quorate_data::read::LiveCells;
+use quorate_types::{NowInSeconds, RequestError};
+use quorate_value::Scalar;
+use quorate_value::ordered::append_decoded;
+
+/// Larger rows are not worth copying.
+pub(super) const ROW_BYTES_MAX: usize = 16 << 10;
+
+/// The source of one result column.
+#[derive(Debug)]
+pub(super) enum Source {
+    /// A partition key that has one column.
+    Key,
+    /// The slot of another value that all rows of the partition share.
+    Shared(usize),
+    /// The clustering column with this index.
+    Clustering(usize),
+    Cell(ColumnId),
+    Collection(Box<Column>),
+}
+
+/// A live row of a reply.
+pub(super) struct StoredRow<'a, 'r> {
+    pub(super) key: &'a [u8],
+    pub(super) shared: &'a RowValues,
+    pub(super) clustering: &'a [u8],
+    pub(super) cells: &'a LiveCells<'r>,
+    pub(super) now: NowInSeconds,
+}
+
+impl Shape {
+    /// Returns the source of each result column, or `None` if the result has to be computed.
+    pub(super) fn plan_projection(&self) -> Option<Vec<Source>> {
+        let is_plain = self.grouping == Grouping::None
+            && self.json_names.is_none()
+            && self.search.is_none()
+            && self.sort.is_empty()
+            && self.masks.is_empty();
+        let sources = self.outputs.iter().map(|output| {
+            let Expr::Column(slot) = output.expr else {
+                return None;
+            };
+            let column = self
+                .table
+                .columns()
+                .get(*self.selected.slots.positions().get(slot)?)?;
+            Some(match column.kind {
+                ColumnKind::PartitionKey(_) if self.table.partition_key().len() == 1 => Source::Key,
+                ColumnKind::PartitionKey(_) | ColumnKind::Static => Source::Shared(slot),
+                ColumnKind::Clustering { .. } => Source::Clustering(
+                    self.table
+                        .clustering()
+                        .iter()
+                        .position(|other| other.id == column.id)?,
+                ),
+                ColumnKind::Regular if column.cql_type == Scalar::Counter => return None,
+                ColumnKind::Regular if column.cql_type.is_multi_cell() => {
+                    Source::Collection(Box::new(column.clone()))
+                }
+                ColumnKind::Regular => Source::Cell(column.id),
+            })
+        });
+        is_plain.then(|| sources.collect()).flatten()
+    }
+
+    /// Appends a row to `rows`, and calls `on_value` with the length of each value.
+    pub(super) fn project(
+        &self,
+        row: &StoredRow<'_, '_>,
+        rows: &mut EncodedRows,
+        mut on_value: impl FnMut(usize) -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        let out = &mut rows.bytes;
+        for source in self.projection.iter().flatten() {
+            let length = append_sized(out, |out| {
+                let value = match source {
+                    Source::Key => Some(row.key),
+                    Source::Shared(slot) => row.shared.value(*slot).map(|value| &value[..]),
+                    Source::Cell(column) => row
+                        .cells
+                        .of_column(*column)
+                        .first()
+                        .and_then(|cell| cell.state.live_value(row.now)),
+                    Source::Clustering(index) => {
+                        return self.append_clustering(row.clustering, *index, out);
+                    }
+                    Source::Collection(column) => {
+                        return append_collection(column, row.cells, row.now, out);
+                    }
+                };
+                out.extend_from_slice(value.unwrap_or_default());
+                Ok(value.is_some())
+            })?;
+            on_value(length)?;
+        }
+        rows.count += 1;
+        Ok(())
+    }
+
+    /// Appends one clustering column. Returns `false` if the row omits it, which a compact table allows.
+    fn append_clustering(
+        &self,
+        mut framed: &[u8],
+        index: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, RequestError> {
+        let start = out.len();
+        for column in self.table.clustering().iter().take(index + 1) {
+            out.truncate(start);
+            if framed == [ROW_END] {
+                return Ok(false);
+            }
+            append_decoded(&column.cql_type, column.is_descending(), &mut framed, out)
+                .map_err(|error| corrupt_key(&error))?;
+        }
+        Ok(true)
+    }
+}
