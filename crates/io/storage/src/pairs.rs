@@ -33,7 +33,7 @@ thread_local! {
 pub(crate) enum Tier {
     /// Memtables and cached blocks.
     Cache,
-    /// All levels, including the disk. Long scans do not fill the block cache.
+    /// All levels, including the disk.
     Disk {
         /// Whether blocks read are cached.
         fill_cache: bool,

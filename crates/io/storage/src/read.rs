@@ -342,7 +342,7 @@ fn run_job(state: &State, job: Job) {
     let fill_cache = matches!(
         job.command.target,
         ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..)
-    );
+    ) || !is_bulk(&job.command) && state.shared.cache_has_room();
     let reply = match execute(state, &job.table, &job.command, Tier::Disk { fill_cache }) {
         Ok(reply) => state.health.check_memory(|| reply.bytes()).map(|()| reply),
         Err(ReadStop::Failed(error)) => Err(error),

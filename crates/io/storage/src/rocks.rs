@@ -78,6 +78,12 @@ impl Shared {
         self.cache.get_usage()
     }
 
+    /// Returns whether a quarter of the block cache is free. A scan checks this before each page, so only the pages that
+    /// have already begun can evict other blocks.
+    pub(crate) fn cache_has_room(&self) -> bool {
+        self.cache.get_usage() < self.cache.get_capacity() / 4 * 3
+    }
+
     /// Sets the block cache's capacity. Excess blocks are evicted as new ones are inserted.
     pub(crate) fn resize_cache(&self, bytes: usize) {
         self.cache.clone().set_capacity(bytes);

@@ -348,3 +348,25 @@ fn repair_scans_for_paxos_state_only_if_the_table_has_some() {
     apply(&engine, promise.into());
     assert_eq!(block_on(engine.read(command)).unwrap().partitions.len(), 1);
 }
+
+#[test]
+fn a_scan_fills_the_cache_only_while_it_has_room() {
+    let (engine, _dir) = start();
+    apply_all(
+        &engine,
+        (0..2_000).map(|c| insert(1, KEY, c, &[7; 1_000], 1)),
+    );
+    block_on(engine.flush(None)).unwrap();
+    let scan = |tombstones| {
+        let (mut command, before) = (partition(false), engine.cache_bytes());
+        (command.target, command.limits.tombstones) =
+            (ReadTarget::Range(TokenRange::FULL), tombstones);
+        block_on(engine.read(command)).unwrap();
+        engine.cache_bytes().abs_diff(before)
+    };
+    assert_eq!(scan(u32::MAX), 0, "repair does not use the cache");
+    engine.set_memory_pressure(engine.cache_bytes() * 5 / 4, false);
+    assert_eq!(scan(1_000), 0);
+    engine.set_memory_pressure(64 << 20, false);
+    assert!(scan(1_000) > 900_000);
+}
