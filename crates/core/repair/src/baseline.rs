@@ -8,7 +8,7 @@
 
 use crate::RepairWatermark;
 use quorate_engine::WriteMark;
-use quorate_types::{Epoch, HostId, Monotonic, NowInSeconds, TokenRange};
+use quorate_types::{Epoch, HostId, Monotonic, NowInSeconds, Token, TokenRange};
 use std::time::Duration;
 
 /// The clock difference above which no watermark is set, because it would mean a different time on each replica.
@@ -30,6 +30,8 @@ pub struct WatermarkReport {
 pub struct ReplicaState {
     /// The newest watermark that covers the whole range.
     pub watermark: WatermarkReport,
+    /// The first token in the range after which the watermark changes. Release 0.3.0 does not report it.
+    pub watermark_boundary: Option<Token>,
     /// The replica's write position in the range.
     pub mark: WriteMark,
 }

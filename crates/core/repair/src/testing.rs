@@ -23,6 +23,7 @@ pub(crate) const fn mark(incarnation: u64, write: u64) -> WriteMark {
 /// Returns the state of a replica that has this watermark and clock, and has not been written.
 pub(crate) const fn state(purge_before_secs: u32, age_secs: u32, clock_secs: u32) -> ReplicaState {
     ReplicaState {
+        watermark_boundary: None,
         watermark: WatermarkReport {
             purge_before_secs,
             age_secs,

@@ -129,6 +129,23 @@ impl RepairWatermarks {
         self.lowest(table, range, RangeWatermarks::newest)
     }
 
+    /// Returns the first token in the range after which the newest cutoff changes, unless that is the range's end.
+    pub fn first_boundary(&self, table: TableId, range: TokenRange) -> Option<Token> {
+        let pieces = self.tables.get(&table)?;
+        let first = pieces.partition_point(|piece| piece.range.end().value() <= range.start());
+        let cutoff = |token| {
+            self.newest(table, TokenRange::only(Token::new(token)))
+                .purge_before_secs
+        };
+        pieces
+            .iter()
+            .skip(first)
+            .flat_map(|piece| [piece.range.start(), piece.range.end().value()])
+            .take_while(|token| *token < range.end().value())
+            .find(|token| *token > range.start() && cutoff(*token) != cutoff(token + 1))
+            .map(Token::new)
+    }
+
     fn lowest(
         &self,
         table: TableId,
@@ -352,6 +369,25 @@ mod tests {
         // Another node received this watermark long ago.
         watermarks.record(TABLE, range(0, 10), watermark(75, 90), NowInSeconds(160));
         assert_eq!(at(&watermarks, 160), 75);
+    }
+
+    #[test]
+    fn boundaries_are_where_the_cutoff_changes() {
+        let mut watermarks = RepairWatermarks::new(DELAY);
+        for (start, cutoff, at) in [(0, 50, 100), (10, 50, 101), (20, 60, 102)] {
+            watermarks.record(
+                TABLE,
+                range(start, start + 10),
+                watermark(cutoff, at),
+                NowInSeconds(at),
+            );
+        }
+        let found = [(-5, 40), (0, 40), (0, 20), (20, 40), (30, 40)].map(|(start, end)| {
+            watermarks
+                .first_boundary(TABLE, range(start, end))
+                .map(Token::value)
+        });
+        assert_eq!(found, [Some(0), Some(20), None, Some(30), None]);
     }
 
     #[test]

@@ -201,7 +201,12 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
                 stopped_at,
             })
         }
-        PeerReply::Range(RangeState { watermark, mark }) => ReplyBody::Range(proto::RangeReply {
+        PeerReply::Range(RangeState {
+            watermark,
+            watermark_boundary,
+            mark,
+        }) => ReplyBody::Range(proto::RangeReply {
+            watermark_boundary: watermark_boundary.map(Token::value),
             watermark: Some(watermark_to_proto(watermark)),
             incarnation: mark.incarnation,
             write: mark.write,
@@ -236,6 +241,7 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         }
         ReplyBody::Range(reply) => PeerReply::Range(RangeState {
             watermark: watermark_from_proto(reply.watermark.unwrap_or_default()),
+            watermark_boundary: reply.watermark_boundary.map(Token::new),
             mark: WriteMark {
                 incarnation: reply.incarnation,
                 write: reply.write,

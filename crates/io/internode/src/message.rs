@@ -10,7 +10,7 @@ use quorate_net::Certificate;
 use quorate_repair::WatermarkReport;
 use quorate_types::{
     ClusterId, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId,
-    TokenRange, WriteTimestamp,
+    Token, TokenRange, WriteTimestamp,
 };
 use std::future::Future;
 use std::sync::Weak;
@@ -148,6 +148,8 @@ pub enum RangeCommand {
 pub struct RangeState {
     /// The newest repair watermark that covers the whole range.
     pub watermark: WatermarkReport,
+    /// The first token in the range after which the watermark changes. Release 0.3.0 does not report it.
+    pub watermark_boundary: Option<Token>,
     /// Marks the writes that the replica has received for the range.
     pub mark: WriteMark,
 }

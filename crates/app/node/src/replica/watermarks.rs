@@ -226,9 +226,10 @@ impl<W: World> LocalReplica<W> {
         if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
-        let newest = WatermarkReport::of(self.newest_watermark(table, range), now);
+        let watermarks = self.repair_state().watermarks.load();
         Ok(RangeState {
-            watermark: newest,
+            watermark: WatermarkReport::of(watermarks.newest(table, range), now),
+            watermark_boundary: watermarks.first_boundary(table, range),
             mark,
         })
     }

@@ -234,17 +234,8 @@ impl<W: World> Recovery<W> {
                     pending.insert(table, self.ranges_of(table));
                 }
             }
-            // A range that has to wait must not hold up the others: fenced peers may be waiting for them.
             for (table, ranges) in &mut pending {
-                for range in std::mem::take(ranges) {
-                    let mut left = Some(range);
-                    obstacle = self
-                        .repair_range(*table, &mut left)
-                        .await
-                        .err()
-                        .or(obstacle);
-                    ranges.extend(left);
-                }
+                obstacle = self.repair_ranges(*table, ranges).await.err().or(obstacle);
             }
             pending.retain(|_, ranges| !ranges.is_empty());
             match obstacle {
@@ -263,6 +254,29 @@ impl<W: World> Recovery<W> {
         Ok(self.service.engine().discard(table).await?)
     }
 
+    /// Tries to repair each range once, and leaves the parts that remain in `ranges`. A part that has to wait must not
+    /// hold up the others: fenced peers may be waiting for them.
+    async fn repair_ranges(
+        &self,
+        table: TableId,
+        ranges: &mut Vec<TokenRange>,
+    ) -> Result<(), RecoveryError> {
+        let mut outcome = Ok(());
+        for range in std::mem::take(ranges) {
+            let mut left = Some(range);
+            while let Err(error) = self.repair_range(table, &mut left).await {
+                if let RecoveryError::SourceOutdated { part, .. } = error {
+                    ranges.push(part);
+                    left = remainder(range, part, None);
+                } else {
+                    ranges.extend(left.take());
+                }
+                outcome = Err(error);
+            }
+        }
+        outcome
+    }
+
     /// Repairs a range. After a failure, `left` holds the part that remains.
     async fn repair_range(
         &self,
@@ -271,7 +285,7 @@ impl<W: World> Recovery<W> {
     ) -> Result<(), RecoveryError> {
         while let Some(rest) = *left {
             let metadata = self.service.current_metadata();
-            let Some((part, set)) = first_part(&metadata, table, rest) else {
+            let Some((mut part, set)) = first_part(&metadata, table, rest) else {
                 *left = None;
                 break;
             };
@@ -280,7 +294,7 @@ impl<W: World> Recovery<W> {
             if set.contains(self.service.me()) {
                 let hosts = Sources::of(&self.service, &set).choose()?;
                 let session = self.session(table, metadata.epoch, hosts);
-                watermark::adopt(&session, part).await?;
+                part = watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
                 outcome = session
                     .repair_around_corruption(&mut left_of_part, |host| host != self.service.me())

@@ -215,6 +215,7 @@ fn replies() -> Vec<PeerReply> {
         PeerReply::Stale,
         PeerReply::Range(RangeState {
             watermark: WATERMARK,
+            watermark_boundary: Some(Token::new(-7)),
             mark: WriteMark {
                 incarnation: 8,
                 write: 9,

@@ -4,6 +4,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::sources::MissingSources;
 use crate::replica::storage_error::StorageError;
 use quorate_engine::EngineError;
+use quorate_types::TokenRange;
 
 /// The failure of a step of recovery.
 #[derive(Debug, thiserror::Error)]
@@ -13,7 +14,7 @@ pub(super) enum RecoveryError {
     SourcesUnreachable(MissingSources),
     /// A fenced source still has rows whose tombstones may have been purged (**RC2**).
     #[error("waiting for {name} to discard outdated rows")]
-    SourceOutdated { name: String },
+    SourceOutdated { name: String, part: TokenRange },
     #[error("{}", .0.message)]
     Replica(PeerFailure),
     #[error(transparent)]

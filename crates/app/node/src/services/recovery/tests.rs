@@ -1,10 +1,13 @@
-//! Tests of the rebuild of a corrupt table.
+//! Tests of the rebuild of a corrupt or restored table.
 
 use super::*;
+use crate::Condition;
 use crate::testing::{TestCluster, host, with_nodes};
 use futures_util::FutureExt;
 use quorate_cluster::{Metadata, MovementChange, NodePosition, Transformation};
-use quorate_gossip::{Effect, WallSeconds};
+use quorate_gossip::{ApplicationState, Effect, WallSeconds};
+use quorate_internode::RangeCommand;
+use quorate_repair::WatermarkReport;
 use quorate_types::{ConsistencyLevel, Token};
 use std::pin::pin;
 
@@ -93,5 +96,59 @@ fn salvage_sends_rows_only_to_their_replicas_when_ranges_move_meanwhile() {
             assert!(shared > 0);
             assert_eq!(cluster.node(number).engine().count(table), shared);
         }
+    });
+}
+
+#[test]
+fn restored_rows_are_removed_where_only_part_of_a_range_has_a_newer_watermark() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, 0).id;
+        for key in 0..KEYS {
+            let insert = format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1) USING TIMESTAMP 1");
+            cluster
+                .execute(1, &insert, ConsistencyLevel::All)
+                .await
+                .unwrap();
+        }
+        let token = Token::of_key(&7_i32.to_be_bytes());
+        // The other replicas have deleted one row, repaired its token and purged the tombstone.
+        let repaired = TokenRange::only(token);
+        // Just before it, this node has the newer watermark and must wait for node 2.
+        let waiting = TokenRange::only(Token::new(token.value() - 2));
+        cluster.node(2).context().gossip().set(
+            ApplicationState::Conditions,
+            Condition::Fenced.name().to_owned(),
+        );
+        exchange_gossip(cluster, [2, 1]);
+        exchange_gossip(cluster, [3, 1]);
+        for (number, range) in [(1, waiting), (2, repaired), (3, repaired)] {
+            let node = cluster.node(number);
+            node.engine().clear(table, vec![range]).await.unwrap();
+            let clock_secs = node.context().now_in_seconds().0;
+            let set = RangeCommand::SetWatermark(WatermarkReport {
+                purge_before_secs: clock_secs - 5_000,
+                age_secs: 4_000,
+                clock_secs,
+            });
+            node.replica()
+                .state_of_range((table, node.context().epoch()), range, set)
+                .await
+                .unwrap();
+        }
+        let recovery = Recovery {
+            service: cluster.node(1).recovery().clone(),
+            last_logged: None,
+        };
+        let mut ranges = vec![TokenRange::FULL];
+        let outcome = recovery.repair_ranges(table, &mut ranges).await;
+        assert!(
+            matches!(outcome, Err(RecoveryError::SourceOutdated { .. })),
+            "{outcome:?}"
+        );
+        assert_eq!(ranges, [waiting]);
+        assert_eq!(
+            [1, 2, 3].map(|number| cluster.node(number).engine().count(table)),
+            [KEYS as usize - 1; 3]
+        );
     });
 }

@@ -8,22 +8,42 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_data::reconcile::normalize;
 use quorate_data::{CorruptFragment, Entry, EntryKind, Mutation, ReadTarget, Tombstone};
 use quorate_internode::RangeCommand;
-use quorate_repair::WatermarkReport;
+use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
 
 /// Partitions that are sent at the same time.
 const WRITES_AT_ONCE: usize = 64;
 
-/// Empties the range if another replica has a newer repair watermark. The repair that set the watermark copied all
-/// older writes to that replica, and the newer ones are sent to it first. Fails while a fenced source has not done
-/// the same.
+/// Returns the first part of a range in which each replica has a single watermark, and the replicas' states for that
+/// part. An interrupted repair advances the watermark of only a part.
+async fn uniform_part<W: World>(
+    session: &RepairSession<'_, W>,
+    mut range: TokenRange,
+) -> Result<(TokenRange, Vec<ReplicaState>), PeerFailure> {
+    loop {
+        let states = session.ask_about(range, RangeCommand::GetState).await?;
+        let boundary = states
+            .iter()
+            .filter_map(|state| state.watermark_boundary)
+            .filter(|end| *end < range.end())
+            .min();
+        match boundary.and_then(|end| TokenRange::new(range.start(), end)) {
+            Some(part) => range = part,
+            None => return Ok((range, states)),
+        }
+    }
+}
+
+/// Returns the first part of a range, after emptying it if another replica has a newer repair watermark. The repair
+/// that set the watermark copied all older writes to that replica, and the newer ones are sent to it first. Fails while
+/// a fenced source has not done the same.
 pub(super) async fn adopt<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
-) -> Result<(), RecoveryError> {
+) -> Result<TokenRange, RecoveryError> {
     let comparer = session.comparer;
-    let states = session.ask_about(range, RangeCommand::GetState).await?;
+    let (range, states) = uniform_part(session, range).await?;
     let watermarks = session
         .hosts
         .iter()
@@ -34,7 +54,7 @@ pub(super) async fn adopt<W: World>(
         .iter()
         .max_by_key(|(host, watermark)| (watermark.purge_before_secs, !comparer.is_full(*host)));
     let Some(&(keeper, newest)) = newest else {
-        return Ok(());
+        return Ok(range);
     };
     for (host, watermark) in watermarks {
         if watermark.purge_before_secs >= newest.purge_before_secs {
@@ -50,10 +70,10 @@ pub(super) async fn adopt<W: World>(
             }
         } else if comparer.is_fenced(host) {
             let name = comparer.named(host);
-            return Err(RecoveryError::SourceOutdated { name });
+            return Err(RecoveryError::SourceOutdated { name, part: range });
         }
     }
-    Ok(())
+    Ok(range)
 }
 
 /// Sends the writes that no purged tombstone can cover. They include those accepted since the restore.

@@ -45,7 +45,11 @@ impl<W: World> RepairSession<'_, W> {
         });
         // Do not stop at the first failure, so that the other replicas still get the command.
         let states = join_all(asked).await.into_iter();
-        let to_state = |RangeState { watermark, mark }| ReplicaState { watermark, mark };
+        let to_state = |state: RangeState| ReplicaState {
+            watermark: state.watermark,
+            watermark_boundary: state.watermark_boundary,
+            mark: state.mark,
+        };
         states.map(|state| state.map(to_state)).collect()
     }
 
