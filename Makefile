@@ -71,7 +71,8 @@ budget: ## what a request costs in instructions, allocations and context switche
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
-compare: setup ## one node of Quorate and one of Cassandra, the same requests (half an hour; Cassandra needs Java 17 and Maven)
+compare: setup ## Quorate and Cassandra under the same requests (about 90 minutes; Cassandra needs Java 17 and Maven)
+	@scripts/setup.sh latte
 	@$(IN_ENV) cargo build --release -p quorate
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
 		cargo bench --profile dev -p quorate-benches --bench compare'

@@ -4,10 +4,16 @@
 //! Both use their defaults, except that Cassandra's heap is smaller than its scripts would choose. By
 //! default, Quorate syncs its commit log before it acknowledges a write; Cassandra syncs every ten
 //! seconds.
+//!
+//! The sections `application` and `replicated` ([`suites`]) start their own servers, give Cassandra its
+//! fastest storage settings, and use latte as the client. `QUORATE_BENCH_ROWS` sets their size.
 
 mod charts;
 mod curves;
+mod deployment;
+mod runner;
 mod slow_disk;
+mod suites;
 mod workloads;
 
 use anyhow::Context;
@@ -39,6 +45,17 @@ const INTERVALS: u32 = 10;
 const QUEUE_INTERVAL_FACTOR: u32 = 15;
 /// The delays that the slow disk adds to each sync, in milliseconds.
 const SLOW: [u64; 4] = [0, 1, 5, 20];
+/// The sections that share one [`ServerPair`].
+const PAIR_SECTIONS: [&str; 8] = [
+    "requests",
+    "beside",
+    "overload",
+    "queue",
+    "connections",
+    "rows",
+    "tables",
+    "processes",
+];
 
 /// A server under test.
 struct Server {
@@ -61,8 +78,10 @@ fn main() -> anyhow::Result<()> {
     };
     let time = run.seconds(SECONDS)?;
     let runtime = Runtime::new()?;
-    let pair = ServerPair::start(&runtime, &[])?;
-    side_by_side(pair, &run, time)?;
+    if PAIR_SECTIONS.iter().any(|section| run.wants(section)) {
+        let pair = ServerPair::start(&runtime, &[])?;
+        side_by_side(pair, &run, time)?;
+    }
     if run.wants("slow disk") {
         let disk = SlowDisk::new()?;
         let pair = ServerPair::start(&runtime, &disk.launcher())?;
@@ -73,6 +92,14 @@ fn main() -> anyhow::Result<()> {
     }
     if run.wants("threads") {
         curves::threads(&runtime, time)?;
+    }
+    for suite in [
+        suites::application(run.rows(3_000_000)?),
+        suites::replicated(run.rows(1_000_000)?),
+    ] {
+        if run.wants(suite.name) {
+            runner::measure(&suite, &run, &runtime)?;
+        }
     }
     Ok(())
 }
@@ -197,7 +224,7 @@ impl Server {
 }
 
 /// Returns the median of each statistic.
-fn medians(rounds: &[RoundStats]) -> RoundStats {
+fn medians<const N: usize>(rounds: &[[f64; N]]) -> [f64; N] {
     std::array::from_fn(|place| {
         let mut column: Vec<f64> = rounds
             .iter()
@@ -334,9 +361,9 @@ fn beside(servers: &mut [Server], time: Duration) -> anyhow::Result<()> {
                 Ok(written?.latencies.value_at_quantile(0.99) as f64 / 1e3)
             };
             let [together, _] = server.reads_beside(1, write, time)?;
-            rounds.push([alone, together, 0.0, 0.0, 0.0]);
+            rounds.push([alone, together]);
         }
-        let [alone, together, ..] = medians(&rounds);
+        let [alone, together] = medians(&rounds);
         table.row([
             server.name.to_owned(),
             format!("{alone:.2}"),

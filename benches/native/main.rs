@@ -8,12 +8,14 @@
 mod connections;
 
 use anyhow::Context;
-use quorate_benches::latte::Latte;
+use quorate_benches::latte::{Job, Latte, Length};
 use quorate_benches::nodes::{Cluster, binary};
 use quorate_benches::{Run, Table, micros, per_second};
+use std::time::Duration;
 
 /// The measurement time for each kind of request. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 5;
+const WARM_UP: Duration = Duration::from_secs(1);
 const IN_FLIGHT: [usize; 3] = [1, 16, 128];
 /// Reads come first, as in the `cluster` benchmark, so that they see rows that were written once.
 const KINDS: [&str; 3] = ["read", "write", "mixed"];
@@ -66,8 +68,8 @@ async fn requests(
     let time = run.seconds(SECONDS)?;
     let cluster = Cluster::start(nodes, &[])?;
     cluster.wait_until_ready().await?;
-    let latte = Latte::new(cluster.host(1))?;
-    latte.fill(nodes)?;
+    let latte = Latte::new(cluster.host(1), "points", &[("replicas", nodes.into())])?;
+    latte.fill()?;
     cluster.flush()?;
     for kind in KINDS {
         for level in levels {
@@ -76,9 +78,14 @@ async fn requests(
                 if !run.wants(&format!("{section} {name} {in_flight}")) {
                     continue;
                 }
-                let driven = latte
-                    .drive(|| cluster.cpu(), kind, level, in_flight, time)
-                    .with_context(|| name.clone())?;
+                let drive = |time| {
+                    let job = Job::new(kind, level, in_flight, Length::Time(time));
+                    latte
+                        .drive(|| cluster.cpu(), job)
+                        .with_context(|| name.clone())
+                };
+                drive(WARM_UP)?;
+                let driven = drive(time)?;
                 table.row([
                     name,
                     nodes.to_string(),

@@ -1,5 +1,6 @@
 //! Loads a cluster with incompressible rows of 300 bytes, for the benchmarks that move whole tables.
 
+use crate::cpu;
 use crate::native::{Connection, up_to};
 use crate::nodes::Cluster;
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 const JOIN_MAX: Duration = Duration::from_mins(30);
+const COMPACTION_MAX: Duration = Duration::from_mins(30);
 const ROW_BYTES: usize = 300;
 /// The number of requests that a client keeps in flight.
 pub const IN_FLIGHT: usize = 128;
@@ -80,10 +82,20 @@ pub fn loaded(
     Ok(cluster)
 }
 
-/// Waits until compactions have ended.
+/// Waits until the nodes use little CPU time.
 pub fn wait_until_idle(cluster: &Cluster) -> anyhow::Result<()> {
-    while cpu_within(cluster, Duration::from_secs(1))? > Duration::from_millis(200) {}
-    Ok(())
+    cpu::wait_until_idle(|| cluster.cpu())
+}
+
+/// Waits until the nodes have no compaction backlog and are idle. Compactions have a low priority, so
+/// on a busy machine a node with a backlog can appear idle.
+pub fn wait_for_compactions(cluster: &Cluster) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    while cluster.total("quorate_compaction_pending_bytes")? > 0.0 {
+        anyhow::ensure!(begun.elapsed() < COMPACTION_MAX, "compactions did not end");
+        thread::sleep(Duration::from_secs(1));
+    }
+    wait_until_idle(cluster)
 }
 
 /// Waits, and returns the CPU time that the nodes used meanwhile.

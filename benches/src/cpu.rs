@@ -50,6 +50,20 @@ pub fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
     parse_resident(&text).with_context(|| format!("{path} has no VmRSS"))
 }
 
+/// Waits for a second in which the CPU time that `cpu` reads grows by at most 200 ms.
+///
+/// # Errors
+/// When `cpu` fails.
+pub fn wait_until_idle(cpu: impl Fn() -> anyhow::Result<Duration>) -> anyhow::Result<()> {
+    loop {
+        let before = cpu()?;
+        std::thread::sleep(Duration::from_secs(1));
+        if cpu()?.saturating_sub(before) <= Duration::from_millis(200) {
+            return Ok(());
+        }
+    }
+}
+
 fn of_stat(path: &str) -> anyhow::Result<Duration> {
     let text = fs::read_to_string(path).with_context(|| format!("{path} cannot be read"))?;
     parse_stat(&text).with_context(|| format!("{path} has no times"))

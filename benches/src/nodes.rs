@@ -244,6 +244,21 @@ impl Cluster {
         Ok(values.map(str::parse::<f64>).sum::<Result<_, _>>()?)
     }
 
+    /// Returns the sum of a metric over all nodes.
+    pub(crate) fn total(&self, name: &str) -> anyhow::Result<f64> {
+        let nodes = (1_u8..).zip(&self.nodes);
+        nodes.map(|(number, _)| self.metric(number, name)).sum()
+    }
+
+    /// Returns the size of a table's files on all nodes.
+    ///
+    /// # Errors
+    /// A node does not respond.
+    pub fn table_bytes(&self, keyspace: &str, table: &str) -> anyhow::Result<u64> {
+        let series = format!(r#"quorate_table_bytes{{keyspace="{keyspace}",table="{table}"}}"#);
+        Ok(self.total(&series)? as u64)
+    }
+
     /// Stops every node and waits until it has exited.
     ///
     /// # Errors

@@ -1,5 +1,7 @@
 //! The command line of a benchmark program, and its tables.
 
+use anyhow::Context;
+use std::num::NonZeroU64;
 use std::process::Command;
 use std::time::Duration;
 
@@ -47,6 +49,16 @@ impl Run {
         let wanted = std::env::var("QUORATE_BENCH_SECONDS").ok();
         let seconds = wanted.map_or(Ok(default), |text| text.parse())?;
         Ok(Duration::from_secs(seconds))
+    }
+
+    /// Returns the number of rows to load: `QUORATE_BENCH_ROWS`, or else `default`.
+    ///
+    /// # Errors
+    /// The variable is not a positive number.
+    pub fn rows(&self, default: u64) -> anyhow::Result<u64> {
+        let wanted = std::env::var("QUORATE_BENCH_ROWS").ok();
+        let rows = wanted.map_or(Ok(default), |text| text.parse().map(NonZeroU64::get));
+        rows.context("QUORATE_BENCH_ROWS must be a positive number")
     }
 
     /// Returns whether the filters select `name`, which is a measurement or the section that begins a

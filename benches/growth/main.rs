@@ -1,11 +1,15 @@
 //! Measures usage patterns whose cost could grow with their history, each at one size and at ten times that size. Every
 //! measurement gets a new node. An argument selects patterns by name.
+//!
+//! The slow sections `curve rows` and `curve tables` run only if an argument selects them.
+
+mod curve;
 
 use quorate_benches::bulk::wait_until_idle;
 use quorate_benches::native::{Connection, number, until, up_to};
 use quorate_benches::nodes::Cluster;
 use quorate_benches::{Run, Table, micros};
-use quorate_frame::BatchKind;
+use quorate_frame::{BatchKind, WireValue};
 use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::time::{Duration, Instant};
@@ -13,9 +17,11 @@ use tokio::runtime::Runtime;
 
 type Pattern = fn(&mut Node, u64) -> anyhow::Result<String>;
 
-const PATTERNS: [(&str, u64, Pattern); 8] = [
+const PATTERNS: [(&str, u64, Pattern); 10] = [
     ("queue trims", 20_000, queue),
     ("disjoint range deletions", 20_000, disjoint_ranges),
+    ("COUNT over range deletions", 20_000, count_over_ranges),
+    ("expired LWT rows", 5_000, expired_lwt_rows),
     ("deleted rows", 110_000, deleted_rows),
     ("rows of a deleted partition", 300_000, deleted_partition),
     ("updates of a hot row", 35_000, hot_row),
@@ -26,6 +32,7 @@ const PATTERNS: [(&str, u64, Pattern); 8] = [
 const INSERT: &str = "INSERT INTO g.t (k, c) VALUES (0, ?)";
 const FIRST_ROW: &str = "SELECT c FROM g.t WHERE k = ? LIMIT 1";
 const ONE_ROW: &str = "SELECT c FROM g.t WHERE k = 0 AND c = ?";
+const DELETE_RANGE: &str = "DELETE FROM g.t WHERE k = 0 AND c >= ? AND c <= ?";
 const IN_FLIGHT: usize = 16;
 const BATCH_ROWS: u64 = 100;
 
@@ -39,10 +46,27 @@ fn main() -> anyhow::Result<()> {
         return Ok(());
     };
     let runtime = Runtime::new()?;
+    if PATTERNS.iter().any(|(name, ..)| run.wants(name)) {
+        patterns(&run, &runtime)?;
+    }
+    if run.names("curve") {
+        if run.wants("curve rows") {
+            curve::rows(&run, &runtime)?;
+        }
+        if run.wants("curve tables") {
+            curve::tables(&run, &runtime)?;
+        }
+    }
+    Ok(())
+}
+
+fn patterns(run: &Run, runtime: &Runtime) -> anyhow::Result<()> {
     let mut table = Table::new("CPU time per request", &["pattern", "size", "measured"]);
     for (name, size, pattern) in PATTERNS.into_iter().filter(|(name, ..)| run.wants(name)) {
         for size in [size, 10 * size] {
-            let measured = pattern(&mut Node::start(&runtime)?, size);
+            let mut node = Node::start(runtime, &["block_cache_bytes=8388608"])?;
+            node.connection.query("CREATE TABLE g.t (k bigint, c bigint, v bigint, m map<bigint, text>, PRIMARY KEY (k, c))")?;
+            let measured = pattern(&mut node, size);
             table.row([
                 name.to_owned(),
                 size.to_string(),
@@ -55,12 +79,11 @@ fn main() -> anyhow::Result<()> {
 }
 
 impl Node {
-    fn start(runtime: &Runtime) -> anyhow::Result<Self> {
-        let cluster = Cluster::start(1, &["block_cache_bytes=8388608"])?;
+    fn start(runtime: &Runtime, settings: &[&str]) -> anyhow::Result<Self> {
+        let cluster = Cluster::start(1, settings)?;
         runtime.block_on(cluster.wait_until_ready())?;
         let mut connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::One)?;
         connection.query("CREATE KEYSPACE g WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}")?;
-        connection.query("CREATE TABLE g.t (k bigint, c bigint, v bigint, m map<bigint, text>, PRIMARY KEY (k, c))")?;
         Ok(Self {
             cluster,
             connection,
@@ -69,8 +92,18 @@ impl Node {
 
     /// Executes a statement with all its markers set to each number below `count`.
     fn fill(&mut self, text: &str, count: u64) -> anyhow::Result<()> {
-        let (statement, markers) = (self.connection.prepare(text)?, text.matches('?').count());
-        let mut rows = (0..count).map(|row| vec![number(row); markers]);
+        let markers = text.matches('?').count();
+        self.fill_with(text, count, |row| vec![number(row); markers])
+    }
+
+    /// Executes a statement with the `values` for each number below `count`.
+    fn fill_with(
+        &mut self,
+        text: &str,
+        count: u64,
+        values: impl Fn(u64) -> Vec<WireValue>,
+    ) -> anyhow::Result<()> {
+        let (statement, mut rows) = (self.connection.prepare(text)?, (0..count).map(values));
         let batches = up_to(count.div_ceil(BATCH_ROWS) as usize);
         self.connection.drive(IN_FLIGHT, batches, || {
             statement.batch(BatchKind::Unlogged, rows.by_ref().take(BATCH_ROWS as usize))
@@ -116,8 +149,36 @@ fn queue(node: &mut Node, size: u64) -> anyhow::Result<String> {
 }
 
 fn disjoint_ranges(node: &mut Node, size: u64) -> anyhow::Result<String> {
-    node.fill("DELETE FROM g.t WHERE k = 0 AND c >= ? AND c <= ?", size)?;
+    node.fill(DELETE_RANGE, size)?;
     node.cost(ONE_ROW, size)
+}
+
+/// Counts a partition in which live rows alternate with deleted ranges.
+fn count_over_ranges(node: &mut Node, size: u64) -> anyhow::Result<String> {
+    node.fill_with(DELETE_RANGE, size, |row| {
+        vec![number(3 * row), number(3 * row + 1)]
+    })?;
+    node.fill_with(INSERT, size, |row| vec![number(3 * row + 2)])?;
+    let elapsed = node.duration("SELECT count(*) FROM g.t WHERE k = 0")?;
+    Ok(format!("COUNT takes {elapsed:.0?}"))
+}
+
+/// Measures the table's files after its rows have expired, when only Paxos state can remain.
+fn expired_lwt_rows(node: &mut Node, size: u64) -> anyhow::Result<String> {
+    const LWT: &str = "INSERT INTO g.t (k, c, v) VALUES (?, 0, 1) IF NOT EXISTS USING TTL 1";
+    node.connection
+        .query("ALTER TABLE g.t WITH gc_grace_seconds = 0")?;
+    let (insert, mut keys) = (node.connection.prepare(LWT)?, 0..size);
+    node.connection.drive(IN_FLIGHT, up_to(size as usize), || {
+        insert.execute(vec![number(keys.next().unwrap_or_default())])
+    })?;
+    node.cluster.flush()?;
+    let before = node.cluster.table_bytes("g", "t")?;
+    // Expiry and the purge cutoff are both rounded to whole seconds.
+    std::thread::sleep(Duration::from_secs(3));
+    node.cluster.admin(1, "compact g.t")?;
+    let after = node.cluster.table_bytes("g", "t")?;
+    Ok(format!("{after} of {before} bytes remain"))
 }
 
 fn deleted_rows(node: &mut Node, size: u64) -> anyhow::Result<String> {
