@@ -35,9 +35,8 @@ default_compaction:
 ";
 
 /// Skips the startup waits that protect an existing cluster from a joining node.
-const FAST_START: [&str; 3] = [
+const FAST_START: [&str; 2] = [
     "-Dcassandra.skip_wait_for_gossip_to_settle=0",
-    "-Dcassandra.ring_delay_ms=1000",
     "-Dcassandra.allow_unsafe_join=true",
 ];
 
