@@ -3,6 +3,8 @@
 //! If a version is newer than all earlier versions and writes every column that any of them wrote, merging it with them
 //! yields the same version, byte for byte. `Versions` tracks the written columns and the newest timestamps of a whole
 //! table in a few kilobytes. Rows that hash to the same slot are treated as one row.
+//!
+//! A column is assumed to be either simple or a collection in all versions of a row. Column IDs are never reused.
 
 use super::codec;
 use super::codec::ItemRef;
@@ -12,14 +14,14 @@ use std::ops::BitOr;
 /// The number of timestamp slots. It is large enough that reordered writes to different rows rarely share a slot.
 const SLOTS: usize = 1 << 10;
 
-/// A bit set of the parts of a row that were written: the liveness, and each of the first 62 columns if it is simple.
+/// A bit set of the parts of a row that were written: the liveness, and each of the first 62 columns as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ColumnSet(u64);
 
 impl ColumnSet {
     const NONE: Self = Self(0);
     const LIVENESS: Self = Self(1 << 62);
-    /// Everything else: collections, deletions and higher-numbered columns.
+    /// Everything else: single elements of collections, row deletions and higher-numbered columns.
     const OTHERS: Self = Self(1 << 63);
 
     const fn column(number: u16) -> Self {
@@ -67,12 +69,14 @@ impl Version {
         if let Some(deletion) = head.deletion {
             version.add(ColumnSet::OTHERS, deletion.deleted_at);
         }
+        let mut replaced = None;
         while let Some(item) = items.next()? {
             match item {
-                ItemRef::ColumnDeletion(_, deletion) => {
-                    version.add(ColumnSet::OTHERS, deletion.deleted_at);
+                ItemRef::ColumnDeletion(column, deletion) => {
+                    replaced = Some(column);
+                    version.add(ColumnSet::column(column.0), deletion.deleted_at);
                 }
-                ItemRef::Cell(cell) if cell.path.is_some() => {
+                ItemRef::Cell(cell) if cell.path.is_some() && replaced != Some(cell.column) => {
                     version.add(ColumnSet::OTHERS, cell.timestamp);
                 }
                 ItemRef::Cell(cell) => {
@@ -172,12 +176,34 @@ impl Versions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Row;
-    use crate::fragment::samples::{any_row, deleted, insert, live, update};
+    use crate::fragment::samples::{any_row, at_path, deleted, insert, live, tombstone, update};
     use crate::reconcile::merge_or_quarantine;
+    use crate::{ColumnId, Row};
     use proptest::collection::vec;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
+
+    /// The first of the columns that are deleted as a whole.
+    const COLLECTION: u16 = 8;
+
+    /// Adds an assignment to a whole collection.
+    fn with_collection(mut row: Row, at: i64) -> Row {
+        row.column_deletions
+            .push((ColumnId(COLLECTION), tombstone(at - 1, 100)));
+        row.cells
+            .push(at_path(&at.to_be_bytes(), live(COLLECTION, at, b"e")));
+        row
+    }
+
+    /// Moves the collections of an arbitrary row to columns of their own.
+    fn separate_collections(mut row: Row) -> Row {
+        let elements = row.cells.iter_mut().filter(|cell| cell.path.is_some());
+        let deleted = row.column_deletions.iter_mut().map(|(column, _)| column);
+        for column in elements.map(|cell| &mut cell.column).chain(deleted) {
+            column.0 |= COLLECTION;
+        }
+        row
+    }
 
     /// Generates typical writes: whole or partial rows, with roughly ascending timestamps.
     fn usual_row(at: i64) -> impl Strategy<Value = Row> {
@@ -188,7 +214,8 @@ mod tests {
             match kind {
                 0 => deleted(at, 100),
                 1 | 2 => update(cells),
-                _ => insert(at, cells),
+                3 => insert(at, cells),
+                _ => with_collection(insert(at, cells), at),
             }
         })
     }
@@ -200,7 +227,9 @@ mod tests {
         let strange = vec(
             (
                 slot.clone(),
-                any_row().prop_filter("a row's", |row| !row.has_range_tombstones),
+                any_row()
+                    .prop_map(separate_collections)
+                    .prop_filter("a row's", |row| !row.has_range_tombstones),
             ),
             0..3,
         );
@@ -246,6 +275,16 @@ mod tests {
     fn whole_row_inserts_are_overwrites() {
         let rows = [(0, whole(1)), (0, whole(2)), (1, whole(3)), (0, whole(4))];
         assert_eq!(replaced(&rows, 3), 4);
+    }
+
+    #[test]
+    fn assigning_whole_collections_is_an_overwrite() {
+        let assign = |at| (0, with_collection(whole(at), at));
+        assert_eq!(replaced(&[assign(10), assign(20), assign(30)], 2), 3);
+        assert_eq!(replaced(&[assign(10), (0, whole(20))], 1), 1);
+        let mut add = assign(20);
+        add.1.column_deletions.clear();
+        assert_eq!(replaced(&[assign(10), add], 1), 1);
     }
 
     #[test]
