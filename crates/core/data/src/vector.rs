@@ -251,7 +251,7 @@ impl Sample {
         }
     }
 
-    /// Trains centroids with k-means. Their number is about the square root of the number of vectors.
+    /// Trains centroids with k-means. Their number is about twice the square root of the number of vectors.
     /// `check_cancelled` is called every few milliseconds and can cancel the training.
     pub fn centroids<E>(
         &self,
@@ -259,7 +259,7 @@ impl Sample {
         mut check_cancelled: impl FnMut() -> Result<(), E>,
     ) -> Result<Centroids, E> {
         let width = self.vectors.first().map_or(HEAD_BYTES, Vec::len);
-        let count = (self.seen.isqrt() as usize)
+        let count = (2 * self.seen.isqrt() as usize)
             .min(Self::CENTROIDS_MAX)
             .min(Self::CENTROIDS_BYTES_MAX / width)
             .min(self.vectors.len() / 4);

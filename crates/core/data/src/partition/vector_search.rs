@@ -19,7 +19,7 @@ use crate::vector::SimilarityScore;
 use std::collections::BinaryHeap;
 
 /// A search examines at least one in this many index entries.
-const PROBE_DIVISOR: u64 = 20;
+const PROBE_DIVISOR: u64 = 13;
 /// The maximum size of the entry keys that are buffered before their rows are read.
 const PENDING_BYTES_MAX: usize = 4 << 20;
 /// Reading this many bytes of a static row counts like reading one more row.
@@ -143,7 +143,7 @@ impl Pending {
             if !partition.wants(row.split_at(prefix.len()).1)? {
                 continue;
             }
-            partition.open(pairs, scan, true)?;
+            partition.open(pairs, scan, false)?;
             // The static row is read again for each row, too.
             *rows_left =
                 rows_left.saturating_sub((partition.static_bytes() / STATIC_BYTES_PER_ROW) as u32);
