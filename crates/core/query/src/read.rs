@@ -52,7 +52,7 @@ struct Shape {
     distinct: bool,
     outputs: Vec<Typed>,
     /// The sources of `outputs`, if they can be copied without evaluation.
-    projection: Option<Vec<projection::Source>>,
+    projection: Option<Vec<projection::OutputSource>>,
     selected: Selected,
     clause: Where,
     /// The slot of each of the clause's filters.

@@ -92,7 +92,7 @@ impl Nearest {
         now: NowInSeconds,
     ) -> Result<Option<&'f [u8]>, CorruptFragment> {
         let mut found = None;
-        each_live(fragment, now, |cell, value| {
+        each_live(fragment, now, self.column, |cell, value| {
             if cell.column == self.column {
                 found = Some(value);
             }
@@ -101,16 +101,20 @@ impl Nearest {
     }
 }
 
+/// Visits the live cells of the columns up to `last`.
 fn each_live<'f>(
     fragment: &'f [u8],
     now: NowInSeconds,
+    last: ColumnId,
     mut take: impl FnMut(&CellRef<'f>, &'f [u8]),
 ) -> Result<(), CorruptFragment> {
     if fragment.is_empty() {
         return Ok(());
     }
     let (_, mut items) = codec::open(fragment)?;
-    while let Some(item) = items.next()? {
+    while let Some(item) = items.next()?
+        && item.key().0 <= last
+    {
         if let ItemRef::Cell(cell) = item
             && let Some(value) = cell.state.live_value(now)
         {
@@ -160,10 +164,15 @@ impl ReplicaFilter {
         is_static: bool,
     ) -> Result<u64, CorruptFragment> {
         let mut match_mask = 0;
-        if self.tests.is_empty() {
+        let Some(last) = self
+            .tests
+            .iter()
+            .filter_map(|test| test.source.column())
+            .max()
+        else {
             return Ok(match_mask);
-        }
-        each_live(fragment, now, |cell, value| {
+        };
+        each_live(fragment, now, last, |cell, value| {
             for (bit, test) in self.tests.iter().enumerate() {
                 if test.source.column() == Some(cell.column)
                     && test.source.is_of_partition() == is_static

@@ -19,7 +19,7 @@ pub(super) const ROW_BYTES_MAX: usize = 16 << 10;
 
 /// The source of one result column.
 #[derive(Debug)]
-pub(super) enum Source {
+pub(super) enum OutputSource {
     /// A partition key that has one column.
     Key,
     /// The slot of another value that all rows of the partition share.
@@ -41,7 +41,7 @@ pub(super) struct StoredRow<'a, 'r> {
 
 impl Shape {
     /// Returns the source of each result column, or `None` if the result has to be computed.
-    pub(super) fn plan_projection(&self) -> Option<Vec<Source>> {
+    pub(super) fn plan_projection(&self) -> Option<Vec<OutputSource>> {
         let is_plain = self.grouping == Grouping::None
             && self.json_names.is_none()
             && self.search.is_none()
@@ -56,9 +56,11 @@ impl Shape {
                 .columns()
                 .get(*self.selected.slots.positions().get(slot)?)?;
             Some(match column.kind {
-                ColumnKind::PartitionKey(_) if self.table.partition_key().len() == 1 => Source::Key,
-                ColumnKind::PartitionKey(_) | ColumnKind::Static => Source::Shared(slot),
-                ColumnKind::Clustering { .. } => Source::Clustering(
+                ColumnKind::PartitionKey(_) if self.table.partition_key().len() == 1 => {
+                    OutputSource::Key
+                }
+                ColumnKind::PartitionKey(_) | ColumnKind::Static => OutputSource::Shared(slot),
+                ColumnKind::Clustering { .. } => OutputSource::Clustering(
                     self.table
                         .clustering()
                         .iter()
@@ -66,9 +68,9 @@ impl Shape {
                 ),
                 ColumnKind::Regular if column.cql_type == Scalar::Counter => return None,
                 ColumnKind::Regular if column.cql_type.is_multi_cell() => {
-                    Source::Collection(Box::new(column.clone()))
+                    OutputSource::Collection(Box::new(column.clone()))
                 }
-                ColumnKind::Regular => Source::Cell(column.id),
+                ColumnKind::Regular => OutputSource::Cell(column.id),
             })
         });
         is_plain.then(|| sources.collect()).flatten()
@@ -82,20 +84,26 @@ impl Shape {
         mut on_value: impl FnMut(usize) -> Result<(), RequestError>,
     ) -> Result<(), RequestError> {
         let out = &mut rows.bytes;
+        let (mut decoded, mut rest) = (0, row.clustering);
         for source in self.projection.iter().flatten() {
             let length = append_sized(out, |out| {
                 let value = match source {
-                    Source::Key => Some(row.key),
-                    Source::Shared(slot) => row.shared.value(*slot).map(|value| &value[..]),
-                    Source::Cell(column) => row
+                    OutputSource::Key => Some(row.key),
+                    OutputSource::Shared(slot) => row.shared.value(*slot).map(|value| &value[..]),
+                    OutputSource::Cell(column) => row
                         .cells
                         .of_column(*column)
                         .first()
                         .and_then(|cell| cell.state.live_value(row.now)),
-                    Source::Clustering(index) => {
-                        return self.append_clustering(row.clustering, *index, out);
+                    OutputSource::Clustering(index) => {
+                        if *index < decoded {
+                            (decoded, rest) = (0, row.clustering);
+                        }
+                        let columns = self.table.clustering().get(decoded..=*index);
+                        decoded = index + 1;
+                        return append_last_column(columns.unwrap_or_default(), &mut rest, out);
                     }
-                    Source::Collection(column) => {
+                    OutputSource::Collection(column) => {
                         return append_collection(column, row.cells, row.now, out);
                     }
                 };
@@ -107,23 +115,23 @@ impl Shape {
         rows.count += 1;
         Ok(())
     }
+}
 
-    /// Appends one clustering column. Returns `false` if the row omits it, which a compact table allows.
-    fn append_clustering(
-        &self,
-        mut framed: &[u8],
-        index: usize,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, RequestError> {
-        let start = out.len();
-        for column in self.table.clustering().iter().take(index + 1) {
-            out.truncate(start);
-            if framed == [ROW_END] {
-                return Ok(false);
-            }
-            append_decoded(&column.cql_type, column.is_descending(), &mut framed, out)
-                .map_err(|error| corrupt_key(&error))?;
+/// Consumes clustering columns from `framed` and appends the last. Returns `false` if the row omits it, which a compact
+/// table allows.
+fn append_last_column(
+    columns: &[Column],
+    framed: &mut &[u8],
+    out: &mut Vec<u8>,
+) -> Result<bool, RequestError> {
+    let start = out.len();
+    for column in columns {
+        out.truncate(start);
+        if *framed == [ROW_END] {
+            return Ok(false);
         }
-        Ok(true)
+        append_decoded(&column.cql_type, column.is_descending(), framed, out)
+            .map_err(|error| corrupt_key(&error))?;
     }
+    Ok(true)
 }

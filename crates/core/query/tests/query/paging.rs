@@ -399,3 +399,25 @@ fn a_static_row_is_not_counted_again_when_only_some_replies_are_filtered() {
         }
     }
 }
+
+#[test]
+fn clustering_columns_are_encoded_in_any_order() {
+    let db = db();
+    for columns in ["a, b", "b, a", "b", "a, a, v, b, b, a"] {
+        let query = format!("SELECT {columns} FROM t WHERE k = 0 LIMIT 2");
+        let Plan::Rows(RowPlan::Select(plan)) = db.prepare(&query).unwrap().plan else {
+            panic!("{query} is not a SELECT");
+        };
+        assert_eq!(
+            db.page_with(&plan, &[], None, true)
+                .unwrap()
+                .encoded_rows
+                .count,
+            2
+        );
+        assert_eq!(
+            db.page(&plan, &[], None),
+            db.page_with(&plan, &[], None, false)
+        );
+    }
+}

@@ -454,7 +454,7 @@ impl TestDb {
         encoded
     }
 
-    fn page_with(
+    pub(crate) fn page_with(
         &self,
         plan: &SelectPlan,
         values: &[BoundValue],
