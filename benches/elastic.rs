@@ -69,9 +69,12 @@ fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Re
     };
     let most = connection.drive(IN_FLIGHT, up_to(100_000), &mut next)?;
     let rate = most.latencies.len() as f64 / most.elapsed.as_secs_f64() / 2.0;
-    let before = connection
-        .drive_open_loop(rate, 2 * ROUND, &mut next)?
-        .latencies;
+    let before = connection.drive_open_loop(rate, 2 * ROUND, &mut next)?;
+    note(
+        "requests that failed before the join",
+        format!("{} of {}", before.due - before.latencies.len(), before.due),
+    );
+    let before = before.latencies;
     let (mut meanwhile, mut due) = (before.clone(), 0);
     meanwhile.clear();
     let (_, serves) = thread::scope(|scope| {
