@@ -5,7 +5,7 @@
 //! script copies their static archives into a folder that is searched before the system's.
 //!
 //! Also links jemalloc's options into the program. `.cargo/config.toml` cannot supply them, because
-//! `cargo install --git` does not read that file. A check of the processor and `short_options_file.cc` are
+//! `cargo install --git` does not read that file. A check of the processor and `no_options_file.cc` are
 //! linked in the same way.
 
 use std::error::Error;
@@ -34,9 +34,8 @@ __attribute__((constructor(101))) static void check_processor(void) {
 #endif
 "#;
 
-/// The mangled name of `rocksdb::PersistRocksDBOptions`. Linking fails if a new RocksDB changes its signature.
-const PERSIST_OPTIONS: &str = "_ZN7rocksdb21PersistRocksDBOptionsERKNS_12WriteOptionsERKNS_9DBOptionsERKSt6vectorINSt7\
-    __cxx1112basic_stringIcSt11char_traitsIcESaIcEEESaISC_EERKS6_INS_19ColumnFamilyOptionsESaISH_EERKSC_PNS_10FileSystemE";
+/// The mangled name of `rocksdb::DBImpl::WriteOptionsFile`. `tests/limits/tables.rs` fails if a new RocksDB changes it.
+const WRITE_OPTIONS_FILE: &str = "_ZN7rocksdb6DBImpl16WriteOptionsFileERKNS_12WriteOptionsEb";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
@@ -65,23 +64,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-env-changed=ROCKSDB_INCLUDE_DIR");
     // Only the Makefile's builds provide the headers. Other builds work too, with slower schema changes.
     if let Ok(headers) = std::env::var("ROCKSDB_INCLUDE_DIR") {
-        let flags = [
-            "-std=c++20",
-            "-O1",
-            "-DNDEBUG",
-            "-I",
-            &headers,
-            &format!("-DSYMBOL=\"{PERSIST_OPTIONS}\""),
-        ];
+        let flags = ["-std=c++20", "-O1", "-DNDEBUG", "-I", &headers];
         link_c(
             &linker,
-            &folder.join("short_options_file.cc"),
-            include_str!("short_options_file.cc"),
+            &folder.join("no_options_file.cc"),
+            include_str!("no_options_file.cc"),
             &flags,
         )?;
-        println!(
-            "cargo::rustc-link-arg-bins=-Wl,--wrap={PERSIST_OPTIONS},--undefined={PERSIST_OPTIONS}"
-        );
+        println!("cargo::rustc-link-arg-bins=-Wl,--defsym={WRITE_OPTIONS_FILE}=skip_options_file");
     }
     if std::env::var("PROFILE")? == "release" {
         // Saves a megabyte. Requires glibc 2.36 or later.

@@ -86,14 +86,15 @@ impl Metadata {
             | Change::TypeAltered { .. }
             | Change::TypeDropped { .. } => next.schema_epoch = next.epoch,
         }
+        let next = next.rebuilt();
         next.check_size(self)?;
-        Ok((next.rebuilt(), change))
+        Ok((next, change))
     }
 
     /// Rejects growth beyond the size limit (**A3**). Snapshots and jobs have limits of their own.
     fn check_size(&self, before: &Self) -> Result<(), Refused> {
-        let bytes = self.encode_without_backups().len();
-        if bytes > STATE_BYTES_MAX && bytes > before.encode_without_backups().len() {
+        let bytes = self.encoded_len_without_backups();
+        if bytes > STATE_BYTES_MAX && bytes > before.encoded_len_without_backups() {
             return invalid(format!(
                 "Schema and roles would take {bytes} bytes, at most {STATE_BYTES_MAX} are allowed"
             ));

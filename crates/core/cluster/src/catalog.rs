@@ -27,7 +27,12 @@ impl Metadata {
         catalog.routines.retain(|name, _| {
             selection.table.is_empty() && selection.includes_keyspace(&name.keyspace)
         });
-        for keyspace in catalog.keyspaces.values_mut().map(Arc::make_mut) {
+        for keyspace in catalog.keyspaces.values_mut() {
+            if let Some(table) = keyspace.tables.get(&selection.table) {
+                // Avoid copying and checking all other tables.
+                *keyspace = keyspace.with_tables(self.views_of(table.id).iter().chain([table]));
+            }
+            let keyspace = Arc::make_mut(keyspace);
             keyspace.tables.retain(|_, table| {
                 let base = self.table_by_id(table.view.as_ref().map_or(table.id, |view| view.base));
                 base.is_some_and(|base| {

@@ -22,10 +22,12 @@ mod wire;
 
 use crate::{
     BackupState, LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange,
-    NodePosition, NodeState, PendingJoin, Refused, RoleChange, SchemaChange, Transformation,
+    NodePosition, NodeState, PendingJoin, Refused, RoleChange, SchemaChange, TableSchema,
+    Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use wire::{Coded, Reader, coded_struct};
 
 /// The number of encoding versions before the first format level. Each level uses the next version.
@@ -63,6 +65,15 @@ impl Metadata {
             self.backups.write(&mut out);
         }
         out.into()
+    }
+
+    /// Returns the length of [`Self::encode_without_backups`], without encoding unchanged tables.
+    pub(crate) fn encoded_len_without_backups(&self) -> usize {
+        let mut rest = self.clone();
+        for keyspace in rest.keyspaces.values_mut() {
+            *keyspace = keyspace.with_tables([]);
+        }
+        rest.encode_without_backups().len() + self.encoded_len_of_tables()
     }
 
     pub(crate) fn encode_without_backups(&self) -> Vec<u8> {
@@ -130,6 +141,23 @@ impl Metadata {
         reader.finish()?;
         check(&metadata)?;
         Ok(metadata.rebuilt())
+    }
+}
+
+impl TableSchema {
+    /// Returns the bytes that the table adds to a snapshot, including the index and view sections.
+    pub(crate) fn encoded_len(self: &Arc<Self>) -> usize {
+        let mut out = Vec::new();
+        self.write(&mut out);
+        if !self.indexes.is_empty() {
+            self.id.write(&mut out);
+            self.indexes.write(&mut out);
+        }
+        if let Some(view) = self.view.as_deref() {
+            self.id.write(&mut out);
+            view.write(&mut out);
+        }
+        out.len()
     }
 }
 

@@ -30,6 +30,7 @@ mod ring;
 mod role;
 mod routine;
 mod schema;
+mod schema_diff;
 mod staging;
 mod system_tables;
 #[cfg(test)]
@@ -72,6 +73,7 @@ pub use schema::{
     Column, ColumnKind, DroppedColumn, Keyspace, Mask, SYSTEM_KEYSPACES, TableSchema,
     is_replicated_system_keyspace, is_system_keyspace,
 };
+pub use schema_diff::changed_tables;
 pub use system_tables::{BATCHES_VALUE, batches_table, batches_table_id, system_tables};
 pub use transformation::{
     Change, ColumnDefinition, KeyspaceProperties, MovementChange, NodeChange, RoleChange,

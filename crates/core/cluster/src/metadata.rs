@@ -7,14 +7,18 @@
 //! * **MD2** A request looks up tables and replicas without allocating.
 //! * **MD3** Columns and fields use the current definitions of their keyspace's user types.
 
+mod table_directory;
+
 use crate::placement::{Placement, RingMembers};
 use crate::{
     BackupState, Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node, NodeState,
     PendingJoin, Replica, ReplicaSet, ReplicationStrategy, Role, Routines, TableSchema, TokenRing,
+    View,
 };
 use quorate_types::{ClusterId, Epoch, HostId, TableId, Token, TokenRange, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use table_directory::TableDirectory;
 use uuid::Uuid;
 
 /// The cluster's state after an epoch: immutable, shared as `Arc<Metadata>` by requests.
@@ -63,9 +67,7 @@ struct Derived {
     /// Keyspaces in which each row has at most one replica.
     single: BTreeSet<String>,
     moving: Option<MovementPlacements>,
-    tables: BTreeMap<TableId, Arc<TableSchema>>,
-    /// Materialized views by base table.
-    views: BTreeMap<TableId, Vec<Arc<TableSchema>>>,
+    tables: Arc<TableDirectory>,
 }
 
 /// The current and pending replicas during a range movement.
@@ -158,16 +160,7 @@ impl Metadata {
                 .unwrap_or_else(|| Arc::new(Placement::new(strategy, &members)));
             placements.insert(strategy.clone(), placement);
         }
-        let tables = self
-            .keyspaces
-            .values()
-            .flat_map(|keyspace| keyspace.tables.values())
-            .map(|table| (table.id, Arc::clone(table)))
-            .collect();
-        let mut views: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (table, view) in self.views() {
-            views.entry(view.base).or_default().push(Arc::clone(table));
-        }
+        let tables = self.derived.tables.updated(&self.keyspaces);
         let is_single = |keyspace: &&Arc<Keyspace>| {
             let placement = placements.get(&keyspace.replication);
             placement.is_some_and(|placement| placement.replica_count_max() <= 1)
@@ -183,7 +176,6 @@ impl Metadata {
             single,
             moving,
             tables,
-            views,
         });
         self
     }
@@ -303,25 +295,33 @@ impl Metadata {
 
     /// The table with this id; `None` when it was dropped or is not known yet.
     pub fn table_by_id(&self, id: TableId) -> Option<&Arc<TableSchema>> {
-        self.derived.tables.get(&id)
+        self.derived.tables.by_id.get(&id)
     }
 
     /// Whether there is any materialized view.
     #[inline]
     pub fn has_views(&self) -> bool {
-        !self.derived.views.is_empty()
+        !self.derived.tables.views.is_empty()
+    }
+
+    /// Returns every materialized view with its definition, by keyspace and name.
+    pub fn views(&self) -> impl Iterator<Item = (&Arc<TableSchema>, &View)> {
+        let views = self.derived.tables.views.iter();
+        views.filter_map(|table| Some((table, table.view.as_deref()?)))
     }
 
     /// The materialized views of a table, by name.
     pub fn views_of(&self, base: TableId) -> &[Arc<TableSchema>] {
-        self.derived.views.get(&base).map_or(&[], Vec::as_slice)
+        self.derived
+            .tables
+            .views_by_base
+            .get(&base)
+            .map_or(&[], Vec::as_slice)
     }
 
     /// Returns the epoch of the last TRUNCATE of any existing table.
     pub fn truncated(&self) -> Epoch {
-        let tables = self.derived.tables.values();
-        let last = tables.map(|table| table.truncated).max();
-        last.unwrap_or(Epoch::NONE)
+        self.derived.tables.truncated.unwrap_or(Epoch::NONE)
     }
 
     /// Returns whether the table was truncated after `epoch`, which invalidates requests planned at that epoch.
@@ -332,7 +332,12 @@ impl Metadata {
 
     /// How many tables there are, those of the system aside.
     pub fn table_count(&self) -> usize {
-        self.derived.tables.len()
+        self.derived.tables.by_id.len()
+    }
+
+    /// Returns the sum of [`TableSchema::encoded_len`], even before [`Self::rebuilt`] has been called.
+    pub(crate) fn encoded_len_of_tables(&self) -> usize {
+        self.derived.tables.updated(&self.keyspaces).encoded_len
     }
 
     /// Returns all nodes that have not left, including those that are joining or leaving.

@@ -54,6 +54,25 @@ pub struct Keyspace {
     pub tables: BTreeMap<String, Arc<TableSchema>>,
 }
 
+impl Keyspace {
+    /// Returns a copy that has only the given tables.
+    pub(crate) fn with_tables<'a>(
+        &self,
+        tables: impl IntoIterator<Item = &'a Arc<TableSchema>>,
+    ) -> Arc<Self> {
+        let tables = tables
+            .into_iter()
+            .map(|table| (table.name.clone(), Arc::clone(table)));
+        Arc::new(Self {
+            name: self.name.clone(),
+            replication: self.replication.clone(),
+            durable_writes: self.durable_writes,
+            types: self.types.clone(),
+            tables: tables.collect(),
+        })
+    }
+}
+
 /// The role of a column in its table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ColumnKind {

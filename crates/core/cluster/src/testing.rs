@@ -7,6 +7,7 @@ use crate::{
 };
 use quorate_types::{ClusterId, Endpoint, HostId, Permission, TableId, Token};
 use quorate_value::CqlType;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -72,12 +73,40 @@ pub(crate) fn cluster(name: &str, places: &[(&str, &str)]) -> Metadata {
     cluster_of(name, nodes)
 }
 
-/// The state after a transformation.
+thread_local! {
+    /// The number of tables that this thread has encoded.
+    pub(crate) static TABLES_ENCODED: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Checks the incrementally derived data against the keyspaces (**MD1**).
+pub(crate) fn check_derived(metadata: &Metadata) {
+    let tables = || {
+        metadata
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values())
+    };
+    assert_eq!(metadata.table_count(), tables().count());
+    assert!(tables().all(|table| Arc::ptr_eq(metadata.table_by_id(table.id).unwrap(), table)));
+    let views = metadata.views().map(|(table, _)| table);
+    assert!(views.eq(tables().filter(|table| table.view.is_some())));
+    let truncated = tables().map(|table| table.truncated.0).max();
+    assert_eq!(metadata.truncated().0, truncated.unwrap_or(0));
+    assert_eq!(
+        metadata.encoded_len_without_backups(),
+        metadata.encode_without_backups().len()
+    );
+}
+
+/// Returns the state after a transformation, and checks its derived data.
 pub(crate) fn applied(
     metadata: &Metadata,
     transformation: &Transformation,
 ) -> Result<Metadata, Refused> {
-    metadata.apply(transformation).map(|(metadata, _)| metadata)
+    metadata
+        .apply(transformation)
+        .map(|(metadata, _)| metadata)
+        .inspect(check_derived)
 }
 
 /// Returns the change that a transformation makes, without the new state.

@@ -181,11 +181,4 @@ impl Metadata {
         let views = self.views_of(base).iter();
         views.filter(move |table| table.view.as_ref().is_some_and(is_later))
     }
-
-    /// Returns every materialized view with its definition.
-    pub fn views(&self) -> impl Iterator<Item = (&Arc<TableSchema>, &View)> {
-        let keyspaces = self.keyspaces.values();
-        let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
-        tables.filter_map(|table| Some((table, table.view.as_deref()?)))
-    }
 }

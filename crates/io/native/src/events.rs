@@ -4,14 +4,15 @@
 //! only once it serves clients.
 
 use crate::convert::routine_target;
-use quorate_cluster::{Metadata, Routines, UserTypes};
+use quorate_cluster::{Keyspace, Routines, changed_tables};
 use quorate_frame::{
     Event, SchemaChange, SchemaChangeKind, SchemaTarget, StatusChange, TopologyChange,
 };
 use quorate_request::Frontend;
-use quorate_types::{Epoch, HostId, Token};
+use quorate_types::{HostId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::sync::broadcast;
 
 /// Broadcasts the events of each cluster change. Never returns.
@@ -36,15 +37,8 @@ struct View {
     nodes: BTreeMap<HostId, (SocketAddr, bool)>,
     /// The rack and tokens of each of those nodes.
     placements: BTreeMap<HostId, (String, BTreeSet<Token>)>,
-    keyspaces: BTreeMap<String, KeyspaceView>,
+    keyspaces: BTreeMap<String, Arc<Keyspace>>,
     routines: Routines,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct KeyspaceView {
-    replication: Vec<(String, String)>,
-    tables: BTreeMap<String, (quorate_types::TableId, Epoch)>,
-    types: UserTypes,
 }
 
 impl View {
@@ -66,7 +60,7 @@ impl View {
         Self {
             placements: placements.collect(),
             nodes,
-            keyspaces: keyspaces(&metadata),
+            keyspaces: metadata.keyspaces.clone(),
             routines: metadata.routines.clone(),
         }
     }
@@ -143,9 +137,11 @@ impl View {
                 add(SchemaChangeKind::Dropped, itself(name));
                 continue;
             };
-            for (other, (id, _)) in &keyspace.tables {
-                if now.tables.get(other).is_none_or(|(now, _)| now != id) {
-                    add(SchemaChangeKind::Dropped, table(name, other));
+            for (old, new) in changed_tables(Some(keyspace), Some(now)) {
+                if let Some(old) = old
+                    && new.is_none_or(|new| new.id != old.id)
+                {
+                    add(SchemaChangeKind::Dropped, table(name, &old.name));
                 }
             }
             for other in keyspace.types.keys() {
@@ -171,13 +167,12 @@ impl View {
                     None => add(SchemaChangeKind::Created, user_type(name, other)),
                 }
             }
-            for (other, (id, epoch)) in &keyspace.tables {
-                match known.and_then(|known| known.tables.get(other)) {
-                    Some((before, known)) if before == id && known == epoch => {}
-                    Some((before, _)) if before == id => {
-                        add(SchemaChangeKind::Updated, table(name, other));
-                    }
-                    Some(_) | None => add(SchemaChangeKind::Created, table(name, other)),
+            for (old, new) in changed_tables(known, Some(keyspace)) {
+                let Some(new) = new else { continue };
+                match old.filter(|old| old.id == new.id) {
+                    Some(old) if old.epoch == new.epoch => {}
+                    Some(_) => add(SchemaChangeKind::Updated, table(name, &new.name)),
+                    None => add(SchemaChangeKind::Created, table(name, &new.name)),
                 }
             }
         }
@@ -193,26 +188,11 @@ const fn status(change: StatusChange, address: SocketAddr) -> Event {
     Event::Status { change, address }
 }
 
-fn keyspaces(metadata: &Metadata) -> BTreeMap<String, KeyspaceView> {
-    let keyspaces = metadata.keyspaces.values().map(|keyspace| {
-        let tables = keyspace.tables.values();
-        let view = KeyspaceView {
-            replication: keyspace.replication.options().into_iter().collect(),
-            tables: tables
-                .map(|table| (table.name.clone(), (table.id, table.epoch)))
-                .collect(),
-            types: keyspace.types.clone(),
-        };
-        (keyspace.name.clone(), view)
-    });
-    keyspaces.collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_cluster::{Routine, RoutineBody};
-    use quorate_types::TableId;
+    use quorate_cluster::{ReplicationStrategy, Routine, RoutineBody, UserTypes, batches_table};
+    use quorate_types::{Epoch, TableId};
     use quorate_value::Scalar;
     use uuid::Uuid;
 
@@ -226,11 +206,18 @@ mod tests {
 
     fn view(nodes: &[(u128, u8, bool)], tables: &[(&str, u128, u64)]) -> View {
         let tables = tables.iter().map(|(name, id, epoch)| {
-            let table = (TableId(Uuid::from_u128(*id)), Epoch(*epoch));
-            ((*name).to_owned(), table)
+            let mut table = Arc::unwrap_or_clone(batches_table());
+            (table.name, table.id, table.epoch) = (
+                (*name).to_owned(),
+                TableId(Uuid::from_u128(*id)),
+                Epoch(*epoch),
+            );
+            (table.name.clone(), Arc::new(table))
         });
-        let keyspace = KeyspaceView {
-            replication: Vec::new(),
+        let keyspace = Keyspace {
+            name: "shop".to_owned(),
+            replication: ReplicationStrategy::Local,
+            durable_writes: true,
             tables: tables.collect(),
             types: UserTypes::new(),
         };
@@ -240,7 +227,7 @@ mod tests {
                 .map(|(number, last, up)| (host(*number), (address(*last), *up)))
                 .collect(),
             placements: BTreeMap::new(),
-            keyspaces: BTreeMap::from([("shop".to_owned(), keyspace)]),
+            keyspaces: BTreeMap::from([("shop".to_owned(), Arc::new(keyspace))]),
             routines: Routines::new(),
         }
     }

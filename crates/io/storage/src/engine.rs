@@ -4,27 +4,25 @@
 //! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
 mod ingestion;
+mod schema;
 
 use crate::apply::{
     Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, run_on_writer,
 };
 use crate::clear::{clear, compact_soon, drop_files};
 use crate::counts::SAMPLE_PERIOD;
-use crate::dropping::{delete_family, drop_tables};
 use crate::hints::Hints;
 use crate::index::spawn_indexer;
 use crate::open::{OpenReport, Opened, open_files};
 use crate::read::{Readers, read, spawn_readers};
-use crate::rocks::changeable_options;
 use crate::signal::Signal;
-use crate::space::{check_space_for_schema_change, spawn_watcher};
+use crate::space::spawn_watcher;
 use crate::state::State;
 use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
-    Counts, EngineConfig, Space, bulk, corruption, error, index, log_hold, maintenance, snapshot,
-    sweep,
+    Counts, EngineConfig, Space, bulk, corruption, error, log_hold, maintenance, snapshot, sweep,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -38,7 +36,6 @@ use quorate_engine::{
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
@@ -62,8 +59,8 @@ struct Inner {
     /// Stops the disk space monitor when it is signalled or dropped.
     stop_watching: mpsc::Sender<()>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// Serializes schema changes.
-    schema_lock: Mutex<()>,
+    /// The tables of the last schema change, if it succeeded. The lock serializes schema changes.
+    applied_schema: Mutex<Option<Vec<Arc<TableSchema>>>>,
     /// Held while partitions are sampled, so that concurrent queries do not start a thread each.
     sampling: tokio::sync::Mutex<()>,
     record_bytes_max: usize,
@@ -119,7 +116,7 @@ impl DiskEngine {
                 trim_signal: Arc::clone(&trim_signal),
                 stop_watching,
                 threads: Mutex::new(Vec::new()),
-                schema_lock: Mutex::new(()),
+                applied_schema: Mutex::new(None),
                 sampling: tokio::sync::Mutex::new(()),
                 record_bytes_max,
                 lost_writes: report.lost_writes.clone(),
@@ -307,13 +304,13 @@ impl Engine for DiskEngine {
         &self,
         tables: Vec<Arc<TableSchema>>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("tables", move |inner| inner.set_tables(&tables))
+        self.on_thread("tables", move |inner| inner.set_tables(tables))
     }
 
     fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) -> impl Future<Output = ()> + Send {
         let newest = snapshots.last().map_or(Epoch::NONE, |last| last.epoch);
         let applied = self.on_thread("snapshots", move |inner| {
-            let _guard = lock(&inner.schema_lock);
+            let _guard = lock(&inner.applied_schema);
             // A stopped engine cannot drop or truncate either, so the next opening can still export.
             if inner.state.health.check_running().is_ok() {
                 inner.state.snapshots.retain(&snapshots);
@@ -596,63 +593,11 @@ impl Engine for DiskEngine {
     }
 }
 
-fn update_table(state: &State, table: &Table, schema: &Arc<TableSchema>) {
-    let before = table.schema();
-    let options = changeable_options(schema);
-    let changed = before.is_none_or(|before| changeable_options(&before) != options);
-    table.set_schema(schema);
-    if changed && let Some(family) = table.handle(&state.db) {
-        let set = state.db.set_options_cf(&family, &options);
-        if let Err(error) = set {
-            tracing::warn!(table = %schema.full_name(), %error, "failed to change the table's compression; the previous setting stays in effect");
-        }
-    }
-}
-
 async fn answered(answer: oneshot::Receiver<Result<(), EngineError>>) -> Result<(), EngineError> {
     answer.await.unwrap_or(Err(EngineError::Closed))
 }
 
 impl Inner {
-    fn set_tables(&self, tables: &[Arc<TableSchema>]) -> Result<(), EngineError> {
-        let state = &self.state;
-        state.health.check_running()?;
-        check_space_for_schema_change(&state.config)?;
-        let _guard = lock(&self.schema_lock);
-        let kept: BTreeSet<TableId> = tables.iter().map(|schema| schema.id).collect();
-        let mut dropped = state.all_tables();
-        dropped.retain(|table| !kept.contains(&table.id));
-        drop_tables(state, &self.writer, &dropped)?;
-        let is_stored = |schema: &&Arc<TableSchema>| state.stored_table(schema.id).is_some();
-        let (stored, new): (Vec<_>, Vec<_>) = tables.iter().partition(is_stored);
-        // Existing tables come first, because truncating them may free disk space.
-        for schema in stored.into_iter().chain(new) {
-            let table = if let Some(table) = state.stored_table(schema.id) {
-                update_table(state, &table, schema);
-                table
-            } else {
-                // A new table can have the ID of a dropped one.
-                delete_family(state, schema.id)?;
-                let table = Table::new(schema.id, Some(Arc::clone(schema)));
-                state.create_family(&table)?;
-                state.insert_table(table)
-            };
-            let epoch = schema.truncated;
-            if table.truncated() < epoch {
-                let table = Arc::clone(&table);
-                run_on_writer(state, &self.writer, move |context| {
-                    context.truncate(&table, epoch)
-                })?;
-            }
-            if index::differs_from_schema(&table) {
-                run_on_writer(state, &self.writer, move |context| {
-                    index::apply_schema(context, &table)
-                })?;
-            }
-        }
-        Ok(())
-    }
-
     fn flush_all(&self) -> Result<(), EngineError> {
         for table in self.state.all_tables() {
             self.state.flush(&table)?;

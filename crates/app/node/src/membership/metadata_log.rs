@@ -11,6 +11,7 @@
 //!
 //! `records.rs` defines the disk format, `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
 
+mod apply_cache;
 mod describe;
 mod errors;
 mod format;
@@ -31,6 +32,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
 use crate::context::{EpochListener, NodeContext};
 use crate::membership::departure::DepartureTracker;
+use apply_cache::ApplyCache;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, select};
@@ -132,6 +134,7 @@ impl From<CommitError> for RequestError {
 #[derive(Debug)]
 pub(crate) struct MetadataLog {
     state: Mutex<LogState>,
+    cache: ApplyCache,
     /// Held while this node proposes a change. Two local proposals would only preempt each other.
     proposer_lock: Mutex<()>,
     /// The largest epoch observed. `fetching` is set while a task catches up with it.
@@ -253,6 +256,7 @@ fn read_files(
     };
     let log = MetadataLog {
         state: Mutex::new(state),
+        cache: ApplyCache::default(),
         proposer_lock: Mutex::new(()),
         observed_epoch_max,
         fetching: AtomicBool::new(false),
@@ -383,7 +387,7 @@ impl<W: World> MetadataService<W> {
             Request::Learn { slot, value } | Request::Propose { slot, value, .. }
                 if *slot == state.log.next() =>
             {
-                let applied = apply(&self.current_metadata(), value); // ML3
+                let applied = self.log().cache.apply(&self.current_metadata(), value); // ML3
                 Some(applied.map_err(CommitError::Entry)?)
             }
             Request::Learn { .. }
@@ -888,6 +892,19 @@ mod tests {
             .is_err()
         );
         assert!(apply(state, &entry(cluster(7), keyspace(0))).is_ok());
+    }
+
+    #[test]
+    fn an_entry_is_applied_only_once_to_the_same_state() {
+        let state = Arc::new(states(2).0.pop().unwrap());
+        let cache = ApplyCache::default();
+        let apply = |state, number| cache.apply(state, &entry(cluster(7), keyspace(number)));
+        let [first, again, other] =
+            [0, 0, 1].map(|number| Arc::new(apply(&state, number).unwrap().0));
+        // Each application builds a ring of its own.
+        assert!(std::ptr::eq(first.ring(), again.ring()));
+        assert_ne!(first, other);
+        assert!(apply(&other, 1).is_err(), "the keyspace is already dropped");
     }
 
     #[test]

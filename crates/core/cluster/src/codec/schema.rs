@@ -72,6 +72,8 @@ impl Coded for ReplicationStrategy {
 
 impl Coded for Arc<TableSchema> {
     fn write(&self, out: &mut Vec<u8>) {
+        #[cfg(test)]
+        crate::testing::TABLES_ENCODED.with(|count| count.set(count.get() + 1));
         self.id.write(out);
         self.keyspace.write(out);
         self.name.write(out);

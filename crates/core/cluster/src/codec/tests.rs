@@ -170,12 +170,12 @@ fn contradicting_states_are_refused() {
     });
     assert!(doubled.ends_with("has two owners"), "{doubled}");
     let table = testing::table(&rich(), "t");
-    let broken = |change: fn(&mut crate::TableSchema)| {
-        let mut table = crate::TableSchema::clone(&table);
+    let broken = |change: fn(&mut TableSchema)| {
+        let mut table = TableSchema::clone(&table);
         change(&mut table);
         contradiction(|metadata| {
             let keyspace = metadata.keyspaces.get_mut("k").unwrap();
-            let keyspace = std::sync::Arc::make_mut(keyspace);
+            let keyspace = Arc::make_mut(keyspace);
             keyspace.tables.insert("t".to_owned(), table.into());
         })
     };
@@ -571,7 +571,7 @@ proptest! {
             );
             definition.keyspace.clone_from(&keyspace);
             definition.columns.extend(others);
-            let Ok(table) = crate::TableSchema::from_definition(&definition, metadata.epoch) else {
+            let Ok(table) = TableSchema::from_definition(&definition, metadata.epoch) else {
                 continue;
             };
             let entry = metadata.keyspaces.entry(keyspace.clone()).or_insert_with(|| {
@@ -584,7 +584,7 @@ proptest! {
                 }
                 .into()
             });
-            std::sync::Arc::make_mut(entry).tables.insert(table.name.clone(), table.into());
+            Arc::make_mut(entry).tables.insert(table.name.clone(), table.into());
         }
         let metadata = metadata.rebuilt();
         let read = Metadata::decode(&metadata.encode());

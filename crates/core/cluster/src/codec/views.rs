@@ -21,8 +21,9 @@ const TESTS: [ViewTest; 8] = [
 
 /// Writes the view section of a snapshot.
 pub(super) fn write(metadata: &Metadata, out: &mut Vec<u8>) {
-    let views = metadata.views();
-    let views = views.map(|(table, view)| (table.id, view.clone()));
+    let keyspaces = metadata.keyspaces.values();
+    let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
+    let views = tables.filter_map(|table| Some((table.id, table.view.as_deref()?.clone())));
     views.collect::<BTreeMap<_, _>>().write(out);
 }
 

@@ -93,6 +93,43 @@ fn tables_are_found_by_id_until_they_are_dropped() {
 }
 
 #[test]
+fn a_schema_change_encodes_and_replaces_only_its_own_table() {
+    let create = |name: &str| testing::create_table(testing::definition(name, "a int", "a", ""));
+    let tables_encoded = |others: usize| {
+        let mut metadata = testing::with_tables();
+        metadata.level = Level::BACKUPS;
+        for number in 0..others {
+            (metadata, _) = metadata.apply(&create(&format!("t{number}"))).unwrap();
+        }
+        let table = testing::table(&metadata, "t").id;
+        let changes = [
+            create("new"),
+            crate::Transformation::Schema(SchemaChange::Truncate { table }),
+            testing::alter_table("t", testing::add("x int")),
+            crate::Transformation::Schema(SchemaChange::DropTable {
+                keyspace: "k".to_owned(),
+                table: "t".to_owned(),
+                if_exists: false,
+            }),
+        ];
+        changes.map(|change| {
+            testing::TABLES_ENCODED.set(0);
+            let (next, _) = metadata.apply(&change).unwrap();
+            let encoded = testing::TABLES_ENCODED.get();
+            testing::check_derived(&next);
+            assert_eq!(
+                crate::changed_tables(metadata.keyspaces.get("k"), next.keyspaces.get("k")).len(),
+                1
+            );
+            metadata = next;
+            encoded
+        })
+    };
+    // TRUNCATE and DROP encode the table twice more for its automatic snapshot.
+    assert_eq!([24, 240].map(tables_encoded), [[1, 4, 2, 3]; 2]);
+}
+
+#[test]
 fn the_schema_version_changes_with_the_schema_only() {
     let before = testing::cluster("versions", &[("dc1", "r1")]);
     assert_eq!(

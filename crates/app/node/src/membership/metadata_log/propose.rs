@@ -92,7 +92,11 @@ impl<W: World> MetadataService<W> {
                 return Ok((change, self.current_metadata()));
             }
             let metadata = self.current_metadata();
-            let (next, change) = metadata.apply(&transformation)?;
+            let (next, change) = match self.log().cache.apply(&metadata, &entry) {
+                Ok((next, change, _)) => (next, change),
+                // A transformation that is refused or changes nothing is not a valid entry.
+                Err(_) => metadata.apply(&transformation)?,
+            };
             if change == Change::None {
                 return Ok((change, metadata));
             }
