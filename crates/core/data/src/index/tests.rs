@@ -1,13 +1,15 @@
 //! Tests that indexed reads return the same results as scans, over random writes.
 
 use super::*;
-use crate::fragment::samples::live;
+use crate::fragment::samples::{insert, live, tombstone};
 use crate::key::{partition_prefix, row_suffix};
 use crate::partition::test_support::*;
 use crate::partition::{Built, is_stale, read_indexed};
 use crate::read::{Nearest, NearestRows, ReadOutput, ReplicaFilter, live_rows, merge_replies};
 use crate::vector::Sample;
-use crate::{Cell, CellState, ColumnId, DataReply, Limits, Mutation, ReadCommand, ReadTarget, Row};
+use crate::{
+    Cell, CellState, ColumnId, DataReply, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
+};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -297,6 +299,31 @@ fn write(key: u32, timestamp: i64, value: Bytes) -> Mutation {
         ..live(0, timestamp, b"")
     };
     write_cells(key, vec![cell])
+}
+
+#[test]
+fn indexed_read_passes_more_range_tombstones_than_the_limit() {
+    let mut write = mutation(&Bytes::from_static(b"a"));
+    for row in 1..=200 {
+        let framed = clustering(&[row, 1]);
+        write.insert(row_suffix(&framed), &insert(1, [live(0, 1, b"v")]));
+        if row % 4 != 0 {
+            write.insert_range_tombstone(&Slice::point(&framed), tombstone(2, 90));
+        }
+    }
+    let index = all_indexes().remove(0);
+    let mut command = everything();
+    command.limits.tombstones = 20;
+    command.choice = Some(choice(vec![Test {
+        source: index.source.clone(),
+        part: PredicateTarget::Any,
+        cql_type: Scalar::Blob.into(),
+        folding: Folding::NONE,
+        comparison: Comparison::OneOf(vec![Bytes::from_static(b"v")]),
+    }]));
+    let mut replica = Replica::of(vec![index], &Centroids::default(), &[write]);
+    let found = in_pages(&command, |page| replica.read(page).0);
+    assert_eq!(rows_of(&found, &command).len(), 50);
 }
 
 #[test]

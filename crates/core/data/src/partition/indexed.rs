@@ -399,7 +399,7 @@ fn read_rows<P: Pairs>(
         let mut is_full = false;
         if partition.wants(suffix)? {
             if !std::mem::replace(&mut is_open, true) {
-                partition.open(pairs, scan, true)?;
+                partition.open(pairs, scan, false)?;
             }
             let candidates = scan.candidates();
             is_full = partition.look_up_row(pairs, scan, row)?;

@@ -4,6 +4,7 @@
 //! The reply is written into one buffer and sliced into entries at the end, so that a row needs no allocation of its
 //! own.
 
+mod ranges;
 mod single_rows;
 mod walk;
 
@@ -22,6 +23,7 @@ use crate::{
 use bytes::Bytes;
 use quorate_types::{NowInSeconds, Token};
 use quorate_value::CorruptKey;
+use ranges::RangeProgress;
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -73,12 +75,13 @@ pub(super) struct PartitionScan<'c, 'p> {
     window: Window<'c>,
     deletion: Option<Tombstone>,
     ranges: RangeTombstones,
+    range_progress: RangeProgress,
     has_live_static: bool,
     live_rows: u32,
     spans: Vec<Span>,
     /// How many of `spans` come before the range tombstones.
     header_spans: usize,
-    /// The suffix of the last row read, if a limit stopped the read of this partition.
+    /// The position at which a limit stopped the read of this partition: usually the suffix of the last row read.
     stopped_after: Option<Bytes>,
     /// Whether the per-partition limit was reached, in which case the read continues with the next partition.
     is_at_partition_limit: bool,
@@ -308,9 +311,7 @@ impl<'c> Scan<'c> {
             .filter(|stop| !partition.window.is_done_after(reversed, stop));
         if !partition.ranges.is_empty() {
             let window = partition.window.until(reversed, stopped_after.as_deref());
-            let matters = |tombstone: &Tombstone| {
-                !self.may_purge(*tombstone) && Some(*tombstone) > partition.deletion
-            };
+            let matters = |tombstone: &Tombstone| partition.needs_range(self, *tombstone);
             let visible = partition.ranges.visible(&window, matters);
             let ranges: Vec<Span> = visible
                 .into_iter()
@@ -394,6 +395,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             window,
             deletion: None,
             ranges: RangeTombstones::default(),
+            range_progress: RangeProgress::default(),
             has_live_static: false,
             live_rows: 0,
             spans: Vec::new(),
@@ -421,8 +423,15 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let points = self.window.slices.iter().map(Slice::as_point);
         let Some(points) = points.collect::<Option<Vec<Bytes>>>() else {
             let mut cursor = pairs.cursor(self.prefix, Some(&after_partition(self.prefix)));
-            cursor.seek(self.prefix);
-            self.scan_to_rows(&mut cursor, scan)?;
+            match self.window.slices.first() {
+                Some(first) if pairs.holds_only_rows() && !scan.command.reversed => {
+                    cursor.seek(&self.row_key(&first.start.0));
+                }
+                _ => {
+                    cursor.seek(self.prefix);
+                    self.scan_to_rows(&mut cursor, scan)?;
+                }
+            }
             return self.scan_rows(&mut cursor, scan).map(drop);
         };
         if !self.open(pairs, scan, !points.is_empty())? {
@@ -444,13 +453,13 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(())
     }
 
-    /// Reads the header, range tombstones and static row, and returns whether the rows must be read. Range tombstones
-    /// are read only if the header announces them.
+    /// Reads the header and static row, and returns whether the rows must be read. If the header announces range
+    /// tombstones, they are loaded now if `loads_ranges` is set, and otherwise as rows are looked up.
     pub(super) fn open<P: Pairs>(
         &mut self,
         pairs: &P,
         scan: &mut Scan<'_>,
-        reads_rows: bool,
+        loads_ranges: bool,
     ) -> Result<bool, ReadError<P::Error>> {
         if pairs.holds_only_rows() {
             return self.enter(scan);
@@ -459,12 +468,12 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let static_key = self.storage_key(&static_suffix());
         if let Some(fragment) = get(&self.storage_key(&header_suffix()))?
             && self.take_header(scan, &fragment)?
-            && reads_rows
         {
-            let lower = self.storage_key(&[EntryKind::RangeTombstone.byte()]);
-            let mut cursor = pairs.cursor(&lower, Some(&static_key));
-            cursor.seek(&lower);
-            self.scan_range_tombstones(&mut cursor, scan)?;
+            if loads_ranges {
+                self.load_all_ranges(pairs, scan)?;
+            } else {
+                self.range_progress.until = Some(Bytes::new());
+            }
         }
         if let Some(fragment) = get(&static_key)? {
             self.take_static(scan, &fragment)?;
@@ -491,6 +500,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             return Ok(false);
         };
         let suffix = storage_key.get(self.prefix.len()..).unwrap_or_default();
+        self.load_ranges_for_row(pairs, scan, suffix)?;
         Ok(self.take_row(scan, suffix, &fragment)? == RowOutcome::Last)
     }
 

@@ -117,9 +117,7 @@ impl<'w> RangeCollector<'w> {
                 return cursor.seek(&self.start);
             }
         }
-        if self
-            .deletion
-            .is_some_and(|deletion| deletion.deleted_at > range.1.deleted_at)
+        if self.deletion.is_some_and(|deletion| deletion >= range.1)
             || self
                 .group
                 .last()

@@ -1,7 +1,8 @@
 //! Read windows: the slices of a partition that a read has covered or must still cover.
 //!
 //! Positions within a partition are represented as suffixes. A row's suffix is just after that row in read order,
-//! [`Position::END`] is after everything, and any other suffix is before the first row.
+//! [`Position::END`] is after everything, and any other suffix is before the first row. A [`Bound`] in place of a
+//! row's clustering is a position between two rows.
 
 use crate::read::Point;
 use crate::{Bound, EntryKind, Position, ReadCommand, ReadTarget, Slice};
@@ -106,6 +107,11 @@ impl Window<'_> {
             RowPosition::After(clustering) => (None, Some(Bound::just_after(clustering))),
         };
         Cow::Owned(clip(&self.slices, bounds))
+    }
+
+    /// Like [`Self::until`], but without the rows up to the position `after`.
+    pub(crate) fn between(&self, reversed: bool, after: &[u8], until: Option<&[u8]>) -> Vec<Slice> {
+        clip(&self.until(reversed, until), bounds_after(reversed, after))
     }
 
     /// Returns whether no row of the window can follow the position.

@@ -5,10 +5,12 @@ use crate::fragment::samples::{insert, live, tombstone};
 use crate::key::{partition_prefix, row_suffix};
 use crate::memory::{MemoryCursor, MemoryTable};
 use crate::partition::test_support::{
-    Model, any_command, any_mutation, clustering, everything, framed, live_part, mutation,
+    Model, any_command, any_limits, any_mutation, clustering, everything, framed, join, live_part,
+    mutation,
 };
 use crate::partition::{Pair, PairCursor, Pairs, read};
-use crate::{Bound, Mutation, ReadCommand, ReadTarget, Slice};
+use crate::read::{LivePartition, merge_replies};
+use crate::{Bound, DataReply, Mutation, ReadCommand, ReadTarget, Slice};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::cell::RefCell;
@@ -65,6 +67,22 @@ impl PairCursor for Indexed<'_, MemoryCursor<'_>> {
     }
 }
 
+fn read_pages(
+    command: &ReadCommand,
+    read_page: impl Fn(&ReadCommand) -> DataReply,
+) -> Vec<LivePartition> {
+    let (mut next, mut pages) = (command.clone(), Vec::new());
+    loop {
+        let reply = read_page(&next);
+        pages.push(live_part(&reply, command));
+        assert!(pages.len() < 200);
+        next.after = reply.stopped_at;
+        if next.after.is_none() {
+            return join(pages);
+        }
+    }
+}
+
 /// Applies each write, and then runs its reads on the snapshot from that many writes earlier.
 fn check(history: Vec<(Mutation, Vec<(usize, ReadCommand)>)>) {
     let (index, mut table, mut snapshots, mut writes) = (
@@ -88,12 +106,12 @@ fn check(history: Vec<(Mutation, Vec<(usize, ReadCommand)>)>) {
         snapshots.push(Indexed(table.clone(), &index, index.borrow().version()));
         for (age, command) in reads {
             let at = snapshots.len().saturating_sub(1 + age);
-            let reply = read(&snapshots[at], &command).unwrap();
-            assert_eq!(reply, read(&snapshots[at].0, &command).unwrap());
-            assert_eq!(
-                live_part(&reply, &command),
-                Model::of(&writes[..=at]).read(&command)
-            );
+            let pages = read_pages(&command, |page| {
+                let reply = read(&snapshots[at], page).unwrap();
+                assert_eq!(reply, read(&snapshots[at].0, page).unwrap());
+                reply
+            });
+            assert_eq!(pages, Model::of(&writes[..=at]).read(&command));
         }
     }
     let index = index.borrow();
@@ -128,17 +146,26 @@ fn any_range() -> impl Strategy<Value = Slice> {
 }
 
 fn any_queue_write() -> impl Strategy<Value = Mutation> {
-    (proptest::option::of(any_range()), 1u8..40, 1i64..50).prop_map(|(range, row, at)| {
-        let mut write = mutation(&Bytes::from_static(b"q"));
-        match range {
-            Some(range) => write.insert_range_tombstone(&range, tombstone(at, 90)),
-            None => write.insert(
-                row_suffix(&clustering(&[row])),
-                &insert(at, [live(0, at, b"v")]),
-            ),
-        }
-        write
-    })
+    let at = prop_oneof![1i64..50, Just(25)];
+    (proptest::option::of(any_range()), 1u8..40, at, 90u32..92).prop_map(
+        |(range, row, at, secs)| {
+            // Deletion times do not run against timestamps: see the known limits of the decision record.
+            let secs = if at == 25 {
+                secs
+            } else {
+                90 + u32::from(at > 25)
+            };
+            let mut write = mutation(&Bytes::from_static(b"q"));
+            match range {
+                Some(range) => write.insert_range_tombstone(&range, tombstone(at, secs)),
+                None => write.insert(
+                    row_suffix(&clustering(&[row])),
+                    &insert(at, [live(0, at, b"v")]),
+                ),
+            }
+            write
+        },
+    )
 }
 
 fn any_queue_read() -> impl Strategy<Value = ReadCommand> {
@@ -146,11 +173,15 @@ fn any_queue_read() -> impl Strategy<Value = ReadCommand> {
     (
         prop_oneof![any_range(), point, Just(Slice::everything())],
         any::<bool>(),
+        prop_oneof![any_limits(), Just(everything().limits)],
+        90u32..92,
     )
-        .prop_map(|(slice, reversed)| ReadCommand {
+        .prop_map(|(slice, reversed, limits, purge_before_secs)| ReadCommand {
             target: ReadTarget::Partition(Bytes::from_static(b"q")),
             slices: vec![slice],
             reversed,
+            limits,
+            purge_before_secs,
             ..everything()
         })
 }
@@ -164,6 +195,20 @@ proptest! {
     #[test]
     fn replies_of_a_queue_are_unchanged(history in vec((any_queue_write(), vec((any_age(), any_queue_read()), 0..4)), 0..100)) {
         check(history);
+    }
+
+    #[test]
+    fn pages_of_diverged_queues_merge_correctly(writes in vec(any_queue_write(), 0..100), command in any_queue_read()) {
+        let command = ReadCommand { purge_before_secs: 0, ..command };
+        let mut tables = [MemoryTable::default(), MemoryTable::default()];
+        for (number, write) in writes.iter().enumerate() {
+            tables[number % 2].apply(write);
+        }
+        let pages = read_pages(&command, |page| {
+            let replies = tables.each_ref().map(|table| read(table, page).unwrap());
+            merge_replies(page, &replies).unwrap().reply
+        });
+        prop_assert_eq!(pages, Model::of(&writes).read(&command));
     }
 }
 

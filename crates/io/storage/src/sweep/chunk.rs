@@ -29,7 +29,7 @@ pub(crate) enum CandidateKind {
     Hidden,
     /// A range tombstone. The data that it covers must be purged first (**E5**).
     RangeTombstone,
-    /// A range tombstone that a newer one contains. It can be removed at any time.
+    /// A range tombstone that a newer or equal one contains. It can be removed at any time.
     Superseded,
     /// Paxos state, which is kept or removed as a whole.
     PaxosState,

@@ -1,16 +1,15 @@
 //! Moves a cursor through the entries of one partition.
 
 use super::{PartitionScan, RowOutcome, Scan};
-use crate::key::{header_suffix, split_range_tombstone, static_suffix};
-use crate::partition::skipping::{RangeCollector, ShadowedRows};
-use crate::partition::{Pair, PairCursor, RangeTombstones, ReadError};
+use crate::key::{header_suffix, static_suffix};
+use crate::partition::skipping::ShadowedRows;
+use crate::partition::{Pair, PairCursor, ReadError};
 use crate::skip_index::{Skip, Skippable};
-use crate::{Bound, EntryKind, FragmentView, Slice, Tombstone};
+use crate::{Bound, EntryKind, Slice};
 use bytes::Bytes;
-use quorate_value::CorruptKey;
 
 impl PartitionScan<'_, '_> {
-    /// Reads the header, range tombstones and static row, from a cursor at the partition's first entry.
+    /// Reads the header, first range tombstones and static row, from a cursor at the partition's first entry.
     pub(in crate::partition) fn scan_to_rows<C: PairCursor>(
         &mut self,
         cursor: &mut C,
@@ -28,7 +27,7 @@ impl PartitionScan<'_, '_> {
             .entry(cursor)?
             .is_some_and(|(suffix, _)| suffix < &static_suffix()[..])
         {
-            self.scan_range_tombstones(cursor, scan)?;
+            self.load_next_ranges(cursor, scan)?;
         }
         if let Some((suffix, fragment)) = self.entry(cursor)?
             && self.kind_of(suffix)? == EntryKind::Static
@@ -49,18 +48,57 @@ impl PartitionScan<'_, '_> {
         if !self.enter(scan)? {
             return Ok(self.entry(cursor)?.is_none());
         }
-        let (slices, mut shadowed) = (
-            std::mem::take(&mut self.window.slices),
-            ShadowedRows::default(),
-        );
+        if self.range_progress.until.is_some() {
+            return self.scan_in_parts(cursor, scan).map(|()| false);
+        }
+        let slices = std::mem::take(&mut self.window.slices);
+        let result = self.scan_slices(cursor, scan, &slices);
+        self.window.slices = slices;
+        result
+    }
+
+    /// Alternates between reading rows and loading the range tombstones for the next ones.
+    #[cold]
+    fn scan_in_parts<C: PairCursor>(
+        &mut self,
+        cursor: &mut C,
+        scan: &mut Scan<'_>,
+    ) -> Result<(), ReadError<C::Error>> {
+        let mut after = Bytes::new();
+        loop {
+            let until = self.range_progress.until.clone();
+            let part = self
+                .window
+                .between(scan.command.reversed, &after, until.as_deref());
+            self.scan_slices(cursor, scan, &part)?;
+            let Some(until) = until.filter(|_| self.stopped_after.is_none()) else {
+                return Ok(());
+            };
+            if self.range_progress.fills_reply {
+                self.stop_after(until);
+                return Ok(());
+            }
+            after = until;
+            cursor.seek(&self.ranges_key());
+            self.load_next_ranges(cursor, scan)?;
+        }
+    }
+
+    #[inline]
+    fn scan_slices<C: PairCursor>(
+        &mut self,
+        cursor: &mut C,
+        scan: &mut Scan<'_>,
+        slices: &[Slice],
+    ) -> Result<bool, ReadError<C::Error>> {
+        let mut shadowed = ShadowedRows::default();
         let result = if scan.command.reversed {
-            self.scan_backward(cursor, scan, &slices, &mut shadowed)
+            self.scan_backward(cursor, scan, slices, &mut shadowed)
                 .map(|()| false)
         } else {
-            self.scan_forward(cursor, scan, &slices, &mut shadowed)
+            self.scan_forward(cursor, scan, slices, &mut shadowed)
         };
         shadowed.finish(cursor);
-        self.window.slices = slices;
         result
     }
 
@@ -143,70 +181,8 @@ impl PartitionScan<'_, '_> {
         Ok(self.stopped_after.is_some())
     }
 
-    /// Reads the range tombstones that affect the window, from a cursor at the first of the partition.
-    pub(super) fn scan_range_tombstones<C: PairCursor>(
-        &mut self,
-        cursor: &mut C,
-        scan: &mut Scan<'_>,
-    ) -> Result<(), ReadError<C::Error>> {
-        let (start, mut end) = (
-            self.storage_key(&[EntryKind::RangeTombstone.byte()]),
-            self.storage_key(&static_suffix()),
-        );
-        let mut ranges = RangeCollector::new(start.into(), &self.window.slices, self.deletion);
-        let mut counted = 0;
-        while let Some((suffix, fragment)) = self.entry(cursor)?
-            && suffix < &static_suffix()[..]
-        {
-            scan.ranges_read = scan.ranges_read.saturating_add(1);
-            let corrupt = |source: CorruptKey| self.corrupt_key(suffix, source);
-            let (key, slice) = (
-                self.storage_key(suffix),
-                split_range_tombstone(suffix).map_err(corrupt)?,
-            );
-            if self
-                .window
-                .slices
-                .last()
-                .is_none_or(|last| slice.start >= last.end)
-            {
-                // Range tombstones are sorted by start bound, so none of the rest overlaps the window.
-                cursor.seek(&end);
-                end = key;
-                break;
-            }
-            let view = FragmentView::parse(fragment)
-                .map_err(|source| self.corrupt_fragment(suffix, source))?;
-            match view.deletion() {
-                Some(tombstone) => ranges.take(cursor, key.into(), (slice, tombstone)),
-                None => cursor.next(),
-            }
-            self.count_ranges(scan, &ranges.found, &mut counted)?;
-        }
-        ranges.finish_group(cursor, end.into());
-        self.count_ranges(scan, &ranges.found, &mut counted)?;
-        self.ranges = RangeTombstones::new(ranges.found);
-        Ok(())
-    }
-
-    /// Counts the range tombstones after the first `counted` against the tombstone limit.
-    fn count_ranges<E>(
-        &self,
-        scan: &mut Scan<'_>,
-        ranges: &[(Slice, Tombstone)],
-        counted: &mut usize,
-    ) -> Result<(), ReadError<E>> {
-        for (_, tombstone) in ranges.iter().skip(std::mem::replace(counted, ranges.len())) {
-            if !scan.may_purge(*tombstone) && Some(*tombstone) > self.deletion {
-                scan.tombstones = scan.tombstones.saturating_add(1);
-                self.check_tombstones(scan)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Returns the suffix and fragment at the cursor, if that entry belongs to this partition.
-    fn entry<'k, C: PairCursor>(
+    pub(super) fn entry<'k, C: PairCursor>(
         &self,
         cursor: &'k C,
     ) -> Result<Option<Pair<'k>>, ReadError<C::Error>> {

@@ -1,10 +1,10 @@
 //! Counts the work of reads and writes, which must not grow with the history of a row or partition.
 
 use super::*;
+use crate::operands::LAST_OPERANDS;
 use crate::pairs::{STEPS, Tier};
 use quorate_data::read::{ReadOutput, ReplicaFilter, live_rows};
 use quorate_data::{Bound, Mutation, PartitionData, Slice};
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 const KEY: &[u8] = b"k";
 
@@ -13,13 +13,13 @@ fn start() -> (DiskEngine, TempDir) {
     (open(dir.path(), &[schema(1, 100)]).0, dir)
 }
 
-/// Returns one of RocksDB's counters for some work on this thread.
-fn counted(metric: PerfMetric, work: impl FnOnce()) -> u64 {
-    let mut counters = PerfContext::default();
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    counters.reset();
-    work();
-    counters.metric(metric)
+/// Returns the bytes that this thread has read from files.
+fn bytes_read() -> u64 {
+    let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+    let line = counters
+        .lines()
+        .find_map(|line| line.strip_prefix("rchar: "));
+    line.unwrap().parse().unwrap()
 }
 
 /// Runs a read on this thread. Returns the numbers of live rows and of cursor moves.
@@ -101,16 +101,17 @@ fn delete_range(from: i32, to: i32, at: i32) -> EncodedMutation {
 
 #[test]
 fn reading_a_queue_does_not_revisit_earlier_trims() {
-    for direction in [1, -1] {
+    // With a clock rate of zero, all trims have the same timestamp.
+    for (direction, clock_rate) in [(1, 1), (-1, 1), (1, 0), (-1, 0)] {
         let (engine, _dir) = start();
         for round in 0..300 {
             apply_all(
                 &engine,
                 (round * 10..round * 10 + 10).flat_map(|n| {
-                    let c = n * direction;
+                    let (c, at) = (n * direction, n * clock_rate);
                     [
-                        insert(1, KEY, c + direction, b"v", n.into()),
-                        delete_range(c.min(0), c.max(0), n),
+                        insert(1, KEY, c + direction, b"v", at.into()),
+                        delete_range(c.min(0), c.max(0), at),
                     ]
                 }),
             );
@@ -138,6 +139,63 @@ fn a_point_read_skips_the_range_tombstones_of_other_rows() {
     assert!(measure(&engine, &point(1, KEY, 9_999)).1 >= 5_000);
     for c in (0..10_000).step_by(37) {
         expect_rows(&engine, &point(1, KEY, c), c as usize % 2, 80);
+    }
+}
+
+const fn count_filter() -> ReplicaFilter {
+    ReplicaFilter {
+        tests: Vec::new(),
+        indexed: 0,
+        wanted: ReadOutput::Count,
+        has_static_rows: true,
+        is_compared: true,
+        rows_read_max: u32::MAX,
+    }
+}
+
+/// Reads all pages on this thread. Returns the numbers of live rows and of cursor moves.
+fn measure_pages(engine: &DiskEngine, mut command: ReadCommand) -> (u64, u64) {
+    let (state, mut rows) = (&engine.inner.state, 0);
+    let table = state.table(command.table).unwrap();
+    STEPS.set(0);
+    loop {
+        let reply =
+            crate::read::execute(state, &table, &command, Tier::Disk { fill_cache: true }).unwrap();
+        for partition in &reply.partitions {
+            rows += live_rows(partition, command.now).unwrap().rows.len() as u64;
+        }
+        rows += reply.chosen.map_or(0, |chosen| chosen.count);
+        command.after = reply.stopped_at;
+        if command.after.is_none() {
+            return (rows, STEPS.get());
+        }
+    }
+}
+
+#[test]
+fn paging_through_disjoint_range_tombstones_takes_linear_work() {
+    for (ranges, reversed) in [
+        (3_000, false),
+        (3_000, true),
+        (30_000, false),
+        (30_000, true),
+    ] {
+        let (engine, _dir) = start();
+        // Every other row is deleted. The second half of the range tombstones has no rows at which a page could end.
+        apply_all(&engine, (0..ranges).map(|c| insert(1, KEY, c, b"v", 1)));
+        apply_all(&engine, (0..ranges).map(|n| delete_range(2 * n, 2 * n, 2)));
+        let ranges = u64::try_from(ranges).unwrap();
+        for (choice, rows) in [(Some(count_filter()), u32::MAX), (None, 100)] {
+            let mut command = ReadCommand {
+                choice,
+                ..partition(reversed)
+            };
+            // The byte limit and the tombstone limit are both a hundredth of those of a SELECT.
+            (command.limits.rows, command.limits.reply_bytes) = (rows, 10 << 10);
+            let (found, steps) = measure_pages(&engine, command);
+            assert_eq!(found, ranges / 2);
+            assert!(steps < 10 * ranges, "{steps} steps for {ranges} ranges");
+        }
     }
 }
 
@@ -182,7 +240,10 @@ fn a_deleted_partition_is_scanned_at_most_once() {
 #[test]
 fn a_partition_with_many_shadowed_entries_is_swept_early() {
     let (engine, _dir) = start();
-    apply_all(&engine, (0..=100_000).map(|n| delete_range(0, n, n)));
+    apply_all(
+        &engine,
+        (0..=100_000).map(|n| delete_range(0, n, n / 10 * 10)),
+    );
     expect_rows(&engine, &partition(false), 0, 100_010);
     until("the partition is swept", || {
         engine.table_stats(table_id(1)).sweeps == 1
@@ -204,17 +265,9 @@ fn a_count_ends_its_reply_before_the_tombstone_limit() {
         (0..3_000_i32).map(|key| delete(&key.to_be_bytes(), header_suffix(), 1)),
     );
     apply(&engine, insert(1, KEY, 5_000, b"v", 1));
-    let choice = ReplicaFilter {
-        tests: Vec::new(),
-        indexed: 0,
-        wanted: ReadOutput::Count,
-        has_static_rows: true,
-        is_compared: true,
-        rows_read_max: u32::MAX,
-    };
     let (mut command, mut count) = (
         ReadCommand {
-            choice: Some(choice),
+            choice: Some(count_filter()),
             target: ReadTarget::Range(TokenRange::FULL),
             ..partition(false)
         },
@@ -252,7 +305,7 @@ fn set_elements(elements: std::ops::Range<u32>, timestamp: i64) -> EncodedMutati
 }
 
 /// Counts the merge operands of row 0 without having it collapsed.
-fn operands(engine: &DiskEngine) -> u64 {
+fn operands(engine: &DiskEngine) -> usize {
     let state = &engine.inner.state;
     let key = [
         &quorate_data::key::partition_prefix(Token::of_key(KEY), KEY)[..],
@@ -260,9 +313,9 @@ fn operands(engine: &DiskEngine) -> u64 {
     ]
     .concat();
     let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
-    counted(PerfMetric::InternalMergePointLookupCount, || {
-        drop(state.db.get_cf(&family, key));
-    })
+    LAST_OPERANDS.set(0);
+    state.db.get_cf(&family, key).unwrap();
+    LAST_OPERANDS.get()
 }
 
 #[test]
@@ -318,12 +371,11 @@ fn a_cache_miss_reads_only_a_part_of_a_filter() {
     );
     engine.set_memory_pressure(1, false);
     block_on(engine.compact(table_id(1))).unwrap();
-    let read = |key: u32| {
-        counted(PerfMetric::BlockReadByte, || {
-            expect_rows(&engine, &point(1, &key.to_be_bytes(), 0), 1, 0);
-        })
-    };
-    let bytes = (0..100).map(read).sum::<u64>() / 100;
+    let before = bytes_read();
+    for key in 0..100_u32 {
+        expect_rows(&engine, &point(1, &key.to_be_bytes(), 0), 1, 0);
+    }
+    let bytes = (bytes_read() - before) / 100;
     assert!(
         (1 << 10..32 << 10).contains(&bytes),
         "{bytes} bytes per read"
@@ -369,4 +421,15 @@ fn a_scan_fills_the_cache_only_while_it_has_room() {
     assert_eq!(scan(1_000), 0);
     engine.set_memory_pressure(64 << 20, false);
     assert!(scan(1_000) > 900_000);
+}
+
+#[test]
+fn a_slice_of_a_table_with_only_rows_needs_one_seek() {
+    let (engine, _dir) = start();
+    apply_all(&engine, (0..10).map(|c| insert(1, KEY, c, b"v", 1)));
+    let mut command = partition(false);
+    command.slices[0].start = point(1, KEY, 7).slices[0].start.clone();
+    expect_rows(&engine, &command, 3, 4);
+    apply(&engine, delete(KEY, header_suffix(), 2));
+    assert_eq!(measure(&engine, &command).0, 0);
 }
