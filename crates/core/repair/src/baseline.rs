@@ -34,9 +34,12 @@ pub struct ReplicaState {
     pub watermark_boundary: Option<Token>,
     /// The replica's write position in the range.
     pub mark: WriteMark,
+    /// Whether the replica is fenced and has not repaired the range yet. It may then have rows whose tombstones a
+    /// newer watermark hides.
+    pub is_recovering: bool,
 }
 
-/// The reason why a completed comparison does not count.
+/// The reason why a comparison cannot proceed or does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WatermarkError {
     /// A watermark would mean a different time on each replica.
@@ -45,6 +48,9 @@ pub enum WatermarkError {
     /// A replica may have lost some of the compared data.
     #[error("a replica restarted during the repair")]
     ReplicaRestarted,
+    /// A recovering replica must empty the range before it takes a newer watermark.
+    #[error("a fenced replica has not discarded its outdated rows yet")]
+    OutdatedRows,
 }
 
 impl WatermarkReport {
@@ -75,6 +81,19 @@ impl WatermarkReport {
 
 fn clocks_agree(states: &[ReplicaState], now: NowInSeconds) -> bool {
     states.iter().all(|state| state.watermark.agrees_with(now))
+}
+
+/// Checks that no replica omits tombstones that a recovering replica may need. If the watermark changes within the
+/// range, only the oldest is reported, so the check fails.
+pub fn check_recovering_replicas(states: &[ReplicaState]) -> Result<(), WatermarkError> {
+    let cutoff = |state: &ReplicaState| state.watermark.purge_before_secs;
+    let recovering = states.iter().filter(|state| state.is_recovering);
+    let is_safe = recovering.map(cutoff).min().is_none_or(|oldest| {
+        states
+            .iter()
+            .all(|state| cutoff(state) <= oldest && state.watermark_boundary.is_none())
+    });
+    is_safe.then_some(()).ok_or(WatermarkError::OutdatedRows)
 }
 
 /// Returns the newest watermark if a replica lacks it. It is sent before the comparison, so that all replicas omit

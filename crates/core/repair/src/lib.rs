@@ -24,7 +24,8 @@ mod testing;
 mod watermarks;
 
 pub use baseline::{
-    Baseline, ReplicaState, WatermarkError, WatermarkReport, watermark_to_distribute,
+    Baseline, ReplicaState, WatermarkError, WatermarkReport, check_recovering_replicas,
+    watermark_to_distribute,
 };
 pub use bisection::Bisection;
 pub use history::{COMPARISON_AGE_MAX, ComparisonHistory};

@@ -30,5 +30,6 @@ pub(crate) const fn state(purge_before_secs: u32, age_secs: u32, clock_secs: u32
             clock_secs,
         },
         mark: mark(1, 0),
+        is_recovering: false,
     }
 }

@@ -3,7 +3,7 @@
 
 mod backup_status;
 
-use crate::message::{PeerReply, PeerRequest, RangeCommand, RangeState};
+use crate::message::{PeerReply, PeerRequest, RangeCommand};
 use crate::proto;
 use bytes::Bytes;
 use proto::gossip::Message as GossipKind;
@@ -22,7 +22,7 @@ use quorate_gossip::{
     Progress, ProgressExchange, VersionedValue,
 };
 use quorate_paxos::{PrepareReply, ProposeReply, Reply, Request};
-use quorate_repair::WatermarkReport;
+use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{
     Ballot, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token,
     TokenRange,
@@ -201,15 +201,17 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
                 stopped_at,
             })
         }
-        PeerReply::Range(RangeState {
+        PeerReply::Range(ReplicaState {
             watermark,
             watermark_boundary,
             mark,
+            is_recovering,
         }) => ReplyBody::Range(proto::RangeReply {
             watermark_boundary: watermark_boundary.map(Token::value),
             watermark: Some(watermark_to_proto(watermark)),
             incarnation: mark.incarnation,
             write: mark.write,
+            is_recovering,
         }),
         PeerReply::Metadata(reply) => ReplyBody::Metadata(proto::MetadataReply {
             reply: Some(metadata_reply_to_proto(reply)),
@@ -239,7 +241,8 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::Compared(page) => {
             PeerReply::Compared(digest_from_bytes(&page.digest)?, page.stopped_at)
         }
-        ReplyBody::Range(reply) => PeerReply::Range(RangeState {
+        ReplyBody::Range(reply) => PeerReply::Range(ReplicaState {
+            is_recovering: reply.is_recovering,
             watermark: watermark_from_proto(reply.watermark.unwrap_or_default()),
             watermark_boundary: reply.watermark_boundary.map(Token::new),
             mark: WriteMark {

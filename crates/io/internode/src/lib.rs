@@ -41,7 +41,7 @@ pub use error::{AdmissionError, CallError};
 pub use limits::PAYLOAD_BYTES_MAX;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
-    RangeCommand, RangeState, RequestOwner,
+    RangeCommand, RequestOwner,
 };
 pub use outages::Suspicion;
 pub use peers::{Peers, thread_number};

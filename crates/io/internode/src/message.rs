@@ -5,12 +5,11 @@ use crate::error::AdmissionError;
 use bytes::Bytes;
 use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
-use quorate_engine::WriteMark;
 use quorate_net::Certificate;
-use quorate_repair::WatermarkReport;
+use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{
     ClusterId, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId,
-    Token, TokenRange, WriteTimestamp,
+    TokenRange, WriteTimestamp,
 };
 use std::future::Future;
 use std::sync::Weak;
@@ -143,17 +142,6 @@ pub enum RangeCommand {
     SetWatermark(WatermarkReport),
 }
 
-/// A replica's repair state for a range.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RangeState {
-    /// The newest repair watermark that covers the whole range.
-    pub watermark: WatermarkReport,
-    /// The first token in the range after which the watermark changes. Release 0.3.0 does not report it.
-    pub watermark_boundary: Option<Token>,
-    /// Marks the writes that the replica has received for the range.
-    pub mark: WriteMark,
-}
-
 /// A peer's reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerReply {
@@ -173,7 +161,7 @@ pub enum PeerReply {
     /// last.
     Compared(RowDigest, Option<Bytes>),
     /// The repair state of a range.
-    Range(RangeState),
+    Range(ReplicaState),
     /// The reply to a metadata log message.
     Metadata(quorate_paxos::Reply),
     /// The encoded metadata state; `None` when the peer belongs to no cluster yet.

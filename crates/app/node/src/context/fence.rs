@@ -21,7 +21,8 @@ use quorate_gossip::{Generation, Lineage, Progress};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
 use quorate_types::sync::lock;
-use quorate_types::{Ballot, Epoch, FailureReason, HostId};
+use quorate_types::{Ballot, Epoch, FailureReason, HostId, TableId, TokenRange};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
@@ -50,6 +51,8 @@ struct State {
     cause: Option<Cause>,
     /// Counts the events that invalidate a recovery in progress.
     attempt: u64,
+    /// The ranges that this attempt has yet to repair, or `None` for all.
+    unrepaired: Option<BTreeMap<TableId, Vec<TokenRange>>>,
     /// Counts the losses of writes that this run has learned of.
     losses: u64,
     withholds_votes: bool,
@@ -126,6 +129,7 @@ impl Fence {
             checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
             state: Mutex::new(State {
                 attempt: 0,
+                unrepaired: None,
                 losses: u64::from(reason.is_some()),
                 withholds_votes: reason.is_some(),
                 cause: reason.map(Cause::LostWrites),
@@ -159,11 +163,36 @@ impl Fence {
             log_fence(cause.description());
             state.cause = Some(cause);
             state.attempt += 1;
+            state.unrepaired = None;
             state.losses += u64::from(has_lost_writes);
             state.withholds_votes |= has_lost_writes;
             self.is_raised.store(true, Ordering::Release);
             self.work.notify_one();
         }
+    }
+
+    /// Records the ranges that recovery has yet to repair. Returns `false` if the fence was raised again since
+    /// `attempt` began.
+    pub(crate) fn set_unrepaired(
+        &self,
+        attempt: u64,
+        ranges: &BTreeMap<TableId, Vec<TokenRange>>,
+    ) -> bool {
+        let mut state = lock(&self.state);
+        if state.attempt == attempt {
+            state.unrepaired = Some(ranges.clone());
+        }
+        state.attempt == attempt
+    }
+
+    /// Returns whether the fence is raised and recovery has yet to repair any part of a range.
+    pub(crate) fn is_recovering(&self, table: TableId, range: TokenRange) -> bool {
+        let state = lock(&self.state);
+        state.cause.is_some()
+            && state.unrepaired.as_ref().is_none_or(|tables| {
+                let mut ranges = tables.get(&table).into_iter().flatten();
+                ranges.any(|other| other.intersection(range).is_some())
+            })
     }
 
     /// Returns whether a peer's report reveals a loss that is not known yet.

@@ -11,10 +11,10 @@ use arc_swap::ArcSwap;
 use quorate_cluster::{Access, Level, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
-use quorate_internode::{RangeCommand, RangeState};
+use quorate_internode::RangeCommand;
 use quorate_repair::{
-    ComparisonHistory, RepairWatermark, RepairWatermarks, WatermarkError, WatermarkReport,
-    replicated_grace_secs,
+    ComparisonHistory, RepairWatermark, RepairWatermarks, ReplicaState, WatermarkError,
+    WatermarkReport, replicated_grace_secs,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, FailureReason, NowInSeconds, TableId, Token, TokenRange};
@@ -201,13 +201,43 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Executes a range command unless the range has started to move, and returns the range's repair state on
-    /// this node.
+    /// this node. Refuses to raise the watermark of a range that is being recovered, because only the old watermark
+    /// shows that the range must be emptied (**RC2**).
     pub(crate) async fn state_of_range(
         &self,
         (table, epoch): (TableId, Epoch),
         range: TokenRange,
         command: RangeCommand,
-    ) -> Result<RangeState, PeerFailure> {
+    ) -> Result<ReplicaState, PeerFailure> {
+        if let RangeCommand::SetWatermark(report) = command
+            && self.fence().is_recovering(table, range)
+            && report.purge_before_secs > self.newest_watermark(table, range).purge_before_secs
+        {
+            return Err(WatermarkError::OutdatedRows.into());
+        }
+        self.execute_range_command((table, epoch), range, command)
+            .await
+    }
+
+    /// Sets the watermark of a range that recovery has just emptied.
+    pub(crate) async fn set_watermark_of_emptied(
+        &self,
+        planned: (TableId, Epoch),
+        range: TokenRange,
+        report: WatermarkReport,
+    ) -> Result<(), PeerFailure> {
+        let command = RangeCommand::SetWatermark(report);
+        self.execute_range_command(planned, range, command)
+            .await
+            .map(drop)
+    }
+
+    async fn execute_range_command(
+        &self,
+        (table, epoch): (TableId, Epoch),
+        range: TokenRange,
+        command: RangeCommand,
+    ) -> Result<ReplicaState, PeerFailure> {
         let admitted = self.admit_planned(Access::Write, (table, epoch), || range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
         let now = self.now_in_seconds();
@@ -227,10 +257,11 @@ impl<W: World> LocalReplica<W> {
             return Err(PeerFailure::stale());
         }
         let watermarks = self.repair_state().watermarks.load();
-        Ok(RangeState {
+        Ok(ReplicaState {
             watermark: WatermarkReport::of(watermarks.newest(table, range), now),
             watermark_boundary: watermarks.first_boundary(table, range),
             mark,
+            is_recovering: self.fence().is_recovering(table, range),
         })
     }
 
@@ -249,7 +280,9 @@ impl From<WatermarkError> for PeerFailure {
     fn from(error: WatermarkError) -> Self {
         let reason = match error {
             WatermarkError::ClockSkew => FailureReason::Unknown,
-            WatermarkError::ReplicaRestarted => FailureReason::NodeDown,
+            WatermarkError::ReplicaRestarted | WatermarkError::OutdatedRows => {
+                FailureReason::NodeDown
+            }
         };
         Self::new(reason, &error.to_string())
     }

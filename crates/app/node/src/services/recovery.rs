@@ -7,6 +7,8 @@
 //! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared, and only the
 //!   writes after that watermark are kept. Older rows may have been deleted by tombstones that no longer exist.
 //! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges.
+//! * **RC4** A node waits for a fenced peer only in a range that the peer has yet to repair, and every node empties its
+//!   own copy before it waits. Recoveries therefore cannot wait for each other in a cycle.
 
 mod error;
 mod sources;
@@ -156,13 +158,13 @@ impl<W: World> Recovery<W> {
         service.fence().restore_votes(attempt);
         let staging = service.current_metadata().staging_schemas();
         let tables = service.tables("", "").into_iter().map(|table| table.id);
-        self.repair(tables.collect()).await;
+        self.repair(tables.collect(), attempt).await;
         if !staging.is_empty() {
             while let Err(reason) = invalidate_restore_checkpoint(service.world()).await {
                 self.wait(reason).await;
             }
             // The restore starts over, unless it was published meanwhile on this node's earlier report.
-            self.repair(staging.iter().map(|table| table.id).collect())
+            self.repair(staging.iter().map(|table| table.id).collect(), attempt)
                 .await;
         }
         self.finish(attempt).await;
@@ -200,7 +202,7 @@ impl<W: World> Recovery<W> {
             return service.world().sleep(RETRY_PAUSE).await;
         }
         self.persist_fence().await;
-        self.repair(vec![table]).await;
+        self.repair(vec![table], attempt).await;
         self.finish(attempt).await;
     }
 
@@ -220,13 +222,14 @@ impl<W: World> Recovery<W> {
         }
     }
 
-    /// Repairs all ranges of these tables, however long that takes (**RC1**).
-    async fn repair(&mut self, tables: Vec<TableId>) {
+    /// Repairs all ranges of these tables, however long that takes (**RC1**). Returns early if the fence is raised
+    /// again, because `attempt` can then no longer lift it.
+    async fn repair(&mut self, tables: Vec<TableId>, attempt: u64) {
         let ranges = tables
             .into_iter()
             .map(|table| (table, self.ranges_of(table)));
         let mut pending: BTreeMap<TableId, Vec<TokenRange>> = ranges.collect();
-        loop {
+        while self.service.fence().set_unrepaired(attempt, &pending) && !pending.is_empty() {
             let mut obstacle = None;
             for table in self.service.engine().corrupt_tables() {
                 if pending.contains_key(&table) && self.can_rebuild(table) {
@@ -238,9 +241,8 @@ impl<W: World> Recovery<W> {
                 obstacle = self.repair_ranges(*table, ranges).await.err().or(obstacle);
             }
             pending.retain(|_, ranges| !ranges.is_empty());
-            match obstacle {
-                Some(reason) => self.wait(reason).await,
-                None => return,
+            if let Some(reason) = obstacle {
+                self.wait(reason).await;
             }
         }
     }

@@ -213,7 +213,8 @@ fn replies() -> Vec<PeerReply> {
         PeerReply::Counted,
         PeerReply::NotCounted,
         PeerReply::Stale,
-        PeerReply::Range(RangeState {
+        PeerReply::Range(ReplicaState {
+            is_recovering: true,
             watermark: WATERMARK,
             watermark_boundary: Some(Token::new(-7)),
             mark: WriteMark {

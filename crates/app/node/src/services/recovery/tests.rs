@@ -2,10 +2,14 @@
 
 use super::*;
 use crate::Condition;
-use crate::testing::{TestCluster, host, with_nodes};
+use crate::context::peer_calls::PeerFailure;
+use crate::testing::{TestCluster, TestWorld, host, with_nodes};
 use futures_util::FutureExt;
+use futures_util::future::{Either, join, select};
 use quorate_cluster::{Metadata, MovementChange, NodePosition, Transformation};
-use quorate_gossip::{ApplicationState, Effect, WallSeconds};
+use quorate_data::read::live_rows;
+use quorate_data::{ReadCommand, ReadTarget};
+use quorate_gossip::{ApplicationState, Effect, Message, WallSeconds};
 use quorate_internode::RangeCommand;
 use quorate_repair::WatermarkReport;
 use quorate_types::{ConsistencyLevel, Token};
@@ -30,7 +34,7 @@ fn exchange_gossip(cluster: &TestCluster, numbers: [u32; 2]) {
         let peer = 1 - from;
         for effect in effects {
             if let Effect::Send { to, message } = effect
-                && to == address(peer)
+                && (to == address(peer) || matches!(message, Message::Syn { .. }))
             {
                 let mut gossip = nodes[peer].context().gossip();
                 pending.push((peer, gossip.receive(now, wall, &address(from), message)));
@@ -38,6 +42,89 @@ fn exchange_gossip(cluster: &TestCluster, numbers: [u32; 2]) {
         }
     }
     assert!(nodes[1].context().gossip().is_up(nodes[0].me()));
+}
+
+fn recovery_of(cluster: &TestCluster, number: u32) -> Recovery<TestWorld> {
+    Recovery {
+        service: cluster.node(number).recovery().clone(),
+        last_logged: None,
+    }
+}
+
+fn raise_fence(cluster: &TestCluster, number: u32) {
+    let cause = Cause::LostWrites("restored".to_owned());
+    cluster.node(number).context().fence().raise(cause);
+}
+
+/// Fences some of three nodes, and lets the others know.
+fn fence(cluster: &TestCluster, numbers: &[u32]) {
+    for number in numbers {
+        raise_fence(cluster, *number);
+        cluster.node(*number).context().gossip().set(
+            ApplicationState::Conditions,
+            Condition::Fenced.name().to_owned(),
+        );
+    }
+    for pair in [[2, 1], [3, 1], [3, 2]] {
+        exchange_gossip(cluster, pair);
+    }
+}
+
+/// Sends a node a watermark that is already in effect and hides the tombstone of [`restore_deleted_row`].
+async fn set_watermark(
+    cluster: &TestCluster,
+    number: u32,
+    range: TokenRange,
+) -> Result<(), PeerFailure> {
+    let node = cluster.node(number);
+    let clock_secs = node.context().now_in_seconds().0;
+    let set = RangeCommand::SetWatermark(WatermarkReport {
+        purge_before_secs: clock_secs - 5_000,
+        age_secs: 4_000,
+        clock_secs,
+    });
+    let planned = (cluster.table().id, node.context().epoch());
+    node.replica()
+        .state_of_range(planned, range, set)
+        .await
+        .map(drop)
+}
+
+/// Creates a row that the `restored` nodes still have, and that the others deleted a day ago. Returns its token.
+async fn restore_deleted_row(cluster: &TestCluster, restored: &[u32]) -> TokenRange {
+    let (table, all) = (cluster.create_table(3, 0).id, ConsistencyLevel::All);
+    let delete = "DELETE FROM ks.t WHERE k = 7";
+    cluster.execute(3, delete, all).await.unwrap();
+    let range = TokenRange::only(Token::of_key(&7_i32.to_be_bytes()));
+    for number in restored {
+        let node = cluster.node(*number);
+        node.engine().clear(table, vec![range]).await.unwrap();
+    }
+    let insert = "INSERT INTO ks.t (k, v) VALUES (7, 1) USING TIMESTAMP 1";
+    cluster.execute(3, insert, all).await.unwrap();
+    cluster.sleep(Duration::from_hours(24)).await;
+    range
+}
+
+/// Repairs the table on a fenced node. Fails if that does not end.
+async fn recover(cluster: &TestCluster, number: u32) {
+    let mut recovery = recovery_of(cluster, number);
+    let (_, attempt) = recovery.service.fence().cause().unwrap();
+    let repair = Box::pin(recovery.repair(vec![cluster.table().id], attempt));
+    let first = select(repair, Box::pin(cluster.sleep(10 * RETRY_PAUSE))).await;
+    assert!(matches!(first, Either::Left(_)), "node {number} is stuck");
+}
+
+async fn assert_no_rows(cluster: &TestCluster) {
+    for node in cluster.nodes() {
+        let (epoch, now) = (node.context().epoch(), node.context().now_in_seconds());
+        let target = ReadTarget::Range(TokenRange::FULL);
+        let command = ReadCommand::all_of((cluster.table().id, epoch), target, now, u32::MAX);
+        for partition in node.engine().read(command).await.unwrap().partitions {
+            let rows = live_rows(&partition, now).unwrap().rows;
+            assert!(rows.is_empty(), "{} has the deleted row", node.me());
+        }
+    }
 }
 
 /// Returns the metadata after a node has received more tokens, which split the existing ranges.
@@ -69,10 +156,7 @@ fn salvage_sends_rows_only_to_their_replicas_when_ranges_move_meanwhile() {
         )));
         exchange_gossip(cluster, [2, 1]);
         exchange_gossip(cluster, [3, 1]);
-        let recovery = Recovery {
-            service: node.recovery().clone(),
-            last_logged: None,
-        };
+        let recovery = recovery_of(cluster, 1);
         // Only node 1 has rows. It has none in its first range, whose session the movement interrupts.
         let first = recovery.ranges_of(table)[0];
         for (number, range) in [(1, first), (2, TokenRange::FULL), (3, TokenRange::FULL)] {
@@ -115,30 +199,13 @@ fn restored_rows_are_removed_where_only_part_of_a_range_has_a_newer_watermark() 
         let repaired = TokenRange::only(token);
         // Just before it, this node has the newer watermark and must wait for node 2.
         let waiting = TokenRange::only(Token::new(token.value() - 2));
-        cluster.node(2).context().gossip().set(
-            ApplicationState::Conditions,
-            Condition::Fenced.name().to_owned(),
-        );
-        exchange_gossip(cluster, [2, 1]);
-        exchange_gossip(cluster, [3, 1]);
         for (number, range) in [(1, waiting), (2, repaired), (3, repaired)] {
             let node = cluster.node(number);
             node.engine().clear(table, vec![range]).await.unwrap();
-            let clock_secs = node.context().now_in_seconds().0;
-            let set = RangeCommand::SetWatermark(WatermarkReport {
-                purge_before_secs: clock_secs - 5_000,
-                age_secs: 4_000,
-                clock_secs,
-            });
-            node.replica()
-                .state_of_range((table, node.context().epoch()), range, set)
-                .await
-                .unwrap();
+            set_watermark(cluster, number, range).await.unwrap();
         }
-        let recovery = Recovery {
-            service: cluster.node(1).recovery().clone(),
-            last_logged: None,
-        };
+        fence(cluster, &[1, 2]);
+        let recovery = recovery_of(cluster, 1);
         let mut ranges = vec![TokenRange::FULL];
         let outcome = recovery.repair_ranges(table, &mut ranges).await;
         assert!(
@@ -150,5 +217,93 @@ fn restored_rows_are_removed_where_only_part_of_a_range_has_a_newer_watermark() 
             [1, 2, 3].map(|number| cluster.node(number).engine().count(table)),
             [KEYS as usize - 1; 3]
         );
+    });
+}
+
+#[test]
+fn watermark_that_rises_during_recovery_resurrects_no_row() {
+    const LATENCY: Duration = Duration::from_millis(10);
+    for (round_trips, is_whole_range) in (0..12).flat_map(|n| [(n, true), (n, false)]) {
+        with_nodes(3, async |cluster| {
+            let row = restore_deleted_row(cluster, &[1]).await;
+            fence(cluster, &[1]);
+            cluster.set_latency(LATENCY);
+            let range = TokenRange::new(row.start() - 9, row.end()).unwrap();
+            let (recovery, mut ranges) = (recovery_of(cluster, 1), vec![range]);
+            let rise = async {
+                cluster.sleep(LATENCY * round_trips + LATENCY / 2).await;
+                let part = if is_whole_range { range } else { row };
+                for number in [2, 3] {
+                    set_watermark(cluster, number, part).await.unwrap();
+                }
+            };
+            let table = cluster.table().id;
+            let (first_try, ()) = join(recovery.repair_ranges(table, &mut ranges), rise).await;
+            if first_try.is_err() {
+                recovery.repair_ranges(table, &mut ranges).await.unwrap();
+            }
+            assert_no_rows(cluster).await;
+        });
+    }
+}
+
+#[test]
+fn source_whose_fence_is_not_gossiped_yet_resurrects_no_row() {
+    with_nodes(3, async |cluster| {
+        let row = restore_deleted_row(cluster, &[1, 2]).await;
+        set_watermark(cluster, 3, row).await.unwrap();
+        fence(cluster, &[1]);
+        raise_fence(cluster, 2);
+        let (recovery, mut ranges) = (recovery_of(cluster, 1), vec![row]);
+        let outcome = recovery
+            .repair_ranges(cluster.table().id, &mut ranges)
+            .await;
+        assert!(
+            matches!(outcome, Err(RecoveryError::SourceOutdated { .. })),
+            "{outcome:?}"
+        );
+        fence(cluster, &[2]);
+        join(recover(cluster, 1), recover(cluster, 2)).await;
+        assert_no_rows(cluster).await;
+    });
+}
+
+#[test]
+fn fenced_node_refuses_a_newer_watermark_until_it_has_repaired_the_range() {
+    with_nodes(3, async |cluster| {
+        let row = restore_deleted_row(cluster, &[1]).await;
+        fence(cluster, &[1]);
+        set_watermark(cluster, 1, row).await.unwrap_err();
+        recover(cluster, 1).await;
+        set_watermark(cluster, 1, row).await.unwrap();
+        raise_fence(cluster, 1);
+        set_watermark(cluster, 1, TokenRange::FULL)
+            .await
+            .unwrap_err();
+    });
+}
+
+#[test]
+fn nodes_that_each_have_a_newer_watermark_both_recover() {
+    with_nodes(3, async |cluster| {
+        let row = restore_deleted_row(cluster, &[1]).await;
+        let other = TokenRange::only(Token::new(row.start() - 9));
+        set_watermark(cluster, 1, other).await.unwrap();
+        set_watermark(cluster, 2, row).await.unwrap();
+        fence(cluster, &[1, 2]);
+        join(recover(cluster, 1), recover(cluster, 2)).await;
+        assert_no_rows(cluster).await;
+    });
+}
+
+#[test]
+fn recovery_does_not_wait_for_a_fenced_node_that_has_repaired_the_range() {
+    with_nodes(3, async |cluster| {
+        let row = restore_deleted_row(cluster, &[1, 2]).await;
+        fence(cluster, &[1, 2]);
+        recover(cluster, 2).await;
+        set_watermark(cluster, 3, row).await.unwrap();
+        recover(cluster, 1).await;
+        assert_no_rows(cluster).await;
     });
 }

@@ -37,27 +37,21 @@ async fn uniform_part<W: World>(
 
 /// Returns the first part of a range, after emptying it if another replica has a newer repair watermark. The repair
 /// that set the watermark copied all older writes to that replica, and the newer ones are sent to it first. Fails while
-/// a fenced source has not done the same.
+/// a source that is also recovering this part has not done the same.
 pub(super) async fn adopt<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
 ) -> Result<TokenRange, RecoveryError> {
     let comparer = session.comparer;
     let (range, states) = uniform_part(session, range).await?;
-    let watermarks = session
-        .hosts
-        .iter()
-        .copied()
-        .zip(states.iter().map(|state| state.watermark));
-    let watermarks: Vec<(HostId, WatermarkReport)> = watermarks.collect();
-    let newest = watermarks
-        .iter()
-        .max_by_key(|(host, watermark)| (watermark.purge_before_secs, !comparer.is_full(*host)));
-    let Some(&(keeper, newest)) = newest else {
+    let replicas = || session.hosts.iter().copied().zip(&states);
+    let newest = replicas()
+        .max_by_key(|(host, state)| (state.watermark.purge_before_secs, !comparer.is_full(*host)));
+    let Some((keeper, newest)) = newest.map(|(host, state)| (host, state.watermark)) else {
         return Ok(range);
     };
-    for (host, watermark) in watermarks {
-        if watermark.purge_before_secs >= newest.purge_before_secs {
+    for (host, state) in replicas() {
+        if state.watermark.purge_before_secs >= newest.purge_before_secs {
             continue;
         }
         if host == comparer.me() {
@@ -68,7 +62,7 @@ pub(super) async fn adopt<W: World>(
                 Err(failure) if !failure.is_corruption() => return Err(failure.into()),
                 _ => clear(session, range, newest).await?,
             }
-        } else if comparer.is_fenced(host) {
+        } else if state.is_recovering {
             let name = comparer.named(host);
             return Err(RecoveryError::SourceOutdated { name, part: range });
         }
@@ -160,14 +154,14 @@ async fn clear<W: World>(
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
     let now = node.now_in_seconds().0;
     let ahead_secs = now.saturating_sub(node.expiry_time().0);
-    let note = RangeCommand::SetWatermark(WatermarkReport {
+    let report = WatermarkReport {
         age_secs: newest.age_secs.saturating_add(ahead_secs),
         clock_secs: now,
         ..newest
-    });
+    };
     let noted = node
         .replica()
-        .state_of_range((table, session.epoch), range, note)
+        .set_watermark_of_emptied((table, session.epoch), range, report)
         .await;
-    noted.map(drop).map_err(RecoveryError::Replica)
+    noted.map_err(RecoveryError::Replica)
 }

@@ -313,6 +313,10 @@ impl<W: World> RepairSession<'_, W> {
     ) -> Result<(u64, Option<Position>), PeerFailure> {
         let replies = self.read_unknown(command, digests).await?;
         let merged = merge_replies(command, &replies).map_err(PeerFailure::corrupt)?;
+        let mut by_host = self.hosts.iter().zip(&merged.repairs);
+        if by_host.any(|(host, lacking)| *host != self.comparer.me() && !lacking.is_empty()) {
+            self.recheck_watermarks(command.target.tokens()).await?;
+        }
         let repairs = self.hosts.iter().zip(merged.repairs);
         let repairs = repairs.flat_map(|(host, lacking)| {
             lacking

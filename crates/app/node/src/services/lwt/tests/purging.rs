@@ -3,7 +3,7 @@
 use super::*;
 use crate::replica::acceptor::{Prepare, Refusal, unix_micros};
 use futures_util::StreamExt;
-use quorate_types::Ballot;
+use quorate_types::{Ballot, TokenRange};
 
 const EXPIRING: &str = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS USING TTL 1";
 const TWO_DAYS: Duration = Duration::from_hours(48);
@@ -153,5 +153,11 @@ fn watermark_bounds_ballots_and_remembered_outcomes() {
         assert!(matches!(prepare(old).await, Err(Refusal::Preempted(_))));
         let now = unix_micros(node.context());
         assert!((old..now).contains(&prepare(now).await.unwrap().remembers_since));
+
+        // With a short grace period, state is purged while the outcome cache would still have its outcomes.
+        let cutoff = node.context().now_in_seconds().0 - 60;
+        replica.record_age_cutoffs(&[(cluster.table().id, TokenRange::FULL, cutoff)]);
+        let promise = prepare(now + 1).await.unwrap();
+        assert_eq!(promise.remembers_since, u64::from(cutoff) * 1_000_000 - 1);
     });
 }

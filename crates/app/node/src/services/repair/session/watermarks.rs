@@ -5,8 +5,8 @@ use super::{RepairSession, RepairTrigger};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::join_all;
-use quorate_internode::{PeerReply, PeerRequest, RangeCommand, RangeState};
-use quorate_repair::{Baseline, ReplicaState, watermark_to_distribute};
+use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
+use quorate_repair::{Baseline, ReplicaState, check_recovering_replicas, watermark_to_distribute};
 use quorate_types::TokenRange;
 use std::time::Duration;
 
@@ -44,13 +44,16 @@ impl<W: World> RepairSession<'_, W> {
             }
         });
         // Do not stop at the first failure, so that the other replicas still get the command.
-        let states = join_all(asked).await.into_iter();
-        let to_state = |state: RangeState| ReplicaState {
-            watermark: state.watermark,
-            watermark_boundary: state.watermark_boundary,
-            mark: state.mark,
-        };
-        states.map(|state| state.map(to_state)).collect()
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// Fails if the pages that were just read may lack tombstones for the rows of a recovering replica (**RC2**).
+    pub(super) async fn recheck_watermarks(&self, range: TokenRange) -> Result<(), PeerFailure> {
+        // Fenced replicas answer only fenced nodes.
+        if self.comparer.fence().is_raised() {
+            check_recovering_replicas(&self.ask_about(range, RangeCommand::GetState).await?)?;
+        }
+        Ok(())
     }
 
     /// Distributes the newest watermark before the comparison, so that all replicas omit the same tombstones.
@@ -60,6 +63,7 @@ impl<W: World> RepairSession<'_, W> {
     ) -> Result<Baseline, PeerFailure> {
         let (begun, begun_secs) = (self.comparer.now(), self.comparer.now_in_seconds());
         let states = self.ask_about(range, RangeCommand::GetState).await?;
+        check_recovering_replicas(&states)?;
         let now = self.comparer.now_in_seconds();
         if let Some(newest) = watermark_to_distribute(&states, begun_secs, now) {
             self.ask_about(range, RangeCommand::SetWatermark(newest))
