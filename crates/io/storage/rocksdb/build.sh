@@ -144,8 +144,11 @@ read_recipe() {
     # programs are), but with run-time type information: beside a ready library the
     # crate compiles its extensions with it, and its event listener derives from a
     # class of ours; without it, the first use of a listener does not link.
-    flags+=("-std=$standard" -O2 -fPIC -fno-builtin-memcmp -ffunction-sections
+    flags+=("-std=$standard" -O2 -fPIE -fno-builtin-memcmp -ffunction-sections
         -fdata-sections -include cstdint -w)
+    # Unlike -fPIC, -fPIE lets the compiler inline exported functions. The performance
+    # counters, which nothing reads, would be updated on every key comparison.
+    flags+=(-DNPERF_CONTEXT)
     # RocksDB picks its checksum instructions at compile time. SSE 4.2 is part of
     # x86-64-v2. PCLMUL is in no x86-64 level, and many virtual processors lack it.
     case $(uname -m) in

@@ -24,6 +24,12 @@ thread_local! {
     static FOUND: RefCell<Option<Vec<Vec<u8>>>> = const { RefCell::new(None) };
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The number of operands in the last complete merge on this thread.
+    pub(crate) static LAST_OPERANDS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 /// Called by the merge operator for each row that it has merged completely.
 pub(crate) fn note_merge(
     key: &[u8],
@@ -31,6 +37,8 @@ pub(crate) fn note_merge(
     operands: &MergeOperands,
     merged: &[u8],
 ) {
+    #[cfg(test)]
+    LAST_OPERANDS.set(operands.len());
     let cost = || {
         existing
             .into_iter()
