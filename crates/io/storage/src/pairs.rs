@@ -1,6 +1,6 @@
 //! Adapts a RocksDB column family to the `Pairs` trait of `quorate_data::partition`.
 //!
-//! Each read uses one snapshot, except a single lookup, which needs none. Cursors have bounds, and use prefix filters
+//! Each read uses one snapshot, except a single lookup or cursor. Cursors have bounds, and use prefix filters
 //! when they stay within one token. With [`Tier::Cache`], a read that needs the disk or too many steps stops with
 //! [`ReadStop::WouldBlock`].
 

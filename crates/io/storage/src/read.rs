@@ -147,7 +147,9 @@ fn read_table(
     {
         return Ok(reply);
     }
-    if asks_for_one_row(command)
+    // One slice needs one lookup or one cursor, either of which sees a consistent state without a snapshot.
+    if matches!(command.target, ReadTarget::Partition(_))
+        && command.slices.len() == 1
         && let Some(reply) = table.read_only_rows(|| read(true))
     {
         return reply;

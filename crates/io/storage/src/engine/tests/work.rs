@@ -404,9 +404,10 @@ fn repair_scans_for_paxos_state_only_if_the_table_has_some() {
 #[test]
 fn a_scan_fills_the_cache_only_while_it_has_room() {
     let (engine, _dir) = start();
+    // Rising timestamps avoid merge operands, whose rows the maintenance thread would read into the cache.
     apply_all(
         &engine,
-        (0..2_000).map(|c| insert(1, KEY, c, &[7; 1_000], 1)),
+        (0..2_000).map(|c| insert(1, KEY, c, &[7; 1_000], c.into())),
     );
     block_on(engine.flush(None)).unwrap();
     let scan = |tombstones| {
