@@ -310,6 +310,10 @@ impl<'c> Scan<'c> {
             .take()
             .filter(|stop| !partition.window.is_done_after(reversed, stop));
         if !partition.ranges.is_empty() {
+            if let Some(stop) = &stopped_after {
+                let unused = partition.ranges_counted_after(self, stop);
+                self.tombstones = self.tombstones.saturating_sub(unused);
+            }
             let window = partition.window.until(reversed, stopped_after.as_deref());
             let matters = |tombstone: &Tombstone| partition.needs_range(self, *tombstone);
             let visible = partition.ranges.visible(&window, matters);

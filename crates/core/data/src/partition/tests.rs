@@ -265,6 +265,27 @@ fn too_many_tombstones_are_refused() {
 }
 
 #[test]
+fn range_tombstones_beyond_the_partition_limit_do_not_add_up() {
+    let partition = |key: u8| {
+        let mut write = mutation(&Bytes::from(vec![key]));
+        for row in [1, 9] {
+            write.insert(row_suffix(&clustering(&[row])), &insert(20, []));
+        }
+        for row in 2..9 {
+            write.insert_range_tombstone(&Slice::point(&clustering(&[row])), tombstone(11, 50));
+        }
+        write
+    };
+    let store = Store::of(&(0..50).map(partition).collect::<Vec<_>>());
+    for reversed in [false, true] {
+        let mut command = everything();
+        command.reversed = reversed;
+        (command.limits.rows_per_partition, command.limits.tombstones) = (1, 10);
+        assert_eq!(store.read(&command).partitions.len(), 50);
+    }
+}
+
+#[test]
 fn corrupt_entry_is_reported_with_its_key() {
     let mut store = store_of(b"a", &[1, 2]);
     let prefix = partition_prefix(Token::of_key(b"a"), b"a");

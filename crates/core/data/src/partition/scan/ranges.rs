@@ -277,15 +277,26 @@ impl PartitionScan<'_, '_> {
 
     /// Counts the range tombstones that were not in earlier batches against the tombstone limit.
     fn count_ranges<E>(&mut self, scan: &mut Scan<'_>) -> Result<(), ReadError<E>> {
-        let window = self
-            .window
-            .until(scan.command.reversed, self.range_progress.until.as_deref());
+        let needed = self.ranges_needed(scan, self.range_progress.until.as_deref());
+        let added = needed.saturating_sub(self.range_progress.counted);
+        self.range_progress.counted += added;
+        self.add_tombstones(scan, added)
+    }
+
+    /// Returns how many of the counted range tombstones lie beyond the position at which the read stopped.
+    pub(super) fn ranges_counted_after(&self, scan: &Scan<'_>, stop: &[u8]) -> u32 {
+        let needed = self.ranges_needed(scan, Some(stop));
+        let unused = self.range_progress.counted.saturating_sub(needed);
+        unused.try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns how many of the loaded range tombstones affect the window up to `until`.
+    fn ranges_needed(&self, scan: &Scan<'_>, until: Option<&[u8]>) -> usize {
+        let window = self.window.until(scan.command.reversed, until);
         let needed = self.ranges.all().iter().filter(|(slice, tombstone)| {
             self.needs_range(scan, *tombstone) && window.iter().any(|read| read.overlaps(slice))
         });
-        let added = needed.count().saturating_sub(self.range_progress.counted);
-        self.range_progress.counted += added;
-        self.add_tombstones(scan, added)
+        needed.count()
     }
 
     fn add_tombstones<E>(&self, scan: &mut Scan<'_>, count: usize) -> Result<(), ReadError<E>> {
