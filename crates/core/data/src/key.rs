@@ -340,6 +340,14 @@ impl Bound {
     }
 }
 
+/// Converts a bound into the framed clustering of its components. Returns a framed clustering unchanged.
+pub fn as_clustering(position: &[u8]) -> Bytes {
+    match position {
+        [prefix @ .., BEFORE | AFTER | JUST_BEFORE | JUST_AFTER] => Bound::closing(prefix, END).0,
+        _ => Bytes::copy_from_slice(position),
+    }
+}
+
 fn without_end(framed_clustering: &[u8]) -> &[u8] {
     framed_clustering
         .strip_suffix(&[END])

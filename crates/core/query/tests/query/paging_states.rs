@@ -189,3 +189,19 @@ fn paging_state_keeps_the_layout_of_release_0_3_0() {
     let next = page(&db, query, Some(&expected)).unwrap();
     assert_eq!(shown(&next), "12 / 13");
 }
+
+#[test]
+fn another_query_continues_from_the_bound_of_a_range_deletion() {
+    let mut db = TestDb::with(&["CREATE TABLE t (k int, c int, d int, PRIMARY KEY (k, c, d))"]);
+    for c in 0..4 {
+        db.ok(&format!("DELETE FROM t WHERE k = 1 AND c = {c}"));
+    }
+    db.ok("INSERT INTO t (k, c, d) VALUES (1, 5, 0)");
+    (db.page_size, db.pauses) = (Some(2), true);
+    db.mismatches.set(1);
+    let first = page(&db, "SELECT c FROM t WHERE k = 1 AND c < 8", None).unwrap();
+    assert!(first.rows.is_empty());
+    let state = first.paging_state.unwrap();
+    let second = page(&db, "SELECT c FROM t WHERE k = 1 AND c < 9", Some(&state));
+    assert_eq!(shown(&second.unwrap()), "5");
+}

@@ -12,6 +12,7 @@ use super::CurrentPartition;
 use super::reader::Reader;
 use crate::expr::RowValues;
 use bytes::Bytes;
+use quorate_data::key::as_clustering;
 use quorate_data::{EntryKind, Position};
 use quorate_types::RequestError;
 use quorate_value::partition_key_components;
@@ -89,8 +90,9 @@ fn is_valid_partition_key(shape: &Shape, key: &[u8]) -> bool {
 fn is_valid_suffix(shape: &Shape, suffix: &[u8]) -> bool {
     // Any other suffix is the start or the end of the partition.
     let row = suffix.strip_prefix(&[EntryKind::Row.byte()]);
-    row.is_none_or(|clustering| {
-        let decoded = shape.add_clustering(clustering, 0, &mut RowValues::default());
+    row.is_none_or(|position| {
+        // A page can also end between rows, at the bound of a range tombstone.
+        let decoded = shape.add_clustering(&as_clustering(position), 0, &mut RowValues::default());
         decoded.is_ok()
     })
 }
