@@ -1,5 +1,6 @@
 //! Replica-side filtering: evaluates predicates during a scan, and computes the digest of the candidate rows.
 
+use crate::fragment::codec;
 use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
 use crate::read::digest::murmur3;
@@ -109,6 +110,24 @@ impl<'c> FilterState<'c> {
     pub(super) fn partition_matches_lead(&self) -> Option<bool> {
         let is_of_partition = self.choice.lead()?.source.is_of_partition();
         is_of_partition.then_some(self.partition_matches & 1 != 0)
+    }
+
+    /// Returns whether a stored row is live and can be evaluated as if it had no cells: either it is only counted, or
+    /// it does not match. Its partition must have no tombstones and no static row.
+    pub(super) fn can_ignore_cells(&self, fragment: &[u8]) -> bool {
+        let choice = self.choice;
+        if choice.is_compared || self.key_tests > 0 {
+            return false;
+        }
+        let are_unused = if choice.tests.is_empty() {
+            choice.wanted == ReadOutput::Count
+        } else {
+            let matches = choice.match_mask(fragment, self.now, false);
+            matches.is_ok_and(|mask| mask != choice.all())
+        };
+        are_unused
+            && codec::open(fragment)
+                .is_ok_and(|(head, _)| head.deletion.is_none() && head.is_live(self.now))
     }
 
     /// Evaluates a live row, and returns whether it belongs in the reply. A nearest-neighbour search collects its rows

@@ -164,6 +164,9 @@ impl ReplicaFilter {
         is_static: bool,
     ) -> Result<u64, CorruptFragment> {
         let mut match_mask = 0;
+        if fragment.is_empty() {
+            return Ok(match_mask);
+        }
         let Some(last) = self
             .tests
             .iter()

@@ -96,6 +96,17 @@ impl Expiring {
     }
 }
 
+impl Head {
+    /// Returns whether the row has a liveness marker that has not expired at `now`.
+    #[inline]
+    pub(crate) fn is_live(&self, now: NowInSeconds) -> bool {
+        self.liveness.is_some_and(|liveness| {
+            let expiring = liveness.expiring;
+            !expiring.is_some_and(|expiring| expiring.has_expired(now))
+        })
+    }
+}
+
 /// The classification of an item.
 enum ItemStatus<'a> {
     Live,
@@ -142,7 +153,7 @@ impl PurgeRules {
             items,
             active,
             verdict: RowVerdict {
-                live: self.is_live(&head),
+                live: head.is_live(self.now),
                 empty: head.is_empty(),
                 tombstones: u32::from(head.deletion.is_some()),
             },
@@ -217,13 +228,6 @@ impl PurgeRules {
             deletion: row.filter(|row| !self.may_purge(row.local_deletion_secs)),
             has_range_tombstones: before.has_range_tombstones,
         }
-    }
-
-    fn is_live(self, head: &Head) -> bool {
-        head.liveness.is_some_and(|liveness| {
-            let expiring = liveness.expiring;
-            !expiring.is_some_and(|expiring| expiring.has_expired(self.now))
-        })
     }
 
     const fn may_purge(self, local_deletion_secs: u32) -> bool {

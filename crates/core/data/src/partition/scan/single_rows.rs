@@ -1,6 +1,6 @@
 //! A faster loop for scanning tables without clustering columns, in which most partitions are one live row.
 //!
-//! It leaves every other partition to `PartitionScan`, and also any row that could reach a limit. The reply is the same.
+//! It leaves every other partition to `PartitionScan`, and also any row that could reach a limit. The rows are the same.
 
 use super::{Candidate, Scan, Span};
 use crate::key::{KeySplitter, ONLY_ROW_SUFFIX};
@@ -77,20 +77,24 @@ impl Scan<'_> {
         }
     }
 
-    /// Appends a row to the buffer if it is live, has no tombstones and reaches no limit.
+    /// Appends a row to the buffer if it is live, has no tombstones and reaches no limit. Omits cells that a filter
+    /// does not need.
     #[inline]
     fn buffer_single_row(&mut self, fragment: &[u8]) -> Option<Span> {
         let (command, start) = (self.command, self.buffer.len());
         self.buffer.extend_from_slice(&ONLY_ROW_SUFFIX);
         let middle = self.buffer.len();
-        let verdict = normalize(
-            fragment,
-            None,
-            command.now,
-            command.purge_before_secs,
-            &mut self.buffer,
-        );
-        if verdict.is_ok_and(|verdict| verdict.live && verdict.tombstones == 0)
+        let filter = self.filter_state.as_ref();
+        let is_plain = filter.is_some_and(|filter| filter.can_ignore_cells(fragment))
+            || normalize(
+                fragment,
+                None,
+                command.now,
+                command.purge_before_secs,
+                &mut self.buffer,
+            )
+            .is_ok_and(|verdict| verdict.live && verdict.tombstones == 0);
+        if is_plain
             && !self.has_enough_bytes()
             && self.live_rows.saturating_add(1) < command.limits.rows
             && self.tombstones <= command.limits.tombstones
