@@ -176,11 +176,11 @@ impl Fence {
     pub(crate) fn set_unrepaired(
         &self,
         attempt: u64,
-        ranges: &BTreeMap<TableId, Vec<TokenRange>>,
+        ranges: BTreeMap<TableId, Vec<TokenRange>>,
     ) -> bool {
         let mut state = lock(&self.state);
         if state.attempt == attempt {
-            state.unrepaired = Some(ranges.clone());
+            state.unrepaired = Some(ranges);
         }
         state.attempt == attempt
     }

@@ -157,15 +157,15 @@ impl<W: World> Recovery<W> {
         }
         service.fence().restore_votes(attempt);
         let staging = service.current_metadata().staging_schemas();
+        let staging: Vec<TableId> = staging.iter().map(|table| table.id).collect();
         let tables = service.tables("", "").into_iter().map(|table| table.id);
-        self.repair(tables.collect(), attempt).await;
+        self.repair(tables.collect(), &staging, attempt).await;
         if !staging.is_empty() {
             while let Err(reason) = invalidate_restore_checkpoint(service.world()).await {
                 self.wait(reason).await;
             }
             // The restore starts over, unless it was published meanwhile on this node's earlier report.
-            self.repair(staging.iter().map(|table| table.id).collect(), attempt)
-                .await;
+            self.repair(staging, &[], attempt).await;
         }
         self.finish(attempt).await;
     }
@@ -202,7 +202,7 @@ impl<W: World> Recovery<W> {
             return service.world().sleep(RETRY_PAUSE).await;
         }
         self.persist_fence().await;
-        self.repair(vec![table], attempt).await;
+        self.repair(vec![table], &[], attempt).await;
         self.finish(attempt).await;
     }
 
@@ -223,13 +223,22 @@ impl<W: World> Recovery<W> {
     }
 
     /// Repairs all ranges of these tables, however long that takes (**RC1**). Returns early if the fence is raised
-    /// again, because `attempt` can then no longer lift it.
-    async fn repair(&mut self, tables: Vec<TableId>, attempt: u64) {
+    /// again, because `attempt` can then no longer lift it. The `deferred` tables remain marked as unrepaired.
+    async fn repair(&mut self, tables: Vec<TableId>, deferred: &[TableId], attempt: u64) {
         let ranges = tables
             .into_iter()
             .map(|table| (table, self.ranges_of(table)));
         let mut pending: BTreeMap<TableId, Vec<TokenRange>> = ranges.collect();
-        while self.service.fence().set_unrepaired(attempt, &pending) && !pending.is_empty() {
+        loop {
+            let mut unrepaired = pending.clone();
+            unrepaired.extend(
+                deferred
+                    .iter()
+                    .map(|table| (*table, vec![TokenRange::FULL])),
+            );
+            if !self.service.fence().set_unrepaired(attempt, unrepaired) || pending.is_empty() {
+                return;
+            }
             let mut obstacle = None;
             for table in self.service.engine().corrupt_tables() {
                 if pending.contains_key(&table) && self.can_rebuild(table) {

@@ -63,7 +63,10 @@ impl<W: World> TombstoneGc<W> {
             return Vec::new();
         }
         let ranges = metadata.ranges_of(table).into_iter();
-        let mine = ranges.filter(|(_, replicas)| replicas.contains(self.me()));
+        // RC2: with outdated metadata, a restored node could purge by age, which raises its watermark.
+        let mine = ranges.filter(|(range, replicas)| {
+            replicas.contains(self.me()) && !self.fence().is_recovering(table.id, *range)
+        });
         mine.map(|(range, _)| (range, self.replica().purge_before(&metadata, table, range)))
             .collect()
     }

@@ -110,7 +110,7 @@ async fn restore_deleted_row(cluster: &TestCluster, restored: &[u32]) -> TokenRa
 async fn recover(cluster: &TestCluster, number: u32) {
     let mut recovery = recovery_of(cluster, number);
     let (_, attempt) = recovery.service.fence().cause().unwrap();
-    let repair = Box::pin(recovery.repair(vec![cluster.table().id], attempt));
+    let repair = Box::pin(recovery.repair(vec![cluster.table().id], &[], attempt));
     let first = select(repair, Box::pin(cluster.sleep(10 * RETRY_PAUSE))).await;
     assert!(matches!(first, Either::Left(_)), "node {number} is stuck");
 }
@@ -305,5 +305,41 @@ fn recovery_does_not_wait_for_a_fenced_node_that_has_repaired_the_range() {
         set_watermark(cluster, 3, row).await.unwrap();
         recover(cluster, 1).await;
         assert_no_rows(cluster).await;
+    });
+}
+
+#[test]
+fn deferred_table_refuses_a_newer_watermark() {
+    with_nodes(3, async |cluster| {
+        let row = restore_deleted_row(cluster, &[1]).await;
+        fence(cluster, &[1]);
+        let mut recovery = recovery_of(cluster, 1);
+        let (_, attempt) = recovery.service.fence().cause().unwrap();
+        recovery
+            .repair(Vec::new(), &[cluster.table().id], attempt)
+            .await;
+        set_watermark(cluster, 1, row).await.unwrap_err();
+    });
+}
+
+#[test]
+fn tombstone_gc_does_not_raise_the_watermark_of_an_unrepaired_range() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, 0), cluster.node(1));
+        let watermark_after_gc = async || {
+            node.tombstone_gc().compact(&table).await.unwrap();
+            let (planned, range) = (
+                (table.id, node.context().epoch()),
+                TokenRange::only(Token::new(1)),
+            );
+            let state = node
+                .replica()
+                .state_of_range(planned, range, RangeCommand::GetState);
+            state.await.unwrap().watermark.purge_before_secs
+        };
+        raise_fence(cluster, 1);
+        assert_eq!(watermark_after_gc().await, 0);
+        recover(cluster, 1).await;
+        assert_ne!(watermark_after_gc().await, 0);
     });
 }
