@@ -17,8 +17,8 @@ const PART_BYTES_MIN: usize = 8 << 20;
 /// Upper bound of the default memtable size. The commit log forces a flush before memtables hold
 /// more.
 const WRITE_BUFFER_BYTES_MAX: usize = 256 << 20;
-/// Upper bound of the default memtable size, if neither a setting nor a control group limits the node's memory. The
-/// cache then gets this much or an eighth of the machine, whichever is more.
+/// If neither a setting nor a control group limits the node's memory, the cache and the memtables each get at most this
+/// much or their share of the machine, whichever is more.
 const DEFAULT_PART_BYTES_MAX: usize = 64 << 20;
 /// Upper bound of each queue: for the commit log, for hint files, and for each peer.
 const QUEUE_BYTES_MAX: usize = 64 << 20;
@@ -43,17 +43,18 @@ impl Budget {
             set.map(|bytes| Some(bytes).filter(|bytes| *bytes > 0));
         let limit = given.map_or(machine, |given| given.min(machine));
         let planned = limit / 4 * 3;
-        let part = |bytes: usize, if_shared: usize| {
+        let part = |bytes: usize, machine_share: usize| {
+            let if_shared = machine_share.max(DEFAULT_PART_BYTES_MAX);
             bytes.clamp(PART_BYTES_MIN, given.map_or(if_shared, |_| usize::MAX))
         };
         let clients = clients.unwrap_or((limit / 8).clamp(CLIENT_BYTES_MIN, CLIENT_BYTES_MAX));
-        let write_buffer_bytes = write_buffers
-            .unwrap_or(part(planned / 8, DEFAULT_PART_BYTES_MAX).min(WRITE_BUFFER_BYTES_MAX));
+        let write_buffer_bytes =
+            write_buffers.unwrap_or(part(planned / 8, machine / 64).min(WRITE_BUFFER_BYTES_MAX));
         let rest = [clients, write_buffer_bytes, FIXED_BYTES]
             .into_iter()
             .fold(planned, usize::saturating_sub);
         let engine = MemorySettings {
-            block_cache_bytes: cache.unwrap_or(part(rest, DEFAULT_PART_BYTES_MAX.max(machine / 8))),
+            block_cache_bytes: cache.unwrap_or(part(rest, machine / 8)),
             write_buffer_bytes,
             queue_bytes: (limit / 16).min(QUEUE_BYTES_MAX),
         };
@@ -107,7 +108,8 @@ mod tests {
     fn budget_uses_given_limit_or_a_share_of_the_machine() {
         assert_eq!(budget_mib(16_384, Some(512), [0; 3]), [64, 48, 80]);
         assert_eq!(budget_mib(16_384, Some(4_096), [0; 3]), [512, 256, 2_112]);
-        assert_eq!(budget_mib(16_384, None, [0; 3]), [2_048, 64, 2_048]);
+        assert_eq!(budget_mib(16_384, None, [0; 3]), [2_048, 256, 2_048]);
+        assert_eq!(budget_mib(2_048, None, [0; 3]), [256, 64, 256]);
         assert_eq!(budget_mib(256, Some(4_096), [0; 3]), [32, 24, 8]);
         assert_eq!(budget_mib(16_384, Some(512), [0, 8, 0]), [64, 8, 120]);
     }

@@ -217,6 +217,7 @@ fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
         // Loopback addresses are not reachable from other machines.
         "authentication=false".to_owned(),
         "block_cache_bytes=67108864".to_owned(),
+        "write_buffer_bytes=67108864".to_owned(),
     ];
     settings.extend_from_slice(&args.settings);
     let directory = args.data_directory.join(format!("node{number}"));

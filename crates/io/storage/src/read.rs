@@ -124,12 +124,12 @@ fn read_table(
     {
         return Ok(DataReply::default());
     }
-    let read = |is_one_lookup: bool| {
+    let read = |needs_snapshot: bool| {
         let skipping = Skipping::begin(table, &state.backlog);
         let family = table
             .handle(&state.db)
             .ok_or(ReadStop::Failed(EngineError::UnknownTable(table.id)))?;
-        let snapshot = (!is_one_lookup).then(|| state.db.snapshot());
+        let snapshot = needs_snapshot.then(|| state.db.snapshot());
         let pairs =
             StoredPairs::new(&state.db, table.id, family, tier, snapshot).skipping(skipping);
         let mut tombstones = 0;
@@ -150,11 +150,11 @@ fn read_table(
     // One slice needs one lookup or one cursor, either of which sees a consistent state without a snapshot.
     if matches!(command.target, ReadTarget::Partition(_))
         && command.slices.len() == 1
-        && let Some(reply) = table.read_only_rows(|| read(true))
+        && let Some(reply) = table.read_only_rows(|| read(false))
     {
         return reply;
     }
-    read(matches!(&command.target, ReadTarget::Entries(_, suffixes) if suffixes.len() == 1))
+    read(!matches!(&command.target, ReadTarget::Entries(_, suffixes) if suffixes.len() == 1))
 }
 
 fn wants_indexes(command: &ReadCommand) -> bool {

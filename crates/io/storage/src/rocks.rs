@@ -133,6 +133,8 @@ impl Shared {
         let mut options = self.table_options(schema);
         // Compact runs of deletions. In an index that is used as a queue, every seek would step over them.
         options.add_compact_on_deletion_collector_factory(32_768, 16_384, 0.0);
+        // Zstandard level 1 instead of 3 makes compaction cheaper. The other arguments are the defaults.
+        options.set_bottommost_compression_options(-14, 1, 0, 0, true);
         options
     }
 
@@ -143,8 +145,9 @@ impl Shared {
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size((self.write_buffer_bytes / 2).clamp(1 << 16, 64 << 20));
         options.set_max_write_buffer_number(4);
-        // An idle table uses one arena block.
-        options.set_arena_block_size(64 << 10);
+        // A table with few writes uses one arena block. Those of 2,500 tables must fit into the memtables of a small
+        // node, or each would be flushed almost empty. This is jemalloc's largest small size class.
+        options.set_arena_block_size(14 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_target_file_size_base(32 << 20);
         let (compression, bottommost) = compression(schema);

@@ -434,3 +434,12 @@ fn a_slice_of_a_table_with_only_rows_needs_one_seek() {
     apply(&engine, delete(KEY, header_suffix(), 2));
     assert_eq!(measure(&engine, &command).0, 0);
 }
+
+#[test]
+fn memtables_of_2500_lightly_written_tables_fit_into_a_small_node() {
+    let (engine, _dir) = start();
+    apply_all(&engine, (0..50).map(|c| insert(1, KEY, c, b"v", 1)));
+    let bytes = engine.table_stats(table_id(1)).memtable_bytes;
+    // RocksDB starts to flush at 7/8 of the 48 MiB that such a node has.
+    assert!((1..42 << 20).contains(&(2_500 * bytes)), "{bytes} bytes");
+}
