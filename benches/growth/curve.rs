@@ -1,4 +1,4 @@
-//! Measures one node with default settings as its rows or its tables grow by powers of ten. A row is a
+//! Measures one node with default memory as its rows or its tables grow by powers of ten. A row is a
 //! partition with a `bigint` key and a random value of 16 bytes.
 
 use crate::{BATCH_ROWS, IN_FLIGHT, Node};
@@ -84,7 +84,8 @@ pub(crate) fn tables(run: &Run, runtime: &Runtime) -> anyhow::Result<()> {
 
 impl Dataset {
     fn new(runtime: &Runtime, tables: u64) -> anyhow::Result<Self> {
-        let mut node = Node::start(runtime, &[])?;
+        // If the open file limit is low, the default connection limit leaves too few descriptors for SST files.
+        let mut node = Node::start(runtime, &["native_connections_max=100"])?;
         let connection = &mut node.connection;
         for table in 0..tables {
             connection.query(&format!(

@@ -132,6 +132,17 @@ impl Node {
         Ok(format!("{each:.0} µs (first: {first:.0?})"))
     }
 
+    /// Measures a `COUNT` query and checks its result.
+    fn count(&mut self, text: &str, expected: u64) -> anyhow::Result<String> {
+        let begun = Instant::now();
+        let rows = self.connection.rows(text)?;
+        anyhow::ensure!(
+            rows == [[Some(expected.to_be_bytes().to_vec().into())]],
+            "expected a count of {expected}, got {rows:?}"
+        );
+        Ok(format!("COUNT takes {:.0?}", begun.elapsed()))
+    }
+
     fn duration(&mut self, text: &str) -> anyhow::Result<Duration> {
         let begun = Instant::now();
         self.connection.query(text)?;
@@ -159,8 +170,7 @@ fn count_over_ranges(node: &mut Node, size: u64) -> anyhow::Result<String> {
         vec![number(3 * row), number(3 * row + 1)]
     })?;
     node.fill_with(INSERT, size, |row| vec![number(3 * row + 2)])?;
-    let elapsed = node.duration("SELECT count(*) FROM g.t WHERE k = 0")?;
-    Ok(format!("COUNT takes {elapsed:.0?}"))
+    node.count("SELECT count(*) FROM g.t WHERE k = 0", size)
 }
 
 /// Measures the table's files after its rows have expired, when only Paxos state can remain.
@@ -183,10 +193,7 @@ fn expired_lwt_rows(node: &mut Node, size: u64) -> anyhow::Result<String> {
 
 fn deleted_rows(node: &mut Node, size: u64) -> anyhow::Result<String> {
     node.fill("DELETE FROM g.t WHERE k = 0 AND c = ?", size)?;
-    Ok(format!(
-        "COUNT takes {:.0?}",
-        node.duration("SELECT count(*) FROM g.t")?
-    ))
+    node.count("SELECT count(*) FROM g.t", 0)
 }
 
 fn deleted_partition(node: &mut Node, size: u64) -> anyhow::Result<String> {

@@ -95,11 +95,20 @@ impl Connection {
     /// # Errors
     /// The socket fails, or the server returns an error.
     pub fn query(&mut self, text: &str) -> anyhow::Result<()> {
+        self.rows(text).map(drop)
+    }
+
+    /// Executes a statement without paging, and returns its rows, if any.
+    ///
+    /// # Errors
+    /// The socket fails, or the server returns an error.
+    pub fn rows(&mut self, text: &str) -> anyhow::Result<Vec<Vec<Option<Bytes>>>> {
         let parameters = QueryParameters::at(self.level);
         let text = text.to_owned();
         match self.round_trip(Request::Query { text, parameters })? {
             Response::Error(error) => bail!("{error:?}"),
-            _ => Ok(()),
+            Response::Rows(result) => Ok(result.rows),
+            _ => Ok(Vec::new()),
         }
     }
 
