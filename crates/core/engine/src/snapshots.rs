@@ -10,6 +10,8 @@ pub struct SnapshotRequest {
     pub epoch: Epoch,
     /// Whether the engine may delete the snapshot to free disk space.
     pub is_automatic: bool,
+    /// Whether all its tables are being dropped. They can then no longer change, so the engine may export them later.
+    pub are_tables_dropped: bool,
     /// The tables, each with the epoch of its last truncation before the snapshot.
     pub tables: Vec<(TableId, Epoch)>,
 }

@@ -22,7 +22,8 @@ use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
-    Counts, EngineConfig, Space, bulk, corruption, error, log_hold, maintenance, snapshot, sweep,
+    Counts, EngineConfig, Space, bulk, corruption, deferred_exports, error, log_hold, maintenance,
+    snapshot, sweep, write_stall,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -197,11 +198,19 @@ impl DiskEngine {
         self.submit(mutation, Ack::One(completion));
     }
 
-    fn submit(&self, mutation: EncodedMutation, ack: Ack) {
+    fn submit(&self, mutation: EncodedMutation, mut ack: Ack) {
         let table = match self.writable_table(&mutation) {
             Ok(table) => table,
             Err(refused) => return ack.answer(Err(refused)),
         };
+        if table.queue_share.is_limited() {
+            ack = write_stall::charge(
+                &self.inner.state,
+                Arc::clone(&table),
+                mutation.bytes().len(),
+                ack,
+            );
+        }
         let write = Write {
             entries: PreparedEntries::new(&table, mutation),
             table,
@@ -225,7 +234,9 @@ impl DiskEngine {
             return Err(EngineError::TooLarge { bytes, bytes_max });
         }
         state.health.check_memory(|| bytes)?;
-        state.table(mutation.table)
+        let table = state.table(mutation.table)?;
+        table.queue_share.check()?;
+        Ok(table)
     }
 
     /// Returns the statistics of the whole engine.
@@ -313,8 +324,11 @@ impl Engine for DiskEngine {
             let _guard = lock(&inner.applied_schema);
             // A stopped engine cannot drop or truncate either, so the next opening can still export.
             if inner.state.health.check_running().is_ok() {
+                let mut deferred = lock(&inner.state.deferred_exports);
                 inner.state.snapshots.retain(&snapshots);
-                snapshot::export_new(&inner.state, &snapshots);
+                snapshot::export_new(&inner.state, &snapshots, |request| {
+                    deferred.defer(&inner.state, request)
+                });
             }
             Ok(())
         });
@@ -339,6 +353,7 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<bool, EngineError>> + Send {
         // The result is nested so that a corrupt export file is not mistaken for the live file with the same number.
         let imported = self.on_thread("import", move |inner| {
+            deferred_exports::finish(&inner.state, &inner.writer, snapshot)?;
             Ok(bulk::import(
                 &inner.state,
                 &inner.writer,

@@ -30,6 +30,7 @@ mod clear;
 mod config;
 mod corruption;
 mod counts;
+mod deferred_exports;
 mod dirty;
 mod dropping;
 mod engine;
@@ -59,6 +60,7 @@ mod trim;
 mod truncation;
 mod truncation_file;
 mod work_queue;
+mod write_stall;
 mod write_tracker;
 
 pub use blob::BlobStore;

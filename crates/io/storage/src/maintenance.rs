@@ -1,10 +1,10 @@
 //! The maintenance thread: finds rows with many merge operands, sweeps partitions with many shadowed entries, and
-//! deletes dropped tables.
+//! exports and deletes dropped tables.
 
 use crate::apply::{ApplySink, run_on_writer};
 use crate::state::State;
 use crate::work_queue::WorkQueue;
-use crate::{dropping, operands, sweep};
+use crate::{deferred_exports, dropping, operands, sweep};
 use quorate_commitlog::LogWriter;
 use quorate_engine::{EngineError, PurgePolicy};
 use quorate_types::{NowInSeconds, Token, TokenRange};
@@ -48,6 +48,7 @@ fn read_samples(state: &State) {
 }
 
 fn run_queued(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
+    deferred_exports::export_some(state, writer)?;
     if !state.backlog.collapses.is_empty() {
         // Any commit batch collapses rows, but an idle node has none.
         run_on_writer(state, writer, |_| Ok(()))?;

@@ -133,7 +133,7 @@ pub(crate) fn open_files(
     if report.lost_writes.is_some() || !has_exports {
         snapshot::skip_new(&state, snapshots);
     } else {
-        snapshot::export_new(&state, snapshots);
+        snapshot::export_new(&state, snapshots, |_| false);
     }
     for schema in tables {
         if let Some(table) = state.stored_table(schema.id) {
@@ -211,6 +211,7 @@ fn open_rocksdb(
         shared,
         tables: RwLock::new(tables),
         dropped: Mutex::default(),
+        deferred_exports: Mutex::default(),
         truncations,
         snapshots,
         health,

@@ -21,41 +21,77 @@ const SPARE_BYTES: u64 = 2 << 20;
 const LEVEL0_FILES_MAX: u64 = 18;
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Exports the snapshots that have not been attempted yet. Failures are only logged.
-pub(crate) fn export_new(state: &State, requests: &[SnapshotRequest]) {
+/// Exports the snapshots that have not been attempted yet, except those that `defer` takes over. Failures are only
+/// logged.
+pub(crate) fn export_new(
+    state: &State,
+    requests: &[SnapshotRequest],
+    mut defer: impl FnMut(&SnapshotRequest) -> bool,
+) {
     for request in requests {
-        if !state.snapshots.mark_handled(request.epoch) {
+        if !state.snapshots.mark_handled(request.epoch) || defer(request) {
             continue;
         }
-        let mut tables = BTreeMap::new();
-        for &(table, truncated) in &request.tables {
-            match export_table(state, request, table, truncated) {
-                Ok(bytes) => {
-                    tables.insert(table, bytes);
-                }
-                // Treat a shutdown like a crash: the next opening exports the snapshot.
-                Err(_) if state.health.check_running().is_err() => return,
-                Err(error) => {
-                    tracing::warn!(snapshot = request.epoch.0, %table, %error, "failed to export a table; this node's snapshot will not include it");
-                }
+        let mut export = SnapshotExport::new(request.clone());
+        while !export.is_finished {
+            if export.step(state).is_err() {
+                return;
             }
         }
-        let is_automatic = request.is_automatic;
-        state.snapshots.commit(
-            request.epoch,
-            Manifest {
-                is_automatic,
-                tables,
-            },
-        );
     }
     state.snapshots.persist_handled();
+}
+
+/// A snapshot whose tables are being exported.
+pub(crate) struct SnapshotExport {
+    pub(crate) request: SnapshotRequest,
+    attempted: usize,
+    exported: BTreeMap<TableId, u64>,
+    is_finished: bool,
+}
+
+impl SnapshotExport {
+    pub(crate) const fn new(request: SnapshotRequest) -> Self {
+        Self {
+            request,
+            attempted: 0,
+            exported: BTreeMap::new(),
+            is_finished: false,
+        }
+    }
+
+    /// Exports the next table, or writes the manifest. Fails only if the engine has stopped, which is treated like a
+    /// crash: the next opening exports the snapshot.
+    pub(crate) fn step(&mut self, state: &State) -> Result<(), EngineError> {
+        let request = &self.request;
+        let Some(&(table, truncated)) = request.tables.get(self.attempted) else {
+            let manifest = Manifest {
+                is_automatic: request.is_automatic,
+                tables: std::mem::take(&mut self.exported),
+            };
+            state.snapshots.commit(request.epoch, manifest);
+            self.is_finished = true;
+            return Ok(());
+        };
+        match export_table(state, request, table, truncated) {
+            Ok(bytes) => {
+                self.exported.insert(table, bytes);
+            }
+            Err(error) => {
+                state.health.check_running()?;
+                tracing::warn!(snapshot = request.epoch.0, %table, %error, "failed to export a table; this node's snapshot will not include it");
+            }
+        }
+        self.attempted += 1;
+        Ok(())
+    }
 }
 
 /// Records the snapshots that have not been attempted yet as failed, because writes or exports were lost.
 pub(crate) fn skip_new(state: &State, requests: &[SnapshotRequest]) {
     for request in requests {
         if state.snapshots.mark_handled(request.epoch) {
+            state.snapshots.end_pending(request.epoch);
             tracing::warn!(
                 snapshot = request.epoch.0,
                 "skipping a snapshot because this node may have lost writes or snapshot files"

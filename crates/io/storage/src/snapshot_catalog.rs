@@ -64,6 +64,9 @@ pub(crate) struct Catalog {
     directory: PathBuf,
     /// Each manifest, or the error of reading it. The lock is never held during I/O.
     manifests: Mutex<BTreeMap<Epoch, Result<Manifest, EngineError>>>,
+    /// The snapshots whose export was deferred, each with the estimated sizes of its tables, or with `None` if a restart
+    /// interrupted it.
+    pending: Mutex<BTreeMap<Epoch, Option<BTreeMap<TableId, u64>>>>,
     /// The highest epoch whose snapshot was attempted.
     handled: AtomicU64,
     /// The epoch in the name of the marker file, if there is one.
@@ -75,7 +78,9 @@ impl Catalog {
     /// Reads the catalog without changing any file.
     pub(crate) fn load(directory: PathBuf) -> Result<Self, EngineError> {
         let (mut manifests, mut marker) = (BTreeMap::new(), None);
+        let mut pending = BTreeMap::new();
         for name in file_names(&directory)? {
+            pending.extend(epoch_of(&name, ".pending").map(|epoch| (epoch, None)));
             marker = marker.max(epoch_of(&name, ".handled"));
             if let Some(epoch) = epoch_of(&name, ".manifest") {
                 let manifest = Manifest::read(&directory.join(name));
@@ -89,6 +94,7 @@ impl Catalog {
         Ok(Self {
             directory,
             manifests: Mutex::new(manifests),
+            pending: Mutex::new(pending),
             handled: AtomicU64::new(handled.unwrap_or(Epoch::NONE).0),
             marker: Mutex::new(marker),
             next_scratch: AtomicU64::new(0),
@@ -105,6 +111,9 @@ impl Catalog {
         let catalog = Self::load(directory)?;
         for name in file_names(&catalog.directory)? {
             let path = catalog.directory.join(&name);
+            if let Some(epoch) = epoch_of(&name, ".manifest") {
+                catalog.end_pending(epoch);
+            }
             let is_incomplete = epoch_of(&name, "")
                 .is_some_and(|epoch| !lock(&catalog.manifests).contains_key(&epoch));
             if is_incomplete || path.extension().is_some_and(|it| it == "tmp") {
@@ -130,13 +139,52 @@ impl Catalog {
         Ok(Scratch(path))
     }
 
+    /// Returns the stored snapshots, including those that are still being exported in the background.
     pub(crate) fn list(&self) -> Vec<StoredSnapshot> {
-        let manifests = lock(&self.manifests);
-        let readable = manifests.iter().filter_map(|(&epoch, manifest)| {
-            let tables = manifest.as_ref().ok()?.tables.clone();
-            Some(StoredSnapshot { epoch, tables })
-        });
-        readable.collect()
+        // A snapshot gets its manifest before it stops being pending, so this order cannot miss it.
+        let mut all = lock(&self.pending).clone();
+        for (epoch, manifest) in lock(&self.manifests).iter() {
+            all.insert(*epoch, manifest.as_ref().ok().map(|it| it.tables.clone()));
+        }
+        all.into_iter()
+            .filter_map(|(epoch, tables)| {
+                Some(StoredSnapshot {
+                    epoch,
+                    tables: tables?,
+                })
+            })
+            .collect()
+    }
+
+    /// Records durably that a snapshot must still be exported, whatever the handled epoch is.
+    pub(crate) fn begin_pending(
+        &self,
+        epoch: Epoch,
+        sizes: BTreeMap<TableId, u64>,
+    ) -> io::Result<()> {
+        lock(&self.pending).insert(epoch, Some(sizes));
+        fs::write(self.path(epoch, ".pending"), [])?;
+        sync_directory(&self.directory)
+    }
+
+    /// Must precede the deletion of the snapshot's tables, which the next start would otherwise export as empty.
+    pub(crate) fn end_pending(&self, epoch: Epoch) {
+        if lock(&self.pending).remove(&epoch).is_none() {
+            return;
+        }
+        self.raise_marker(epoch);
+        delete(&self.path(epoch, ".pending"));
+        if let Err(error) = sync_directory(&self.directory) {
+            tracing::error!(snapshot = epoch.0, %error, "failed to record the end of a snapshot's export");
+        }
+    }
+
+    pub(crate) fn is_pending(&self, epoch: Epoch) -> bool {
+        lock(&self.pending).contains_key(&epoch)
+    }
+
+    fn is_interrupted(&self, epoch: Epoch) -> bool {
+        lock(&self.pending).get(&epoch) == Some(&None)
     }
 
     /// Returns the size of a table's export, or `None` if there is no such export.
@@ -152,17 +200,17 @@ impl Catalog {
         }
     }
 
-    /// Records in memory that a snapshot is being attempted. Returns whether this is its first attempt.
+    /// Records in memory that a snapshot is being attempted. Returns `false` if it was handled before.
     pub(crate) fn mark_handled(&self, epoch: Epoch) -> bool {
-        self.handled.fetch_max(epoch.0, Relaxed) < epoch.0
+        self.handled.fetch_max(epoch.0, Relaxed) < epoch.0 || self.is_interrupted(epoch)
     }
 
     /// Returns whether a snapshot has been attempted.
     pub(crate) fn is_handled(&self, epoch: Epoch) -> bool {
-        epoch.0 <= self.handled.load(Relaxed)
+        epoch.0 <= self.handled.load(Relaxed) && !self.is_interrupted(epoch)
     }
 
-    /// Makes the handled epoch durable. No export may be in progress.
+    /// Makes the handled epoch durable. Only pending snapshots may be unfinished.
     pub(crate) fn persist_handled(&self) {
         self.raise_marker(Epoch(self.handled.load(Relaxed)));
     }
@@ -187,7 +235,7 @@ impl Catalog {
     /// Completes a snapshot whose tables have been exported. A snapshot without tables is not stored.
     pub(crate) fn commit(&self, epoch: Epoch, manifest: Manifest) {
         if manifest.tables.is_empty() {
-            return delete(&self.path(epoch, ""));
+            return self.remove(epoch);
         }
         let write = || {
             if manifest.has_files() {
@@ -201,12 +249,14 @@ impl Catalog {
             return self.remove(epoch);
         }
         lock(&self.manifests).insert(epoch, Ok(manifest));
+        self.end_pending(epoch);
     }
 
     /// Deletes the snapshots whose epochs are not listed.
     pub(crate) fn retain(&self, listed: &[SnapshotRequest]) {
         let listed: BTreeSet<_> = listed.iter().map(|request| request.epoch).collect();
-        let stored: BTreeSet<_> = lock(&self.manifests).keys().copied().collect();
+        let mut stored: BTreeSet<_> = lock(&self.manifests).keys().copied().collect();
+        stored.extend(lock(&self.pending).keys());
         for epoch in stored.difference(&listed) {
             self.remove(*epoch);
         }
@@ -231,6 +281,7 @@ impl Catalog {
     fn remove(&self, epoch: Epoch) {
         // The manifest may be the only record that the snapshot was attempted.
         self.raise_marker(epoch);
+        self.end_pending(epoch);
         lock(&self.manifests).remove(&epoch);
         delete(&self.path(epoch, ".manifest"));
         let exports = self.path(epoch, "");

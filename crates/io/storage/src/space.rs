@@ -18,6 +18,7 @@ use crate::dropping::delete_next;
 use crate::snapshot_catalog::Catalog;
 use crate::state::State;
 use crate::stats::{engine_stats, note_stall};
+use crate::write_stall::update_shares;
 use crate::{EngineConfig, corruption};
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
@@ -148,9 +149,12 @@ pub(crate) fn spawn_watcher(
     thread::Builder::new()
         .name("space".to_owned())
         .spawn(move || {
+            let mut has_limited_tables = false;
             while stop.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 check_space(&state, &mut has_reserve);
-                note_stall(&state, CHECK_INTERVAL);
+                if note_stall(&state, CHECK_INTERVAL) || has_limited_tables {
+                    has_limited_tables = update_shares(&state);
+                }
                 corruption::isolate(&state);
             }
         })

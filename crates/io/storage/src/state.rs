@@ -2,6 +2,7 @@
 //!
 //! `State` looks up, creates and flushes tables.
 
+use crate::deferred_exports::DeferredExports;
 use crate::health::Health;
 use crate::log_hold::LogHold;
 use crate::rocks::Shared;
@@ -33,6 +34,7 @@ pub(crate) struct State {
     pub(crate) dropped: Mutex<BTreeSet<TableId>>,
     pub(crate) truncations: Truncations,
     pub(crate) snapshots: Catalog,
+    pub(crate) deferred_exports: Mutex<DeferredExports>,
     pub(crate) health: Arc<Health>,
     pub(crate) log: LogState,
     pub(crate) log_hold: LogHold,

@@ -12,13 +12,32 @@ use rocksdb::properties;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Adds `since`, the time since the last check, to the stall time if RocksDB is stalling writes now.
-pub(crate) fn note_stall(state: &State, since: Duration) {
+/// Returns whether RocksDB is stalling writes. If so, adds `since`, the time since the last check, to the stall time.
+pub(crate) fn note_stall(state: &State, since: Duration) -> bool {
     let is_set = |name| matches!(state.db.property_int_value(name), Ok(Some(1..)));
-    if is_set(properties::IS_WRITE_STOPPED) || is_set(properties::ACTUAL_DELAYED_WRITE_RATE) {
+    let is_stalling =
+        is_set(properties::IS_WRITE_STOPPED) || is_set(properties::ACTUAL_DELAYED_WRITE_RATE);
+    if is_stalling {
         let millis = since.as_millis() as u64;
         state.counts.stalled_millis.fetch_add(millis, Relaxed);
     }
+    is_stalling
+}
+
+/// Returns a table's number of level 0 files, and the estimated bytes that it has to compact.
+pub(crate) fn compaction_backlog(state: &State, table: &Table) -> (u64, u64) {
+    let Some(family) = table.handle(&state.db) else {
+        return (0, 0);
+    };
+    // RocksDB provides the number of files only as a string.
+    let number = |name: &properties::PropName| {
+        let text = state.db.property_value_cf(&family, name).ok().flatten();
+        text.and_then(|text| text.parse().ok()).unwrap_or(0)
+    };
+    (
+        number(&properties::num_files_at_level(0)),
+        number(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
+    )
 }
 
 /// Statistics of the whole engine.
@@ -42,21 +61,17 @@ pub(crate) fn engine_stats(state: &State) -> EngineStats {
         cache_bytes: state.shared.cache_bytes() as u64,
         ..EngineStats::default()
     };
-    let level0 = properties::num_files_at_level(0);
     for table in state.all_tables() {
         let Some(family) = table.handle(&state.db) else {
             continue;
         };
-        let property = |name: &properties::PropName| {
-            let value = state.db.property_int_value_cf(&family, name);
-            value.ok().flatten().unwrap_or(0)
-        };
-        stats.memtable_bytes += property(properties::CUR_SIZE_ALL_MEM_TABLES);
-        stats.compaction_pending_bytes += property(properties::ESTIMATE_PENDING_COMPACTION_BYTES);
-        // RocksDB provides this property only as a string.
-        let files = state.db.property_value_cf(&family, &level0);
-        let files = files.ok().flatten().and_then(|files| files.parse().ok());
-        stats.level0_files_max = stats.level0_files_max.max(files.unwrap_or(0));
+        let memtables = state
+            .db
+            .property_int_value_cf(&family, properties::CUR_SIZE_ALL_MEM_TABLES);
+        stats.memtable_bytes += memtables.ok().flatten().unwrap_or(0);
+        let (level0_files, pending_bytes) = compaction_backlog(state, &table);
+        stats.compaction_pending_bytes += pending_bytes;
+        stats.level0_files_max = stats.level0_files_max.max(level0_files);
     }
     stats
 }

@@ -34,7 +34,7 @@ use quorate_data::key::token_bounds;
 use quorate_engine::{DiskAdmission, EngineError, PurgePolicy, SweepReport};
 use quorate_types::TokenRange;
 use quorate_types::sync::lock;
-use rocksdb::CompactOptions;
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -119,6 +119,10 @@ pub(crate) fn compact_range(
     let mut options = CompactOptions::default();
     // Allow other compactions to run concurrently.
     options.set_exclusive_manual_compaction(false);
+    if range.is_none() {
+        // Rewrite the bottom level too, because the table's compression may have changed.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    }
     state.db.compact_range_cf_opt(&family, start, end, &options);
     // RocksDB's API does not report the result. A failure shows in the next write.
     Ok(())

@@ -3,6 +3,7 @@
 //! A truncation replaces the column family, so access to its handle is synchronized here.
 
 use crate::index_set::{CleanupQueue, Indexes};
+use crate::write_stall::QueueShare;
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;
@@ -42,6 +43,7 @@ pub(crate) struct Table {
     /// The segment of the oldest unflushed record. Written only in commit batches.
     pub(crate) dirty_segment: AtomicU64,
     pub(crate) counters: Counters,
+    pub(crate) queue_share: QueueShare,
     pub(crate) written: WriteTracker,
     /// The table's indexes. Written only in commit batches.
     indexes: RwLock<Arc<Indexes>>,
@@ -91,6 +93,7 @@ impl Table {
             visible_version: AtomicU64::new(0),
             dirty_segment: AtomicU64::new(CLEAN),
             counters: Counters::default(),
+            queue_share: QueueShare::default(),
             written: WriteTracker::default(),
             indexes: RwLock::default(),
             is_indexed: AtomicBool::new(false),
@@ -141,6 +144,11 @@ impl Table {
         let next = |contents| Some((contents | 1) + 1 + rest);
         let _ = self.contents.fetch_update(AcqRel, Acquire, next);
         replaced
+    }
+
+    /// Hides the table from requests, but keeps its data.
+    pub(crate) fn remove_schema(&self) {
+        *self.schema.write().ignore_poison() = None;
     }
 
     pub(crate) fn skip_index(&self) -> MutexGuard<'_, SkipIndex> {

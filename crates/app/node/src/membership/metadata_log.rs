@@ -194,6 +194,10 @@ pub fn engine_snapshots(metadata: &Metadata) -> Vec<SnapshotRequest> {
         .map(|(epoch, snapshot)| SnapshotRequest {
             epoch: *epoch,
             is_automatic: snapshot.cause != SnapshotCause::Manual,
+            are_tables_dropped: snapshot
+                .tables
+                .iter()
+                .all(|table| metadata.table_by_id(table.id).is_none()),
             tables: snapshot
                 .tables
                 .iter()

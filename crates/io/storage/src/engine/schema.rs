@@ -5,7 +5,7 @@
 
 use super::Inner;
 use crate::apply::run_on_writer;
-use crate::dropping::{delete_family, drop_tables};
+use crate::dropping::delete_family;
 use crate::index;
 use crate::rocks::changeable_options;
 use crate::space::check_space_for_schema_change;
@@ -24,9 +24,13 @@ impl Inner {
         state.health.check_running()?;
         check_space_for_schema_change(&state.config)?;
         let mut applied = lock(&self.applied_schema);
+        let mut deferred = lock(&state.deferred_exports);
         let (mut dropped, changed) = self.changes(applied.take().as_deref(), &tables);
         dropped.sort_by_key(|table| table.id);
-        drop_tables(state, &self.writer, &dropped)?;
+        deferred.drop_or_keep(state, &self.writer, dropped)?;
+        for schema in &changed {
+            deferred.release(state, &self.writer, schema.id)?;
+        }
         let is_stored = |schema: &&Arc<TableSchema>| state.stored_table(schema.id).is_some();
         let (stored, new): (Vec<_>, Vec<_>) = changed.iter().partition(is_stored);
         // Existing tables come first, because truncating them may free disk space.

@@ -83,6 +83,7 @@ pub(crate) fn snapshot_request(epoch: u64, table: u128, truncated: u64) -> Snaps
     SnapshotRequest {
         epoch: Epoch(epoch),
         is_automatic: true,
+        are_tables_dropped: false,
         tables: vec![(table_id(table), Epoch(truncated))],
     }
 }
@@ -131,6 +132,15 @@ pub(crate) fn live_row(value: &[u8], timestamp: i64) -> Row {
         }],
         ..Row::default()
     }
+}
+
+/// A row of table 1 that expired in second 2.
+pub(crate) fn expired_row(key: &[u8], c: i32) -> Mutation {
+    let (mut write, mut row) = (mutation(1, key), live_row(b"", 1));
+    row.cells[0].state =
+        CellState::Expiring(Bytes::new(), quorate_data::Expiring { ttl: 1, expiry: 2 });
+    write.insert(row_suffix(&clustering(c)), &row);
+    write
 }
 
 /// `INSERT … (k, c, v)` of one row.

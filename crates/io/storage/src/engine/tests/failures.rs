@@ -183,3 +183,39 @@ fn a_large_write_is_left_to_the_logs_own_thread() {
     assert!(is_long(70_000));
     assert!(!is_long(50_000));
 }
+
+#[test]
+fn table_with_a_compaction_backlog_cannot_fill_the_queue_of_other_tables() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
+    let state = &engine.inner.state;
+    let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
+    state
+        .db
+        .set_options_cf(&family, &[("disable_auto_compactions", "true")])
+        .unwrap();
+    // Returns how many of five large writes to each table are accepted while the writer is busy.
+    let accepted = || {
+        write_stall::update_shares(state);
+        let (release, released) = mpsc::channel::<()>();
+        let busy = Control::new(move |_| Ok(released.recv()), drop);
+        submit_control(state, &engine.inner.writer, busy).unwrap();
+        let value = vec![0; 400 << 10];
+        let writes =
+            [1, 2].map(|table| [0; 5].map(|c| engine.apply(insert(table, b"k", c, &value, 1))));
+        drop(release);
+        writes.map(|writes| writes.map(block_on).iter().flatten().count())
+    };
+    let flush_until = |files| {
+        while engine.stats().level0_files_max < files {
+            apply(&engine, insert(1, b"k", 1, b"v", 1));
+            block_on(engine.flush(None)).unwrap();
+        }
+    };
+    flush_until(20);
+    assert_eq!([accepted(), accepted()], [[3, 5]; 2]);
+    flush_until(31);
+    assert_eq!(accepted(), [0, 5]);
+    block_on(engine.compact(table_id(1))).unwrap();
+    assert_eq!(accepted(), [5, 5]);
+}

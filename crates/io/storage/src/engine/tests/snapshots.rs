@@ -295,3 +295,69 @@ fn the_pages_of_a_partition_with_range_tombstones_need_only_two_files() {
     // Each file logs one write.
     assert_eq!(engine.table_stats(table_id(2)).writes, 2);
 }
+
+/// Drops table 1 and ten others, all with a row. The maintenance thread is stopped if `is_paused`.
+fn with_deferred_export(is_paused: bool) -> (TempDir, DiskEngine, SnapshotRequest) {
+    let (dir, engine) = with_row();
+    let all = tables().into_iter().chain((10..20).map(|id| schema(id, 0)));
+    block_on(engine.set_tables(all.collect())).unwrap();
+    for id in 10..20 {
+        apply(&engine, insert(id, b"k", 1, b"v", 1));
+    }
+    if is_paused {
+        engine.inner.state.backlog.signal.stop();
+    }
+    let request = SnapshotRequest {
+        are_tables_dropped: true,
+        tables: (10..20)
+            .chain([1])
+            .map(|id| (table_id(id), Epoch(0)))
+            .collect(),
+        ..snapshot_request(5, 1, 0)
+    };
+    block_on(engine.set_snapshots(vec![request.clone()]));
+    block_on(engine.set_tables(tables()[1..].to_vec())).unwrap();
+    (dir, engine, request)
+}
+
+#[test]
+fn dropping_many_tables_exports_none_before_it_returns_and_survives_a_crash() {
+    let (dir, engine, request) = with_deferred_export(true);
+    let requests = [request, snapshot_request(6, 3, 1)];
+    block_on(engine.set_snapshots(requests.to_vec()));
+    assert!(!dir.path().join("snapshots/5").exists());
+    assert_eq!(epochs(&engine), [5, 6]);
+    let late = block_on(engine.apply(insert(1, b"k", 1, b"late", 20)));
+    assert_eq!(late, Err(EngineError::UnknownTable(table_id(1))));
+    let engine = reopen(engine, &tables()[1..], &requests);
+    block_on(engine.set_tables(tables()[1..].to_vec())).unwrap();
+    let engine = reopen(engine, &tables()[1..], &requests);
+    assert_eq!(import(&engine, 2), Ok(true));
+    assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
+}
+
+#[test]
+fn tables_of_a_deferred_export_are_dropped_after_its_import_or_deletion() {
+    for is_deleted in [false, true] {
+        let (dir, engine, _) = with_deferred_export(false);
+        if is_deleted {
+            block_on(engine.set_snapshots(Vec::new()));
+        }
+        assert_eq!(import(&engine, 2), Ok(!is_deleted));
+        assert_eq!(value(&engine, 2, b"k", 1).is_none(), is_deleted);
+        until("the tables are dropped", || {
+            engine.inner.state.all_tables().len() == 2
+        });
+        assert_eq!(dir.path().join("snapshots/5").exists(), !is_deleted);
+        assert!(!dir.path().join("snapshots/5.pending").exists());
+    }
+}
+
+#[test]
+fn new_table_with_the_id_of_a_kept_table_is_empty() {
+    let (_dir, engine, _) = with_deferred_export(true);
+    block_on(engine.set_tables(tables())).unwrap();
+    assert_eq!(value(&engine, 1, b"k", 1), None);
+    assert_eq!(import(&engine, 2), Ok(true));
+    assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
+}

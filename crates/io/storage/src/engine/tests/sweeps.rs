@@ -312,10 +312,34 @@ fn decided_paxos_state_is_purged_after_gc_grace() {
         reproposed: Vec::new(),
         rows: mutation(1, key),
     };
-    apply(&engine, proposal(b"a").decided().into());
+    let with_ttl = Proposal {
+        rows: expired_row(b"a", 0),
+        ..proposal(b"a")
+    };
+    apply(&engine, with_ttl.decided().into());
     apply(&engine, proposal(b"b").undecided().into());
+    assert_eq!(stored_entries(&engine), 3);
     sweep_at(&engine, 1_000 + GC_GRACE_SECS);
     assert_eq!(stored_entries(&engine), 2);
     sweep_at(&engine, 1_001 + GC_GRACE_SECS);
     assert_eq!(stored_entries(&engine), 1);
+}
+
+#[test]
+fn compaction_applies_new_compression_to_a_compacted_table() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    apply(&engine, insert(1, b"k", 0, &vec![0; 100_000], 1));
+    let compacted_bytes = || {
+        block_on(engine.compact(table_id(1))).unwrap();
+        engine.table_stats(table_id(1)).bytes_on_disk
+    };
+    assert!(compacted_bytes() < 10_000);
+    let mut altered = Arc::unwrap_or_clone(schema(1, 0));
+    altered
+        .options
+        .compression
+        .insert("enabled".into(), "false".into());
+    block_on(engine.set_tables(vec![altered.into()])).unwrap();
+    assert!(compacted_bytes() > 100_000);
 }

@@ -443,3 +443,33 @@ fn memtables_of_2500_lightly_written_tables_fit_into_a_small_node() {
     // RocksDB starts to flush at 7/8 of the 48 MiB that such a node has.
     assert!((1..42 << 20).contains(&(2_500 * bytes)), "{bytes} bytes");
 }
+
+#[test]
+fn counting_visits_each_deleted_or_expired_row_once() {
+    for rows in [3_000, 30_000] {
+        let (engine, _dir) = start();
+        let dead = (0..rows).map(|c| match c % 2 {
+            0 => delete(KEY, row_suffix(&clustering(c)), 1),
+            _ => expired_row(KEY, c).into(),
+        });
+        apply_all(&engine, dead.chain([insert(1, KEY, rows, b"v", 1)]));
+        for wanted in [ReadOutput::Count, ReadOutput::Rows] {
+            let choice = Some(ReplicaFilter {
+                wanted,
+                ..count_filter()
+            });
+            let (found, steps) = measure_pages(
+                &engine,
+                ReadCommand {
+                    choice,
+                    ..partition(false)
+                },
+            );
+            assert_eq!(found, 1);
+            assert!(
+                steps < u64::try_from(rows * 11 / 10).unwrap(),
+                "{steps} steps"
+            );
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Protects other tables from one whose compactions are behind.
+//!
+//! RocksDB throttles the whole database when one column family has 20 level 0 files or 64 GiB to compact, and stops it
+//! at 36 files or 256 GiB. All writes share one queue, so such a table may hold only a small part of that queue, and
+//! its writes are rejected before they would stop the database.
+
+use crate::apply::{Ack, Completion};
+use crate::state::State;
+use crate::stats::compaction_backlog;
+use crate::table::Table;
+use quorate_engine::EngineError;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The queued bytes of a throttled table. RocksDB starts to throttle at 16 MiB per second.
+const THROTTLED_BYTES_MAX: usize = 1 << 20;
+
+/// A table's share of the commit log's queue.
+#[derive(Debug)]
+pub(crate) struct QueueShare {
+    bytes_max: AtomicUsize,
+    /// Counts only the writes that were queued under a limit.
+    bytes: AtomicUsize,
+}
+
+impl Default for QueueShare {
+    fn default() -> Self {
+        Self {
+            bytes_max: AtomicUsize::new(usize::MAX),
+            bytes: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl QueueShare {
+    pub(crate) fn is_limited(&self) -> bool {
+        self.bytes_max.load(Relaxed) < usize::MAX
+    }
+
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
+        if self.bytes.load(Relaxed) < self.bytes_max.load(Relaxed) {
+            return Ok(());
+        }
+        Err(EngineError::Overloaded(
+            "the table's compactions are too far behind",
+        ))
+    }
+}
+
+/// Counts a write against its table's share until it is answered.
+#[cold]
+pub(crate) fn charge(state: &State, table: Arc<Table>, bytes: usize, ack: Ack) -> Ack {
+    table.queue_share.bytes.fetch_add(bytes, Relaxed);
+    Ack::One(Completion::new(&state.health, move |result| {
+        table.queue_share.bytes.fetch_sub(bytes, Relaxed);
+        ack.answer(result);
+    }))
+}
+
+/// Sets each table's share from its compaction backlog. Returns whether any is limited.
+pub(crate) fn update_shares(state: &State) -> bool {
+    let mut is_any_limited = false;
+    for table in state.all_tables() {
+        let (level0_files, pending_bytes) = compaction_backlog(state, &table);
+        let bytes_max = match (level0_files, pending_bytes >> 30) {
+            // A corrupt table is not compacted, and so causes no stall.
+            _ if table.corrupt_file().is_some() => usize::MAX,
+            // Four memtables may still be waiting for their flush.
+            (31.., _) | (_, 192..) => 0,
+            (20.., _) | (_, 64..) => THROTTLED_BYTES_MAX,
+            _ => usize::MAX,
+        };
+        table.queue_share.bytes_max.store(bytes_max, Relaxed);
+        is_any_limited |= table.queue_share.is_limited();
+    }
+    is_any_limited
+}
