@@ -636,7 +636,7 @@ proptest! {
     #[test]
     fn the_loop_for_single_rows_returns_the_same_pages(
         writes in proptest::collection::vec((0u8..20, 0u8..12, any_mutation()), 0..40),
-        choice in proptest::option::of((any_choice(), 1u32..20)), limits in any_limits(), purge_before_secs in 90u32..100,
+        choice in proptest::option::of((any_choice(), 1u32..20, any::<bool>())), limits in any_limits(), purge_before_secs in 90u32..100,
     ) {
         let mut store = Store::default();
         for (key, kind, write) in writes {
@@ -650,7 +650,7 @@ proptest! {
             }
             store.apply(&single);
         }
-        let choice = choice.map(|(choice, rows_read_max)| ReplicaFilter { rows_read_max, ..choice });
+        let choice = choice.map(|(choice, rows_read_max, is_compared)| ReplicaFilter { is_compared, rows_read_max, ..choice });
         let slices = vec![Slice::everything(), Slice::hidden()];
         let mut command = ReadCommand { choice, purge_before_secs, slices, ..everything() };
         loop {
