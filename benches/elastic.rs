@@ -14,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// The data size for the `clients` and `repair` sections.
+/// The data size of the `repair` section, and the smaller size of `clients`.
 const SMALL_MB: usize = 200;
 /// The repair interval in the idle repair measurement, and the unit of the other waiting times.
 const ROUND: Duration = Duration::from_secs(10);
@@ -30,7 +30,9 @@ fn main() -> anyhow::Result<()> {
         join(&runtime, &mut note)?;
     }
     if run.wants("clients") {
-        clients(&runtime, &mut note)?;
+        for megabytes in [SMALL_MB, 10 * SMALL_MB] {
+            clients(&runtime, megabytes, &mut note)?;
+        }
     }
     if run.wants("repair") {
         repair(&runtime, &mut note)?;
@@ -55,13 +57,17 @@ fn join(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Resul
 }
 
 /// Measures the bootstrap of a fourth node while the cluster serves requests at half its capacity.
-fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
-    let mut cluster = loaded(runtime, 3, 0..rows_in(SMALL_MB), Duration::ZERO, &[])?;
+fn clients(
+    runtime: &Runtime,
+    megabytes: usize,
+    note: &mut impl FnMut(&str, String),
+) -> anyhow::Result<()> {
+    let mut cluster = loaded(runtime, 3, 0..rows_in(megabytes), Duration::ZERO, &[])?;
     let mut connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
     let (insert, select) = (connection.prepare(INSERT)?, connection.prepare(SELECT)?);
     let mut random = Random::new(17);
     let mut next = || {
-        let number = random.below(rows_in(SMALL_MB) as u64);
+        let number = random.below(rows_in(megabytes) as u64);
         match random.below(2) {
             0 => insert.execute(row(number, &mut random)),
             _ => select.execute(vec![key(number)]),
@@ -90,7 +96,7 @@ fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Re
     let [before, meanwhile] =
         [before, meanwhile].map(|seen| Duration::from_micros(seen.value_at_quantile(0.99)));
     note(
-        &format!("joining beside {rate:.0} requests a second"),
+        &format!("joining with {megabytes} MB beside {rate:.0} requests a second"),
         format!(
             "{serves:.1?}; {failed} failed; p99 {before:.1?} before, {meanwhile:.1?} meanwhile"
         ),

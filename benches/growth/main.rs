@@ -17,12 +17,13 @@ use tokio::runtime::Runtime;
 
 type Pattern = fn(&mut Node, u64) -> anyhow::Result<String>;
 
-const PATTERNS: [(&str, u64, Pattern); 10] = [
+const PATTERNS: [(&str, u64, Pattern); 11] = [
     ("queue trims", 20_000, queue),
     ("disjoint range deletions", 20_000, disjoint_ranges),
     ("COUNT over range deletions", 20_000, count_over_ranges),
     ("expired LWT rows", 5_000, expired_lwt_rows),
     ("deleted rows", 110_000, deleted_rows),
+    ("expired rows", 110_000, expired_rows),
     ("rows of a deleted partition", 300_000, deleted_partition),
     ("updates of a hot row", 35_000, hot_row),
     ("elements of a map", 50_000, large_map),
@@ -62,11 +63,13 @@ fn main() -> anyhow::Result<()> {
 
 fn patterns(run: &Run, runtime: &Runtime) -> anyhow::Result<()> {
     let mut table = Table::new("CPU time per request", &["pattern", "size", "measured"]);
+    let mut failures = 0;
     for (name, size, pattern) in PATTERNS.into_iter().filter(|(name, ..)| run.wants(name)) {
         for size in [size, 10 * size] {
             let mut node = Node::start(runtime, &["block_cache_bytes=8388608"])?;
             node.connection.query("CREATE TABLE g.t (k bigint, c bigint, v bigint, m map<bigint, text>, PRIMARY KEY (k, c))")?;
             let measured = pattern(&mut node, size);
+            failures += u32::from(measured.is_err());
             table.row([
                 name.to_owned(),
                 size.to_string(),
@@ -75,6 +78,7 @@ fn patterns(run: &Run, runtime: &Runtime) -> anyhow::Result<()> {
         }
     }
     table.print();
+    anyhow::ensure!(failures == 0, "{failures} measurements failed");
     Ok(())
 }
 
@@ -196,6 +200,16 @@ fn deleted_rows(node: &mut Node, size: u64) -> anyhow::Result<String> {
     node.count("SELECT count(*) FROM g.t", 0)
 }
 
+fn expired_rows(node: &mut Node, size: u64) -> anyhow::Result<String> {
+    node.fill(
+        "INSERT INTO g.t (k, c, v) VALUES (0, ?, 1) USING TTL 1",
+        size,
+    )?;
+    // Expiry is rounded to whole seconds.
+    std::thread::sleep(Duration::from_secs(2));
+    node.count("SELECT count(*) FROM g.t WHERE v = 1 ALLOW FILTERING", 0)
+}
+
 fn deleted_partition(node: &mut Node, size: u64) -> anyhow::Result<String> {
     node.fill(INSERT, size)?;
     node.cluster.flush()?;
@@ -241,6 +255,10 @@ fn tables(node: &mut Node, size: u64) -> anyhow::Result<String> {
         node.cost(INSERT, size)?,
         node.cluster.resident_bytes()? >> 20,
     );
+    for table in 0..size {
+        node.connection
+            .query(&format!("INSERT INTO g.t{table} (k) VALUES (0)"))?;
+    }
     let (truncate, drop) = (
         node.duration("TRUNCATE g.t")?,
         node.duration("DROP KEYSPACE g")?,
