@@ -21,13 +21,13 @@ impl Signal {
     /// Wakes the thread to check for work.
     pub(crate) fn request(&self) {
         if !std::mem::replace(&mut self.lock().work, true) {
-            self.changed.notify_one();
+            self.changed.notify_all();
         }
     }
 
     pub(crate) fn stop(&self) {
         self.lock().stop = true;
-        self.changed.notify_one();
+        self.changed.notify_all();
     }
 
     fn lock(&self) -> MutexGuard<'_, Flags> {

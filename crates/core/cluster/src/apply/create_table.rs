@@ -49,7 +49,7 @@ impl Metadata {
             columns: keyspace.resolve_columns(&definition.columns, self.level)?,
             ..definition.clone()
         };
-        let table = TableSchema::from_definition(&definition, self.epoch)?;
+        let table = self.new_table(&definition)?;
         self.check_id_is_free(table.id)?;
         let change = Change::TableCreated {
             keyspace: table.keyspace.clone(),
@@ -58,6 +58,16 @@ impl Metadata {
         };
         self.put_table(table);
         Ok(change)
+    }
+
+    /// Builds the schema of a new table or view. One with an explicit ID counts as truncated at its creation, because a
+    /// node may still store the rows of a dropped table with that ID.
+    pub(super) fn new_table(&self, definition: &TableDefinition) -> Result<TableSchema, Refused> {
+        let mut table = TableSchema::from_definition(definition, self.epoch)?;
+        if self.level >= crate::Level::BACKUPS && definition.options.contains_key("id") {
+            table.truncated = self.epoch;
+        }
+        Ok(table)
     }
 
     fn keyspace_of(&self, definition: &TableDefinition) -> Result<&Keyspace, Refused> {

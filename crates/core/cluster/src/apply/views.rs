@@ -90,7 +90,7 @@ impl Metadata {
         check_key(definition, &base, &selected)?;
         check_conditions(definition, &base)?;
         let table = table_definition(definition, &base, &selected);
-        let table = TableSchema::from_definition(&table, self.epoch)?;
+        let table = self.new_table(&table)?;
         if table.options.default_time_to_live > 0 {
             return invalid(format!(
                 "Cannot set default_time_to_live for a materialized view. {EXPIRES_WITH_BASE}"

@@ -187,3 +187,19 @@ fn a_join_moves_the_replicas_of_keyspaces_that_exist() {
     assert_eq!([0, 50].map(|token| primary(&before, token)), [1, 1]);
     assert_eq!([0, 50].map(|token| primary(&after, token)), [1, 2], "MD1");
 }
+
+#[test]
+fn table_with_an_explicit_id_starts_truncated_from_level_4() {
+    let mut definition = testing::definition("new", "a int", "a", "");
+    definition.options = testing::properties(&[("id", "5a1c395e-b41f-11e5-9f22-ba0be0483c18")]);
+    let create = testing::create_table(definition);
+    for (level, is_truncated) in [(Level::FIRST, false), (Level::BACKUPS, true)] {
+        let mut metadata = testing::with_tables();
+        metadata.level = level;
+        (metadata, _) = metadata.apply(&create).unwrap();
+        assert_eq!(
+            testing::table(&metadata, "new").truncated == metadata.epoch,
+            is_truncated
+        );
+    }
+}

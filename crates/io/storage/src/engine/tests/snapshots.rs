@@ -355,9 +355,16 @@ fn tables_of_a_deferred_export_are_dropped_after_its_import_or_deletion() {
 
 #[test]
 fn new_table_with_the_id_of_a_kept_table_is_empty() {
-    let (_dir, engine, _) = with_deferred_export(true);
-    block_on(engine.set_tables(tables())).unwrap();
-    assert_eq!(value(&engine, 1, b"k", 1), None);
-    assert_eq!(import(&engine, 2), Ok(true));
-    assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
+    for crashes in [false, true] {
+        let (_dir, mut engine, request) = with_deferred_export(true);
+        let mut tables = tables();
+        tables[0] = truncated(&tables[0], 6);
+        if crashes {
+            engine = reopen(engine, &tables, &[request]);
+        }
+        block_on(engine.set_tables(tables)).unwrap();
+        assert_eq!(value(&engine, 1, b"k", 1), None);
+        assert_eq!(import(&engine, 2), Ok(true));
+        assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
+    }
 }
