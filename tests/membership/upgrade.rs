@@ -195,3 +195,48 @@ fn a_node_that_is_upgraded_alone_does_not_change_the_metadata_of_legacy_nodes() 
         logs(2, "serving").await
     })
 }
+
+/// A reply of this build can stop at the bound of a range tombstone, whereas those of 0.3.0 stop only at rows.
+#[test]
+#[ignore = "release tier: upgrade"]
+fn mixed_releases_read_past_range_deletions_that_fill_several_replies() -> anyhow::Result<()> {
+    let setup = Setup::nodes(2).set("num_tokens=2");
+    with_cluster(setup.running(old_release("0.3.0")?), async |cluster| {
+        cluster.stop(1).await?;
+        cluster.install(1, None)?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let nodes = [cluster.direct(1)?, cluster.direct(2)?];
+        let execute = async |text: &str| nodes[0].execute(text, Vec::new(), Consistency::All).await;
+        let padding = "x".repeat(4_000);
+        // With one replica, one of the coordinators reads only from the other release.
+        for factor in [1, 2] {
+            execute(&format!("CREATE KEYSPACE k{factor} WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}")).await?;
+            let table = format!("k{factor}.t");
+            execute(&format!(
+                "CREATE TABLE {table} (k int, c int, d text, e int, PRIMARY KEY (k, c, d, e))"
+            ))
+            .await?;
+            for k in 0..6 {
+                for c in [-1, 200, 400] {
+                    execute(&format!(
+                        "INSERT INTO {table} (k, c, d, e) VALUES ({k}, {c}, '{padding}', 0)"
+                    ))
+                    .await?;
+                }
+                for c in 0..400 {
+                    execute(&format!(
+                        "DELETE FROM {table} WHERE k = {k} AND c = {c} AND d = '{padding}'"
+                    ))
+                    .await?;
+                }
+                for (node, order) in [(0, "ASC"), (0, "DESC"), (1, "ASC"), (1, "DESC")] {
+                    let select = format!("SELECT c FROM {table} WHERE k = {k} ORDER BY c {order}");
+                    let rows = nodes[node].read_all_pages(&select, Consistency::All, 100);
+                    assert_eq!(rows.await?.len(), 2, "{select}");
+                }
+            }
+        }
+        Ok(())
+    })
+}
