@@ -119,10 +119,8 @@ pub(crate) fn compact_range(
     let mut options = CompactOptions::default();
     // Allow other compactions to run concurrently.
     options.set_exclusive_manual_compaction(false);
-    if range.is_none() {
-        // Rewrite the bottom level too, because the table's compression may have changed.
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-    }
+    // Otherwise RocksDB may move a file to the bottom level unchanged, with its deletes and its old compression.
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     state.db.compact_range_cf_opt(&family, start, end, &options);
     // RocksDB's API does not report the result. A failure shows in the next write.
     Ok(())

@@ -343,3 +343,15 @@ fn compaction_applies_new_compression_to_a_compacted_table() {
     block_on(engine.set_tables(vec![altered.into()])).unwrap();
     assert!(compacted_bytes() > 100_000);
 }
+
+#[test]
+fn sweep_of_unflushed_rows_leaves_no_deletes_for_reads_to_step_over() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
+    for c in 0..10 {
+        apply(&engine, expired_row(b"k", c).into());
+    }
+    assert_eq!(sweep_at(&engine, 1_000 + GC_GRACE_SECS).entries_dropped, 10);
+    let files = engine.inner.state.db.live_files().unwrap();
+    assert_eq!(files.iter().map(|file| file.num_deletions).sum::<u64>(), 0);
+}
