@@ -35,20 +35,20 @@ const KINDS: usize = 3;
 const BUDGETS: [Budget; KINDS] = [
     Budget {
         request: "write",
-        instructions: 64_500.0,
-        allocations: 42.5,
+        instructions: 64_000.0,
+        allocations: 42.0,
         switches: 5.5,
     },
     Budget {
         request: "read",
-        instructions: 67_500.0,
-        allocations: 81.0,
+        instructions: 65_000.0,
+        allocations: 72.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
-        instructions: 345_000.0,
-        allocations: 470.0,
+        instructions: 332_000.0,
+        allocations: 464.0,
         switches: 7.0,
     },
 ];
