@@ -24,11 +24,20 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
         .name("maintenance".to_owned())
         .spawn(move || {
             let (signal, mut pause) = (&state.backlog.signal, PAUSE_MIN);
+            let mut is_dropping_stuck = false;
             while signal.wait(Duration::from_hours(1)) && signal.pause(pause) {
                 let begun = Instant::now();
                 read_samples(&state);
                 pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
                 dropping::delete_some(&state);
+                match deferred_exports::export_some(&state, &writer) {
+                    Ok(()) | Err(EngineError::Closed) => is_dropping_stuck = false,
+                    Err(_) if is_dropping_stuck => {}
+                    Err(error) => {
+                        is_dropping_stuck = true;
+                        tracing::warn!(%error, "failed to delete dropped tables; will retry");
+                    }
+                }
                 if let Err(error) = run_queued(&state, &writer) {
                     tracing::debug!(%error, "skipping optional storage maintenance");
                 }
@@ -48,7 +57,6 @@ fn read_samples(state: &State) {
 }
 
 fn run_queued(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
-    deferred_exports::export_some(state, writer)?;
     if !state.backlog.collapses.is_empty() {
         // Any commit batch collapses rows, but an idle node has none.
         run_on_writer(state, writer, |_| Ok(()))?;

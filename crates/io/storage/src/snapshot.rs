@@ -6,6 +6,7 @@
 use crate::index_set::Family;
 use crate::snapshot_catalog::{Manifest, delete};
 use crate::state::State;
+use crate::stats::compaction_backlog;
 use crate::{Space, error, export};
 use quorate_engine::{DiskAdmission, EngineError, SnapshotRequest};
 use quorate_types::{Epoch, TableId};
@@ -126,13 +127,13 @@ fn export_table(
     let family = table
         .handle(&state.db)
         .ok_or(EngineError::UnknownTable(id))?;
-    let number = |name| property(state, &family, name);
     if state.is_blank(&table) {
         return Ok(0);
     }
-    check_space(state, request, number("rocksdb.cur-size-all-mem-tables")?)?;
+    let memtable_bytes = property(state, &family, "rocksdb.cur-size-all-mem-tables")?;
+    check_space(state, request, memtable_bytes)?;
     let deadline = Instant::now() + COMPACTION_TIMEOUT;
-    while number("rocksdb.num-files-at-level0")? > LEVEL0_FILES_MAX {
+    while compaction_backlog(state, &table).0 > LEVEL0_FILES_MAX {
         if Instant::now() >= deadline {
             return Err(EngineError::Overloaded("compactions are too far behind"));
         }

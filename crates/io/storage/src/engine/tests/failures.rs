@@ -219,3 +219,21 @@ fn table_with_a_compaction_backlog_cannot_fill_the_queue_of_other_tables() {
     block_on(engine.compact(table_id(1))).unwrap();
     assert_eq!(accepted(), [5, 5]);
 }
+
+#[test]
+fn queue_share_is_limited_while_rocksdb_throttles_writes() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    let state = &engine.inner.state;
+    let table = state.table(table_id(1)).unwrap();
+    let family = table.handle(&state.db).unwrap();
+    let set = |name, value| state.db.set_options_cf(&family, &[(name, value)]).unwrap();
+    set("level0_file_num_compaction_trigger", "100");
+    while engine.stats().level0_files_max < 20 {
+        apply(&engine, insert(1, b"k", 1, b"v", 1));
+        block_on(engine.flush(None)).unwrap();
+    }
+    until("the share is limited", || table.queue_share.is_limited());
+    set("level0_file_num_compaction_trigger", "4");
+    until("the limit is lifted", || !table.queue_share.is_limited());
+}
