@@ -2,7 +2,8 @@
 //!
 //! [`LocalReplica`] serves local coordinators and peers alike. It checks that the plan of a request is
 //! still valid (`admission.rs`), holds the Paxos acceptor for LWTs (`acceptor.rs`) and the repair
-//! watermarks (`watermarks.rs`), and deletes ranges that move (`cleanup.rs`).
+//! watermarks (`watermarks.rs`), detects superseded writes (`superseded.rs`), and deletes ranges that
+//! move (`cleanup.rs`).
 
 pub(crate) mod acceptor;
 mod admission;
@@ -10,7 +11,10 @@ mod bulk_writes;
 mod catalog_log;
 pub(crate) mod cleanup;
 mod diversion;
+mod lag;
+mod load;
 pub(crate) mod storage_error;
+mod superseded;
 pub(crate) mod watermarks;
 
 use crate::World;
@@ -25,12 +29,16 @@ use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget
 use quorate_engine::{DiskAdmission, Engine, EngineError};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, HostId, NowInSeconds, TokenRange};
+use quorate_verify::RateLimit;
 use std::future::Future;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::oneshot;
 use watermarks::RepairState;
+
+/// A mutation that has been applied, if the engine may hold newer data for one of its rows.
+type Suspect = Option<Box<EncodedMutation>>;
 
 /// A listener for the changes of local data that invalidate the counter values that this node has cached.
 pub(crate) trait CounterListener<W: World>: Send + Sync {
@@ -54,6 +62,9 @@ struct LocalReplicaInner<W: World> {
     diversion: diversion::Diversion,
     /// Whether a schema change is missing from the commit log, so that the archive has a gap.
     lacks_catalog: AtomicBool,
+    /// Counts the requests from which `load.rs` takes its sample.
+    client_requests: AtomicU32,
+    suspect_checks: RateLimit<{ superseded::CHECKS_PER_SECOND }>,
 }
 
 impl<W: World> Deref for LocalReplica<W> {
@@ -79,6 +90,8 @@ impl<W: World> LocalReplica<W> {
             is_batch_log_closed: AtomicBool::new(false),
             diversion: diversion::Diversion::default(),
             lacks_catalog: AtomicBool::new(false),
+            client_requests: AtomicU32::new(0),
+            suspect_checks: RateLimit::default(),
         }))
     }
 
@@ -128,7 +141,9 @@ impl<W: World> LocalReplica<W> {
     ) -> Result<(), PeerFailure> {
         let (reply_tx, reply_rx) = oneshot::channel();
         // The caller may have been dropped.
-        self.apply_planned_then(access, mutation, |applied| drop(reply_tx.send(applied)));
+        self.apply_planned_then(access, mutation, |_, applied| {
+            drop(reply_tx.send(applied.map(drop)));
+        });
         reply_rx
             .await
             .unwrap_or_else(|_| Err(EngineError::Closed.into()))
@@ -136,28 +151,30 @@ impl<W: World> LocalReplica<W> {
 
     /// Like [`Self::apply_planned`], but calls `on_complete` once, on any thread. The callback must not
     /// block.
-    pub(crate) fn apply_planned_then(
+    fn apply_planned_then(
         &self,
         access: Access,
         mutation: EncodedMutation,
-        on_complete: impl FnOnce(Result<(), PeerFailure>) + Send + 'static,
+        on_complete: impl FnOnce(&Self, Result<Suspect, PeerFailure>) + Send + 'static,
     ) {
         let plan = (mutation.table, mutation.epoch);
         let range = || TokenRange::only(mutation.token());
         let Some(admitted) = self.admit_planned(access, plan, range) else {
-            return on_complete(Err(PeerFailure::stale()));
+            return on_complete(self, Err(PeerFailure::stale()));
         };
         let replica = self.clone();
         let admission = match access {
             Access::Read => DiskAdmission::Repairs,
             Access::Write => DiskAdmission::Everything,
         };
-        self.apply_here_then(mutation, admission, move |applied| {
-            on_complete(match applied {
+        self.submit(mutation, admission, move |applied, suspect| {
+            let result = match applied {
                 // The metadata may have changed during the write.
                 Ok(()) if !replica.is_still_valid(admitted) => Err(PeerFailure::stale()),
-                applied => applied.map_err(PeerFailure::from),
-            });
+                Ok(()) => Ok(suspect),
+                Err(error) => Err(error.into()),
+            };
+            on_complete(&replica, result);
         });
     }
 
@@ -170,7 +187,12 @@ impl<W: World> LocalReplica<W> {
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
+        let sample = match command.target {
+            ReadTarget::Partition(_) => self.begin_load_sample(),
+            _ => None,
+        };
         let reply = self.engine().read(self.limit_purge_cutoff(command)).await?;
+        self.end_load_sample(sample);
         if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
@@ -247,22 +269,38 @@ impl<W: World> LocalReplica<W> {
         admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
+        self.submit(mutation, admission, |applied, _| on_complete(applied));
+    }
+
+    /// Passes a mutation to the engine, unless it is refused or diverted.
+    fn submit(
+        &self,
+        mutation: EncodedMutation,
+        admission: DiskAdmission,
+        on_complete: impl FnOnce(Result<(), EngineError>, Suspect) + Send + 'static,
+    ) {
         if let Err(full) = self.check_disk_space(&mutation, admission) {
-            return on_complete(Err(full));
+            return on_complete(Err(full), None);
         }
         if admission == DiskAdmission::Everything
             && let Some(guard) = self.inner().diversion.admit(&mutation)
         {
-            return self.divert(&mutation, guard, Box::new(on_complete));
+            return self.divert(
+                &mutation,
+                guard,
+                Box::new(|stored| on_complete(stored, None)),
+            );
         }
         if mutation.has_paxos_state() {
             let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));
-            return self.world().apply_with_callback(mutation, move |applied| {
-                if applied.is_ok() {
-                    replica.inner().acceptor.note(&replica, outcomes);
-                }
-                on_complete(applied);
-            });
+            return self
+                .world()
+                .apply_with_callback(mutation, move |applied, _| {
+                    if applied.is_ok() {
+                        replica.inner().acceptor.note(&replica, outcomes);
+                    }
+                    on_complete(applied, None);
+                });
         }
         let metadata = self.current_metadata();
         let table = metadata.table_by_id(mutation.table);
@@ -272,15 +310,16 @@ impl<W: World> LocalReplica<W> {
         {
             // The log is about to be emptied. The coordinator chooses another node.
             let message = "the batch log has a corrupt file and is being rebuilt";
-            return on_complete(Err(EngineError::Io(message.to_owned())));
+            return on_complete(Err(EngineError::Io(message.to_owned())), None);
         }
         if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
             return self.world().apply_with_callback(mutation, on_complete);
         }
         let replica = self.clone();
-        self.world().apply_with_callback(mutation, move |applied| {
-            replica.inner().counter_listener.rows_deleted();
-            on_complete(applied);
-        });
+        self.world()
+            .apply_with_callback(mutation, move |applied, _| {
+                replica.inner().counter_listener.rows_deleted();
+                on_complete(applied, None);
+            });
     }
 }

@@ -117,7 +117,7 @@ impl World for RealWorld {
     fn apply_with_callback(
         &self,
         mutation: EncodedMutation,
-        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send + 'static,
     ) {
         self.engine.apply_with_callback(mutation, on_complete);
     }

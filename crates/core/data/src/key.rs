@@ -61,7 +61,7 @@ const JUST_BEFORE: u8 = END - 1;
 const JUST_AFTER: u8 = END + 1;
 
 /// The suffix of every row in a table without clustering columns.
-pub(crate) const ONLY_ROW_SUFFIX: [u8; 2] = [EntryKind::Row.byte(), END];
+pub const ONLY_ROW_SUFFIX: [u8; 2] = [EntryKind::Row.byte(), END];
 
 /// Returns the common prefix of a partition's storage keys: token · 40 · escaped key · 38.
 pub fn partition_prefix(token: Token, key: &[u8]) -> Vec<u8> {

@@ -56,6 +56,7 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         ("system_views", "clients") => views::clients(&mut rows, snapshot),
         ("system_views", "gossip_info") => views::gossip_info(&mut rows, snapshot),
         ("system_views", "settings") => views::settings(&mut rows, snapshot),
+        ("system_views", "superseded_writes") => views::superseded_writes(&mut rows, snapshot),
         // The other tables are empty: Quorate lacks the feature or does not expose it in a table.
         _ => {}
     }

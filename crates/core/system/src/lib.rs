@@ -19,7 +19,7 @@ pub use contents::{contents, primary_fraction, selects_size_estimate, shows_size
 pub use quorate_cluster::is_system_keyspace;
 pub use snapshot::{
     ClientView, GossipFact, GossipView, IndexView, LocalNode, NodeView, PreparedView, SizeEstimate,
-    Snapshot, SslView, TraceEvent, TraceView,
+    Snapshot, SslView, SupersededWrite, TraceEvent, TraceView,
 };
 
 use quorate_cluster::Metadata;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_types::HostId;
+use quorate_types::{HostId, TableId, Token};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -35,6 +35,23 @@ pub struct Snapshot<'a> {
     pub gossip: Vec<GossipView>,
     /// The requests that were traced here.
     pub traces: Vec<Arc<TraceView>>,
+    /// The recent writes that were superseded on this replica.
+    pub superseded: Vec<SupersededWrite>,
+}
+
+/// A write that lost on arrival to a higher timestamp.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SupersededWrite {
+    /// The table.
+    pub table: TableId,
+    /// The partition's token. The key is not shown, because the reader may lack permission for the table.
+    pub token: Token,
+    /// The time of arrival, in milliseconds since 1970.
+    pub detected_millis: u64,
+    /// The timestamp of the write.
+    pub written: i64,
+    /// The timestamp that won.
+    pub winner: i64,
 }
 
 /// A request that was traced.

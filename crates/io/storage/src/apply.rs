@@ -11,6 +11,7 @@
 //! A write is therefore acknowledged after it is logged and applied (**E1**), and the position in a table's files is
 //! the point at which replay must start (**E2**).
 
+mod arrival;
 mod control;
 mod index_entries;
 
@@ -83,6 +84,8 @@ impl PreparedEntries {
 
     /// Adds the entries to a batch. A row or Paxos state that overwrites all its earlier versions is written as a put,
     /// which saves readers the search for older versions. Everything else is written as a merge operand.
+    ///
+    /// Returns whether the table may hold newer data for one of the rows.
     pub(crate) fn stage(
         &self,
         table: &Table,
@@ -90,7 +93,7 @@ impl PreparedEntries {
         batch: &mut WriteBatch,
         key: &mut Vec<u8>,
         mut on_merge: impl FnMut(&[u8]),
-    ) {
+    ) -> bool {
         let (row, paxos_state) = (EntryKind::Row.byte(), EntryKind::PaxosState.byte());
         let mut entries = self.mutation.entries.iter();
         // Row reads skip Paxos state, so it does not disable the rows-only optimization.
@@ -98,6 +101,7 @@ impl PreparedEntries {
             table.mark_has_non_rows();
         }
         let (mut versions, mut skip_index) = (table.versions(), table.skip_index());
+        let mut may_lose = false;
         for entry in &self.mutation.entries {
             key.clear();
             key.extend_from_slice(&self.prefix);
@@ -109,12 +113,9 @@ impl PreparedEntries {
             {
                 skip_index.note_emptied(&self.prefix);
             }
-            let of_its_kind = match entry.suffix.first() {
-                Some(kind) if *kind == row => Some(&mut versions.rows),
-                Some(kind) if *kind == paxos_state => Some(&mut versions.paxos_states),
-                _ => None,
-            };
-            if of_its_kind.is_some_and(|it| it.note(crc32fast::hash(key), &entry.fragment)) {
+            let arrival = versions.arrive(&self.prefix, key, entry);
+            may_lose |= arrival.may_lose;
+            if arrival.overwrites {
                 batch.put_cf(family, key.as_slice(), &entry.fragment);
             } else {
                 batch.merge_cf(family, key.as_slice(), &entry.fragment);
@@ -127,6 +128,7 @@ impl PreparedEntries {
         } else if let Some(derived) = DerivedEntries::of(table, &self.prefix, &self.mutation) {
             put_all(&derived.entries, family, batch);
         }
+        may_lose
     }
 }
 
@@ -136,11 +138,13 @@ pub(crate) enum Ack {
     Many(Arc<ManyAck>),
 }
 
-type Callback = Box<dyn FnOnce(Result<(), EngineError>) + Send>;
+type Callback = Box<dyn FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send>;
 
 /// A write's completion callback. It is called exactly once: with an error if it is dropped without a result.
 pub(crate) struct Completion {
     callback: Option<Callback>,
+    /// The mutation, if it may have been superseded.
+    suspect: Option<Box<EncodedMutation>>,
     health: Arc<Health>,
 }
 
@@ -149,15 +153,24 @@ impl Completion {
         health: &Arc<Health>,
         callback: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) -> Self {
+        Self::with_suspect(health, |result, _| callback(result))
+    }
+
+    /// Like [`Completion::new`], but the callback also receives the mutation if it may have been superseded.
+    pub(crate) fn with_suspect(
+        health: &Arc<Health>,
+        callback: impl FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send + 'static,
+    ) -> Self {
         Self {
             callback: Some(Box::new(callback)),
+            suspect: None,
             health: Arc::clone(health),
         }
     }
 
     fn complete(mut self, result: Result<(), EngineError>) {
         if let Some(callback) = self.callback.take() {
-            callback(result);
+            callback(result, self.suspect.take());
         }
     }
 }
@@ -165,7 +178,7 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         if let Some(callback) = self.callback.take() {
-            callback(Err(self.health.dropped_write_error()));
+            callback(Err(self.health.dropped_write_error()), None);
         }
     }
 }
@@ -270,7 +283,7 @@ impl ApplySink {
     }
 
     /// Adds a mutation to the batch.
-    fn stage(&mut self, write: Write, position: LogPosition) {
+    fn stage(&mut self, mut write: Write, position: LogPosition) {
         let state = Arc::clone(&self.state);
         let family = (!write.table.is_dropped())
             .then(|| write.table.handle(&state.db))
@@ -284,7 +297,7 @@ impl ApplySink {
             return write.ack.answer(Err(stale));
         }
         let (batch, key) = (&mut self.batch, &mut self.key);
-        write
+        let may_lose = write
             .entries
             .stage(&write.table, &family, batch, key, |key| {
                 self.merges += 1;
@@ -296,6 +309,9 @@ impl ApplySink {
         write.table.written.note(&write.entries.prefix);
         if let Some(watch) = &mut self.watch {
             watch.note_write(&write.entries.mutation, &write.entries.prefix);
+        }
+        if may_lose && let Ack::One(completion) = &mut write.ack {
+            completion.suspect = Some(Box::new(write.entries.mutation));
         }
         self.acks.push(write.ack);
         self.last_staged = position;

@@ -175,11 +175,11 @@ impl DiskEngine {
     }
 
     /// Like [`Engine::apply`], but calls `on_complete` once with the result, on any thread. The callback must not
-    /// block.
+    /// block. Its second argument is the mutation, if the table may hold newer data for one of its rows.
     pub fn apply_with_callback(
         &self,
         mutation: EncodedMutation,
-        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send + 'static,
     ) {
         thread_local!(static WRITES: Cell<u64> = const { Cell::new(0) });
         let state = &self.inner.state;
@@ -188,12 +188,12 @@ impl DiskEngine {
             .is_multiple_of(SAMPLE_PERIOD)
         {
             let (begun, counts) = (Instant::now(), Arc::clone(&state.counts));
-            Completion::new(&state.health, move |applied| {
+            Completion::with_suspect(&state.health, move |applied, suspect| {
                 counts.writes.record(begun.elapsed());
-                on_complete(applied);
+                on_complete(applied, suspect);
             })
         } else {
-            Completion::new(&state.health, on_complete)
+            Completion::with_suspect(&state.health, on_complete)
         };
         self.submit(mutation, Ack::One(completion));
     }
@@ -394,7 +394,7 @@ impl Engine for DiskEngine {
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (done, answer) = oneshot::channel();
-        self.apply_with_callback(mutation, |result| drop(done.send(result)));
+        self.apply_with_callback(mutation, |result, _| drop(done.send(result)));
         answered(answer)
     }
 

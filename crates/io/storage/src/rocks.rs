@@ -357,10 +357,7 @@ pub(crate) fn load_contents_summary(
             let stored = stored.get(from..).and_then(<[u8]>::first_chunk);
             stored.map_or(Versions::UNKNOWN, |it| Versions::from_bytes(*it))
         };
-        *table.versions() = AllVersions {
-            rows: versions(13),
-            paxos_states: versions(29),
-        };
+        *table.versions() = AllVersions::new(versions(13), versions(29));
     }
     Ok(())
 }

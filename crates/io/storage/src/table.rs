@@ -59,13 +59,24 @@ pub(crate) struct Table {
 pub(crate) struct AllVersions {
     pub(crate) rows: Versions,
     pub(crate) paxos_states: Versions,
+    /// The newest timestamp of a partition or range deletion. It only selects writes for the check whether they were
+    /// superseded, so it is not stored and may be too low.
+    pub(crate) newest_deletion: i64,
+    /// The same for static rows.
+    pub(crate) newest_static: i64,
 }
 
 impl AllVersions {
-    const NONE: Self = Self {
-        rows: Versions::NONE,
-        paxos_states: Versions::NONE,
-    };
+    const NONE: Self = Self::new(Versions::NONE, Versions::NONE);
+
+    pub(crate) const fn new(rows: Versions, paxos_states: Versions) -> Self {
+        Self {
+            rows,
+            paxos_states,
+            newest_deletion: i64::MIN,
+            newest_static: i64::MIN,
+        }
+    }
 }
 
 /// A table's operation counts since the engine was opened.
@@ -181,10 +192,7 @@ impl Table {
     /// Turns off the optimizations that depend on the stored summary of the table's contents.
     pub(crate) fn assume_any_contents(&self) {
         self.mark_has_non_rows();
-        *self.versions() = AllVersions {
-            rows: Versions::UNKNOWN,
-            paxos_states: Versions::UNKNOWN,
-        };
+        *self.versions() = AllVersions::new(Versions::UNKNOWN, Versions::UNKNOWN);
     }
 
     /// Extends the rows-only flag and the version summaries to cover the contents of `other`.

@@ -130,6 +130,9 @@ impl<W: World> SystemTables<W> {
             traces: only_if(keyspace == traces::KEYSPACE, || {
                 self.tracer().traces().all()
             }),
+            superseded: only_if(name == "superseded_writes", || {
+                self.superseded_log().recent()
+            }),
             gossip: gossip
                 .iter()
                 .filter_map(|(host, state, _)| gossip_view(state, native_of(metadata, *host)))

@@ -104,6 +104,25 @@ pub fn oldest_timestamp(fragment: &[u8]) -> Result<i64, CorruptFragment> {
     Version::of(fragment).map(|version| version.oldest)
 }
 
+/// The result of [`Versions::record`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NotedWrite {
+    /// Whether the write overwrites all earlier versions.
+    pub overwrites: bool,
+    /// The write's oldest timestamp.
+    pub oldest: i64,
+    /// An upper bound on the timestamps of the row's earlier versions.
+    pub previous: i64,
+}
+
+impl NotedWrite {
+    const UNKNOWN: Self = Self {
+        overwrites: false,
+        oldest: i64::MIN,
+        previous: i64::MAX,
+    };
+}
+
 /// A conservative summary of all writes to a table, for deciding whether the next write overwrites its row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
@@ -132,23 +151,40 @@ impl Versions {
     /// would leave it unchanged.
     #[must_use]
     pub fn note(&mut self, row: u32, fragment: &[u8]) -> bool {
+        self.record(row, fragment).overwrites
+    }
+
+    /// Like [`Versions::note`], but also returns the timestamps that show whether the write may be superseded.
+    pub fn record(&mut self, row: u32, fragment: &[u8]) -> NotedWrite {
         let Ok(version) = Version::of(fragment) else {
             *self = Self::UNKNOWN;
-            return false;
+            return NotedWrite::UNKNOWN;
         };
         if self.slots.is_empty() {
             self.slots = vec![self.newest; SLOTS];
         }
         let Some(newest) = self.slots.get_mut(row as usize % SLOTS) else {
-            return false;
+            return NotedWrite::UNKNOWN;
         };
         let covers_all_columns = version.deletes_row
             || !version.columns.include(ColumnSet::OTHERS) && version.columns.include(self.columns);
-        let replaces = covers_all_columns && version.oldest > *newest;
+        let noted = NotedWrite {
+            overwrites: covers_all_columns && version.oldest > *newest,
+            oldest: version.oldest,
+            previous: *newest,
+        };
         *newest = version.newest.max(*newest);
         self.newest = version.newest.max(self.newest);
         self.columns = self.columns | version.columns;
-        replaces
+        noted
+    }
+
+    /// Returns an upper bound on the timestamps of the row with hash `row`.
+    pub fn newest_of(&self, row: u32) -> i64 {
+        self.slots
+            .get(row as usize % SLOTS)
+            .copied()
+            .unwrap_or(self.newest)
     }
 
     /// Returns an upper bound on the timestamps of all writes.

@@ -173,6 +173,7 @@ fn snapshot(metadata: &Metadata) -> Snapshot<'_> {
         settings: Vec::new(),
         sizes: Vec::new(),
         gossip: Vec::new(),
+        superseded: Vec::new(),
         traces: Vec::new(),
     }
 }

@@ -1,4 +1,4 @@
-//! Rows of `system_views`: a node's clients, gossip state and settings.
+//! Rows of `system_views`: a node's clients, gossip state, settings and superseded writes.
 
 use crate::Snapshot;
 use crate::rows::{TableBuilder, bigint, boolean, inet, int, port, text, text_map, text_or_null};
@@ -70,5 +70,21 @@ pub(super) fn gossip_info(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) 
 pub(super) fn settings(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (name, value) in &snapshot.settings {
         rows.put(&[("name", text(name)), ("value", text(value))]);
+    }
+}
+
+pub(super) fn superseded_writes(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
+    for write in &snapshot.superseded {
+        let Some(table) = snapshot.metadata.table_by_id(write.table) else {
+            continue;
+        };
+        rows.put(&[
+            ("keyspace_name", text(&table.keyspace)),
+            ("table_name", text(&table.name)),
+            ("detected_at", bigint(write.detected_millis)),
+            ("partition_token", bigint(write.token.value())),
+            ("write_timestamp", bigint(write.written)),
+            ("winning_timestamp", bigint(write.winner)),
+        ]);
     }
 }

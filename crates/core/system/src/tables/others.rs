@@ -109,7 +109,7 @@ pub(super) const TRACES: [SystemTable; 2] = [
     },
 ];
 
-pub(super) const VIEWS: [SystemTable; 4] = [
+pub(super) const VIEWS: [SystemTable; 5] = [
     SystemTable {
         name: "clients",
         comment: "currently connected clients",
@@ -147,5 +147,12 @@ pub(super) const VIEWS: [SystemTable; 4] = [
         partition_key: "name text",
         clustering: "",
         regular_columns: "value text",
+    },
+    SystemTable {
+        name: "superseded_writes",
+        comment: "recent writes that lost to a higher timestamp on this replica",
+        partition_key: "keyspace_name text",
+        clustering: "table_name text; detected_at timestamp; partition_token bigint; write_timestamp bigint",
+        regular_columns: "winning_timestamp bigint",
     },
 ];

@@ -187,6 +187,10 @@ const COLUMNS: &[(&str, &str)] = &[
         "(keyspace_name text), index_name text; column_name text, entries_written bigint, is_building boolean, is_queryable boolean, progress double, table_name text",
     ),
     ("system_views.settings", "(name text); value text"),
+    (
+        "system_views.superseded_writes",
+        "(keyspace_name text), table_name text, detected_at timestamp, partition_token bigint, write_timestamp bigint; winning_timestamp bigint",
+    ),
 ];
 
 fn shown(table: &TableSchema) -> String {

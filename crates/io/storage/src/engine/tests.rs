@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use uuid::Uuid;
 
+mod arrival;
 mod corruption;
 mod crash;
 mod dropping;

@@ -1,0 +1,117 @@
+//! Applies the writes of clients, and checks whether they lost to a higher timestamp.
+//!
+//! The check reads the row between the write and its acknowledgement. It runs if the coordinator asks for it, and
+//! otherwise at a limited rate for the *suspects*: the writes that the engine cannot show to be the newest.
+
+use super::LocalReplica;
+use crate::World;
+use crate::context::history::has_plain_rows;
+use crate::context::peer_calls::PeerFailure;
+use futures_util::future::{Either, select};
+use quorate_cluster::Access;
+use quorate_data::EncodedMutation;
+use quorate_engine::{Engine, EngineError};
+use quorate_system::SupersededWrite;
+use quorate_verify::Superseded;
+use std::pin::pin;
+use tokio::sync::oneshot;
+
+/// The rate at which suspects are checked.
+pub(super) const CHECKS_PER_SECOND: u64 = 100;
+/// A check is abandoned after this fraction of the write timeout, so that a slow read does not fail a write.
+const TIMEOUT_DIVISOR: u32 = 8;
+
+type Acknowledgement = Result<Option<Superseded>, PeerFailure>;
+
+impl<W: World> LocalReplica<W> {
+    /// Like [`Self::apply_planned`], and reports whether the write was found to be superseded.
+    pub(crate) async fn apply_client_write(
+        &self,
+        mutation: EncodedMutation,
+        always_check: bool,
+    ) -> Acknowledgement {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        // The caller may have been dropped.
+        self.apply_client_write_then(mutation, always_check, |applied| {
+            drop(reply_tx.send(applied));
+        });
+        reply_rx
+            .await
+            .unwrap_or_else(|_| Err(EngineError::Closed.into()))
+    }
+
+    /// Like [`Self::apply_client_write`], but calls `on_complete` once, on any thread. The callback must not block.
+    pub(crate) fn apply_client_write_then(
+        &self,
+        mutation: EncodedMutation,
+        always_check: bool,
+        on_complete: impl FnOnce(Acknowledgement) + Send + 'static,
+    ) {
+        let requested = always_check.then(|| Box::new(mutation.clone()));
+        let sample = self.begin_load_sample();
+        self.apply_planned_then(Access::Write, mutation, move |replica, applied| {
+            replica.end_load_sample(sample.filter(|_| applied.is_ok()));
+            match (applied, requested) {
+                (Err(failure), _) => on_complete(Err(failure)),
+                (Ok(None), None) => on_complete(Ok(None)),
+                (Ok(_), Some(mutation)) => {
+                    replica.check_superseded(*mutation, true, Box::new(on_complete));
+                }
+                (Ok(Some(suspect)), None) => {
+                    replica.check_superseded(*suspect, false, Box::new(on_complete));
+                }
+            }
+        });
+    }
+
+    /// Starts the check on a task of its own, because the caller may be the commit log's thread.
+    #[cold]
+    fn check_superseded(
+        &self,
+        mutation: EncodedMutation,
+        is_requested: bool,
+        on_complete: Box<dyn FnOnce(Acknowledgement) + Send>,
+    ) {
+        let metadata = self.peek();
+        let Some(table) = metadata.table_by_id(mutation.table).filter(|table| {
+            has_plain_rows(table) && (is_requested || self.inner().suspect_checks.admit(self.now()))
+        }) else {
+            return on_complete(Ok(None));
+        };
+        let (replica, has_clustering) = (self.clone(), !table.clustering().is_empty());
+        self.world().spawn(async move {
+            let superseded = replica.find_superseded(&mutation, has_clustering).await;
+            on_complete(Ok(superseded));
+        });
+    }
+
+    async fn find_superseded(
+        &self,
+        mutation: &EncodedMutation,
+        has_clustering: bool,
+    ) -> Option<Superseded> {
+        let read = pin!(self.engine().read(Superseded::read(
+            mutation,
+            has_clustering,
+            self.now_in_seconds()
+        )?));
+        let timeout = pin!(
+            self.world()
+                .sleep(self.config().write_timeout / TIMEOUT_DIVISOR)
+        );
+        let Either::Left((Ok(stored), _)) = select(read, timeout).await else {
+            return None;
+        };
+        let superseded = Superseded::find(mutation, has_clustering, &stored)?;
+        let write = SupersededWrite {
+            table: mutation.table,
+            token: mutation.token(),
+            detected_millis: self.unix_millis(),
+            written: superseded.written,
+            winner: superseded.winner,
+        };
+        self.superseded_log().add(write, superseded.is_race());
+        self.metrics().superseded_write(mutation.table);
+        Some(superseded)
+    }
+}
