@@ -1,0 +1,129 @@
+//! Judges ranges by the delivery watermarks and the gaps of their replicas.
+//!
+//! A watermark passes a lost write only together with a gap, so the gaps are read after the watermarks. A replica
+//! with a recent watermark also has the epoch of this node, so it knows every table in question.
+
+use super::peers::members;
+use super::{TableVerification, Verifier};
+use crate::World;
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_types::{Deadline, HostId};
+use quorate_verify::message::{Reply, Request};
+use quorate_verify::{Cause, Obstacle, RangeStatus};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of tables in one request for gaps, which bounds the size of the reply.
+const TABLES_PER_REQUEST: usize = 8;
+
+/// The replicas for which no range can be verified.
+type Undelivered = BTreeMap<HostId, Obstacle>;
+
+impl<W: World> Verifier<W> {
+    /// Waits until the watermarks of every node have passed the time of the call, and returns the nodes whose
+    /// watermarks have not. Returns at once if a node is down, because it holds back all others.
+    pub(super) async fn wait_for_delivery(
+        &self,
+        metadata: &Metadata,
+        deadline: Deadline,
+    ) -> Undelivered {
+        let (started, mut waiting) = (self.replica.now(), members(metadata));
+        loop {
+            if let Some(down) = members(metadata)
+                .into_iter()
+                .find(|host| !self.replica.is_peer_up(*host))
+            {
+                return waiting
+                    .into_iter()
+                    .map(|host| (host, self.unanswered(down)))
+                    .collect();
+            }
+            // A replica measures the age after this moment. One percent allows for different clock rates.
+            let age_max = self.replica.now().since(started) * 99 / 100;
+            let mut undelivered = Undelivered::new();
+            for (host, reply) in self.ask_all(waiting, &Request::Delivery).await {
+                let obstacle = match reply {
+                    Some(Reply::Delivery {
+                        age_micros: Some(age),
+                        ..
+                    }) if Duration::from_micros(age) < age_max => continue,
+                    Some(Reply::Delivery { node, cause, .. }) => Obstacle {
+                        cause,
+                        node: HostId(node),
+                    },
+                    _ => self.unanswered(host),
+                };
+                undelivered.insert(host, obstacle);
+            }
+            if undelivered.is_empty() || deadline.has_passed(self.replica.now()) {
+                return undelivered;
+            }
+            waiting = undelivered.into_keys().collect();
+            self.replica.world().sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Collects the gaps of all replicas, and returns the status of every range.
+    pub(super) async fn judge_ranges(
+        &self,
+        metadata: &Metadata,
+        tables: &[Arc<TableSchema>],
+        mut undelivered: Undelivered,
+    ) -> Vec<TableVerification> {
+        let mut verdicts = Vec::with_capacity(tables.len());
+        for chunk in tables.chunks(TABLES_PER_REQUEST) {
+            let request = Request::Gaps(chunk.iter().map(|table| table.id.0).collect());
+            let mut hosts = members(metadata);
+            hosts.retain(|host| !undelivered.contains_key(host));
+            let mut gaps = BTreeMap::new();
+            for (node, reply) in self.ask_all(hosts, &request).await {
+                let Some(Reply::Gaps { layout, tables }) = reply else {
+                    undelivered.insert(node, self.unanswered(node));
+                    continue;
+                };
+                if layout != metadata.layout.changed.0 {
+                    undelivered.insert(
+                        node,
+                        Obstacle {
+                            cause: Cause::LayoutChanged,
+                            node,
+                        },
+                    );
+                }
+                for (table, ranges) in chunk.iter().zip(tables) {
+                    gaps.extend(
+                        ranges
+                            .into_iter()
+                            .map(|(end, cause)| ((table.id, end, node), Obstacle { cause, node })),
+                    );
+                }
+            }
+            for table in chunk {
+                let ranges = metadata.ranges_of(table).into_iter().map(|(range, set)| {
+                    let obstacles = set.natural.iter().filter_map(|replica| {
+                        let gap = gaps.get(&(table.id, range.end().value(), replica.host_id));
+                        undelivered.get(&replica.host_id).or(gap).copied()
+                    });
+                    (range, RangeStatus::of(obstacles))
+                });
+                verdicts.push(TableVerification {
+                    table: Arc::clone(table),
+                    ranges: ranges.collect(),
+                });
+            }
+        }
+        verdicts
+    }
+
+    /// Returns the obstacle for a node that takes no requests.
+    fn unanswered(&self, node: HostId) -> Obstacle {
+        let cause = if self.replica.is_fenced(node) {
+            Cause::NotReady
+        } else {
+            Cause::NodeDown
+        };
+        Obstacle { cause, node }
+    }
+}
