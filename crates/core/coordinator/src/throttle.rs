@@ -1,6 +1,7 @@
 //! An adaptive rate limit for streaming, repair and backups, which compete with client requests.
 //!
 //! The rate rises until replica reads become slower than their *baseline*, which is their latency without streaming.
+//! A *sampled* throttle treats a sample of the local replica's reads and writes in the same way.
 
 use quorate_types::Monotonic;
 use std::time::Duration;
@@ -19,6 +20,8 @@ const P99_FACTOR: u32 = 2;
 const P90_FACTOR: f64 = 1.25;
 /// A rise in p90 that is tolerated in addition, because it is within the noise of a fast network.
 const P90_SLACK: Duration = Duration::from_micros(100);
+/// The rise in p99 that a sampled throttle tolerates in addition. A local read takes less time than one preemption.
+const SAMPLED_P99_SLACK: Duration = Duration::from_millis(1);
 /// If reads stay slow at the minimum rate for this long, the cause is not streaming, and they become the baseline.
 const REBASELINE_AFTER: Duration = Duration::from_mins(1);
 
@@ -32,6 +35,10 @@ struct SlowReads {
 /// The rate limit of one node.
 #[derive(Debug, Default)]
 pub(crate) struct StreamThrottle {
+    is_sampled: bool,
+    /// The start of a period of one window, and the samples in it. Only a sampled throttle counts them.
+    recent: (Monotonic, u64),
+    /// The time of the last read that showed clients to be active.
     last_read: Option<Monotonic>,
     last_page: Option<Monotonic>,
     /// The start of the current window, to which the next four fields refer.
@@ -49,9 +56,31 @@ pub(crate) struct StreamThrottle {
 }
 
 impl StreamThrottle {
+    /// Creates a sampled throttle. It tolerates more noise, and ignores a light load.
+    pub(crate) fn sampled() -> Self {
+        Self {
+            is_sampled: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether clients were active when the rate was last set.
+    pub(crate) const fn has_clients(&self) -> bool {
+        self.limit.is_some()
+    }
+
     /// Records the latency of a replica read.
     pub(crate) fn record(&mut self, now: Monotonic, took: Duration) {
-        self.last_read = Some(now);
+        if self.is_sampled {
+            if now.since(self.recent.0) >= WINDOW {
+                self.recent = (now, 0);
+            }
+            self.recent.1 += 1;
+        }
+        // At this rate, the longest window has enough samples.
+        if !self.is_sampled || 4 * self.recent.1 >= WINDOW_SAMPLES_MIN {
+            self.last_read = Some(now);
+        }
         self.reads += 1;
         for slow in [&mut self.above_p90, &mut self.above_p99] {
             slow.count += u64::from(took > slow.threshold);
@@ -73,8 +102,9 @@ impl StreamThrottle {
         if is_new || self.at_minimum >= REBASELINE_AFTER {
             self.above_p90.threshold =
                 percentile(90.0).map_or(Duration::MAX, |p90| p90.mul_f64(P90_FACTOR) + P90_SLACK);
+            let slack = SAMPLED_P99_SLACK * u32::from(self.is_sampled);
             self.above_p99.threshold =
-                percentile(99.0).map_or(Duration::MAX, |p99| p99 * P99_FACTOR);
+                percentile(99.0).map_or(Duration::MAX, |p99| p99 * P99_FACTOR + slack);
             let has_clients = self.last_read.is_some_and(|then| now.since(then) < WINDOW);
             (self.limit, self.at_minimum, self.next) =
                 (has_clients.then_some(RATE_MIN), Duration::ZERO, now);
@@ -101,15 +131,17 @@ impl StreamThrottle {
     fn adapt(&mut self, window: Duration) {
         let rate = self.bytes / window.as_secs_f64();
         let limit = self.limit.unwrap_or(f64::INFINITY);
-        let limit =
-            if self.above_p99.count * 100 > self.reads || self.above_p90.count * 10 > self.reads {
-                limit.min(rate) / 2.0
-            } else {
-                // A rate that was allowed but never reached may still slow down reads, so keep the limit near the actual rate.
-                limit.min(2.0 * rate) * 1.25
-            };
+        // A small sample often has one outlier.
+        let outliers = self.above_p99.count.saturating_sub(self.is_sampled.into());
+        let limit = if outliers * 100 > self.reads || self.above_p90.count * 10 > self.reads {
+            limit.min(rate) / 2.0
+        } else {
+            // A rate that was allowed but never reached may still slow down reads, so keep the limit near the actual rate.
+            limit.min(2.0 * rate) * 1.25
+        };
         // A few fast reads mean that clients are idle. A few slow reads may mean that streaming is starving them.
-        let has_clients = self.reads >= WINDOW_SAMPLES_MIN || self.above_p99.count > 0;
+        let may_starve = outliers > 0 && (!self.is_sampled || self.has_clients());
+        let has_clients = self.reads >= WINDOW_SAMPLES_MIN || may_starve;
         self.limit = has_clients.then_some(limit.max(RATE_MIN));
         self.at_minimum = if has_clients && limit < 2.0 * RATE_MIN {
             self.at_minimum + window
@@ -160,6 +192,35 @@ mod tests {
         assert!(rate(node, &slow_tail) < 40);
         assert!((3..6).contains(&rate(node, &slow_tail)));
         assert!(rate(node, &[6]) > 20);
+    }
+
+    /// Like [`rate`], with a local sample at every `interval_millis` and a baseline of 20 µs.
+    fn local_rate(interval_millis: u64, sample_micros: &[u64]) -> u32 {
+        let mut tracker = LatencyTracker::new();
+        for _ in 0..200 {
+            tracker.record_local(Monotonic(0), Duration::from_micros(20));
+        }
+        let (mut next_page, mut pages, mut samples) =
+            (Monotonic(0), 0, sample_micros.iter().cycle());
+        for millis in 60_000..70_000_u64 {
+            let now = Monotonic(millis * 1_000);
+            if now >= next_page {
+                next_page = now.after(tracker.pace(now, 1 << 20).max(Duration::from_millis(5)));
+                pages += 1;
+            }
+            if millis.is_multiple_of(interval_millis) {
+                tracker.record_local(now, Duration::from_micros(*samples.next().unwrap()));
+            }
+        }
+        pages / 10
+    }
+
+    #[test]
+    fn local_samples_slow_streaming_unless_they_are_noise_or_few() {
+        let with_tail = |micros: u64| [&[20; 19][..], &[micros]].concat();
+        assert!(local_rate(5, &with_tail(20_000)) < 40);
+        assert!(local_rate(5, &with_tail(900)) > 190);
+        assert!(local_rate(200, &[20_000]) > 190);
     }
 
     #[test]
