@@ -10,9 +10,11 @@
 mod batch;
 mod block_for;
 mod clock;
+mod error_budget;
 mod hint;
 mod latency;
 mod nearest;
+mod operation;
 pub mod read;
 mod receipt;
 mod recovery;
@@ -23,11 +25,15 @@ pub mod write;
 pub use batch::batch_log_replicas;
 pub use block_for::{BlockFor, Tally, one_partition_only};
 pub use clock::{HybridClock, cluster_time_if_ahead};
+pub use error_budget::ErrorBudget;
 pub use hint::{HintPolicy, HintRefusal, is_past_gc_grace};
 pub use latency::LatencyTracker;
 pub use nearest::{NearestRead, NearestStep};
-pub use receipt::{Answer, Coverage, Decision, DigestVerdict, Receipt, ReplicaReceipt, Step};
-pub use recovery::{Source, sources_cover_majorities, sources_suffice};
+pub use receipt::{
+    Answer, Coverage, Decision, DigestVerdict, Flags, Guarantee, Guarantees, Receipt,
+    ReplicaReceipt, RequestOutcome, Scope, Step,
+};
+pub use recovery::{Source, sources_cover_quorums, sources_suffice};
 pub use ring_read::{RingRead, ring_pieces};
 
 use quorate_cluster::Replica;

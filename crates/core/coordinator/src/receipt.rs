@@ -1,18 +1,32 @@
-//! Receipts: reports of how a request was executed and which guarantee it delivered. Any request can return one.
+//! Receipts: reports of how a request was executed and which guarantees it delivered. Any request can return one.
+
+mod guarantees;
+mod sentence;
+
+pub use guarantees::{Flags, Guarantee, Guarantees, Scope};
 
 use quorate_cluster::Replica;
-use quorate_types::{Ballot, ConsistencyLevel, Epoch, FailureReason, WriteTimestamp};
+use quorate_types::{Ballot, ConsistencyLevel, Epoch, FailureReason, HostId, WriteTimestamp};
+use quorate_verify::{RowRecord, Superseded};
 use std::fmt;
 use std::time::Duration;
 
-/// The report of one request's execution.
+/// The report of one request's execution. It is passed in a box, so that requests without one stay small.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Receipt {
+    /// Whether the request took effect.
+    pub outcome: RequestOutcome,
+    /// The proven guarantees. The receipt of an error has none.
+    pub guarantees: Guarantees,
+    /// Qualifications of the guarantees.
+    pub flags: Flags,
     /// The metadata epoch the whole request saw.
     pub epoch: Epoch,
-    /// The level asked for.
+    /// The level of the request. A session or a counter deletion may have raised it.
     pub level: ConsistencyLevel,
-    /// The replication factor of the partition.
+    /// The table's minimum level, which the request had to satisfy as well.
+    pub min_level: Option<ConsistencyLevel>,
+    /// The number of current replicas of the partition.
     pub replication_factor: u32,
     /// Replicas waited for.
     pub block_for: u32,
@@ -30,6 +44,36 @@ pub struct Receipt {
     pub parts: u32,
     /// The Paxos details of an LWT or serial read.
     pub decision: Option<Decision>,
+    /// The argument of `SETTLE`, if the outcome of an LWT is unknown.
+    pub settle_ticket: Option<String>,
+    /// The node whose unconfirmed writes keep a replica's lag above the staleness bound. It need not be a replica.
+    pub lag_held_back_by: Option<Replica>,
+    /// The timestamps behind [`Flags::superseded`].
+    pub superseded: Option<Superseded>,
+    /// The data with which a single-row request can be checked against other requests.
+    pub record: Option<RowRecord>,
+}
+
+/// The effect of a request, as far as its coordinator knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestOutcome {
+    /// The request succeeded.
+    Ok,
+    /// The request had no effect, and will have none.
+    Failed,
+    /// The request returned an error, but may have taken effect or may do so later.
+    Indeterminate,
+}
+
+impl RequestOutcome {
+    /// Returns the name in the client protocols.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Failed => "failed",
+            Self::Indeterminate => "indeterminate",
+        }
+    }
 }
 
 /// The Paxos details of an LWT or serial read.
@@ -74,7 +118,7 @@ pub struct ReplicaReceipt {
 /// A replica's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// The write is durable there.
+    /// It has logged and applied the write.
     Acknowledged,
     /// It sent rows.
     Data,
@@ -82,7 +126,7 @@ pub enum Answer {
     Digest,
     /// It failed.
     Failed(FailureReason),
-    /// It is down: a hint is kept for it.
+    /// It is down, and a hint for it has been stored.
     Hinted,
     /// The replica lacked data that others had, and was repaired.
     Repaired,
@@ -137,6 +181,17 @@ pub struct Step {
 }
 
 impl ReplicaReceipt {
+    /// Returns the entry of a replica that was not contacted.
+    pub fn not_asked(replica: &Replica, alive: bool) -> Self {
+        Self {
+            replica: replica.clone(),
+            alive,
+            answer: None,
+            asked: false,
+            took: Duration::ZERO,
+        }
+    }
+
     /// Returns the replica's response as text, or an empty string if it was not contacted.
     pub fn answer_text(&self) -> String {
         match self.answer {
@@ -164,78 +219,77 @@ impl fmt::Display for DigestVerdict {
 }
 
 impl Receipt {
-    /// Returns one sentence that states the guarantee to the client, derived from the actual response counts.
-    pub fn guarantee(&self) -> String {
-        let (answered, factor) = (self.answered, self.replication_factor);
-        if let Some(decision) = &self.decision {
-            let among = match decision.serial_level {
-                ConsistencyLevel::LocalSerial => "LOCAL_SERIAL read in this datacenter",
-                _ => "SERIAL read",
-            };
-            let held = match self.timestamp {
-                Some(_) => format!("; the write is durable on {answered} of {factor} replicas"),
-                None => String::new(),
-            };
-            return format!(
-                "linearizable: the request took effect atomically, in a single order with every \
-                 LWT and {among} of the partition, and saw all earlier writes acknowledged at \
-                 QUORUM{held}"
-            );
-        }
-        match self.digests {
-            None => self.write_guarantee(),
-            Some(_) if self.overlaps_quorum_writes() => format!(
-                "this read sees every write acknowledged at QUORUM before it began: {answered} of \
-                 {factor} replicas were compared, which overlaps every write quorum"
-            ),
-            Some(_) => {
-                format!("read from {answered} of {factor} replicas; the result may be stale")
-            }
+    /// Returns the receipt of one successful part, without replicas or guarantees.
+    pub fn new(epoch: Epoch, level: ConsistencyLevel) -> Self {
+        Self {
+            outcome: RequestOutcome::Ok,
+            guarantees: Guarantees::default(),
+            flags: Flags::default(),
+            epoch,
+            level,
+            min_level: None,
+            replication_factor: 0,
+            block_for: 0,
+            answered: 0,
+            replicas: Vec::new(),
+            digests: None,
+            timestamp: None,
+            steps: Vec::new(),
+            parts: 1,
+            decision: None,
+            settle_ticket: None,
+            lag_held_back_by: None,
+            superseded: None,
+            record: None,
         }
     }
 
-    /// The read overlaps every write to a majority of all replicas (R + W > N).
-    fn overlaps_quorum_writes(&self) -> bool {
-        self.answered + (self.replication_factor / 2 + 1) > self.replication_factor
-    }
-
-    fn write_guarantee(&self) -> String {
-        let (answered, factor) = (self.answered, self.replication_factor);
-        if answered == 0 {
-            return "stored only as a hint: no replica has the write yet, and reads will not see it until the hint is delivered"
-                .to_owned();
-        }
-        let overlap = factor.saturating_sub(answered) + 1;
-        format!(
-            "durable on {answered} of {factor} replicas; visible to every read from {overlap} or more replicas"
-        )
+    /// Returns the replicas that acknowledged the write.
+    pub fn acknowledged_by(&self) -> Vec<HostId> {
+        let replicas = self.replicas.iter();
+        let holders = replicas.filter(|one| one.answer == Some(Answer::Acknowledged));
+        holders.map(|one| one.replica.host_id).collect()
     }
 
     /// Like [`Receipt::and`], for optional receipts.
     #[must_use]
-    pub fn sum(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+    #[inline]
+    pub fn sum(one: Option<Box<Self>>, other: Option<Box<Self>>) -> Option<Box<Self>> {
         match (one, other) {
-            (Some(one), Some(other)) => Some(one.and(other)),
+            (Some(one), Some(other)) => Some(Box::new(one.and(*other))),
             (one, other) => one.or(other),
         }
     }
 
-    /// Combines the receipts of two parts of one request: keeps the weaker guarantee and adds the part counts.
+    /// Combines two successful parts of one request. The result has the guarantees that both have, the flags that
+    /// either has, and the replicas and counts of the weaker part.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
-        let parts = self.parts + other.parts;
-        let digests = match (self.digests, other.digests) {
-            (Some(one), Some(other)) => Some(one.and(other)),
-            (one, other) => one.or(other),
+        // Cross-multiplying compares the shares of the replicas that answered.
+        let rank = |part: &Self, rival: &Self| {
+            (
+                part.guarantees.strength(),
+                u64::from(part.answered) * u64::from(rival.replication_factor),
+            )
         };
-        let weaker = if other.answered < self.answered {
-            other
+        let (weaker, stronger) = if rank(&other, &self) < rank(&self, &other) {
+            (other, self)
         } else {
-            self
+            (self, other)
         };
+        let superseded = weaker.superseded.into_iter().chain(stronger.superseded);
         Self {
-            parts,
-            digests,
+            guarantees: weaker.guarantees.intersection(&stronger.guarantees),
+            flags: weaker.flags.union(stronger.flags),
+            parts: weaker.parts + stronger.parts,
+            digests: weaker
+                .digests
+                .into_iter()
+                .chain(stronger.digests)
+                .reduce(DigestVerdict::and),
+            lag_held_back_by: weaker.lag_held_back_by.or(stronger.lag_held_back_by),
+            superseded: superseded.max_by_key(|one| one.winner.saturating_sub(one.written)),
+            record: None,
             ..weaker
         }
     }
@@ -260,3 +314,6 @@ impl DigestVerdict {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

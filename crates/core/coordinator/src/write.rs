@@ -54,7 +54,7 @@ impl WritePlan {
             .all()
             .cloned()
             .partition(|replica| is_up(replica.host_id));
-        if level == ConsistencyLevel::Any {
+        if block_for.level() == ConsistencyLevel::Any {
             // A stored hint is enough; only a keyspace without replicas here cannot be written.
             if contacts.is_empty() && down.is_empty() {
                 let available = block_for.check_available(std::iter::empty());
@@ -113,7 +113,7 @@ enum Progress {
     Pending,
     Acknowledged,
     Failed(FailureReason),
-    Hinted,
+    Down,
 }
 
 /// The state of the hint for a replica.
@@ -180,7 +180,7 @@ impl Write {
         let down = plan
             .down
             .into_iter()
-            .map(|replica| Contact::new(replica, Progress::Hinted, HintProgress::Requested));
+            .map(|replica| Contact::new(replica, Progress::Down, HintProgress::Requested));
         let write = Self {
             block_for: plan.block_for,
             write_type,
@@ -288,7 +288,7 @@ impl Write {
             .iter()
             .filter_map(|contact| match contact.progress {
                 Progress::Failed(reason) => Some((contact.replica.address.to_string(), reason)),
-                Progress::Pending | Progress::Acknowledged | Progress::Hinted => None,
+                Progress::Pending | Progress::Acknowledged | Progress::Down => None,
             })
             .collect()
     }
@@ -354,6 +354,12 @@ impl Write {
         !contacts.any(|one| one.replica.host_id == host && one.progress == Progress::Pending)
     }
 
+    /// Returns whether the response of `host`, or the storing of its hint, is outstanding.
+    pub fn is_outstanding(&self, host: HostId) -> bool {
+        let mut contacts = self.contacts.iter();
+        contacts.any(|one| one.replica.host_id == host && one.is_outstanding())
+    }
+
     /// Returns whether no response is outstanding and no hint is being stored (**CW3**).
     pub fn is_over(&self) -> bool {
         !self.contacts.iter().any(Contact::is_outstanding)
@@ -385,19 +391,38 @@ impl Write {
         Coverage::of(acknowledged.count(), self.contacts.len())
     }
 
+    /// Returns every replica, with the time of its acknowledgement if it has sent one.
+    pub fn reply_times(&self) -> impl Iterator<Item = (HostId, Option<Duration>)> {
+        self.contacts.iter().map(|contact| {
+            let has_acknowledged = contact.progress == Progress::Acknowledged;
+            (
+                contact.replica.host_id,
+                has_acknowledged.then_some(contact.took),
+            )
+        })
+    }
+
+    /// Returns the replicas that have acknowledged so far.
+    pub fn holders(&self) -> impl Iterator<Item = HostId> {
+        self.reply_times()
+            .filter_map(|(host, took)| took.map(|_| host))
+    }
+
     /// Returns each replica's part in the write, for the receipt.
     pub fn replica_receipts(&self) -> Vec<ReplicaReceipt> {
         self.contacts
             .iter()
             .map(|contact| ReplicaReceipt {
                 replica: Replica::clone(&contact.replica),
-                alive: contact.progress != Progress::Hinted,
-                asked: contact.progress != Progress::Hinted,
+                alive: contact.progress != Progress::Down,
+                asked: contact.progress != Progress::Down,
                 answer: match contact.progress {
                     Progress::Pending => None,
                     Progress::Acknowledged => Some(Answer::Acknowledged),
                     Progress::Failed(reason) => Some(Answer::Failed(reason)),
-                    Progress::Hinted => Some(Answer::Hinted),
+                    Progress::Down => {
+                        (contact.hint == HintProgress::Stored).then_some(Answer::Hinted)
+                    }
                 },
                 took: contact.took,
             })

@@ -2,7 +2,7 @@
 //! native protocol) and the node.
 //!
 //! A protocol server decodes an [`Execute`], a [`Batch`] or a prepare request, passes it to its [`Frontend`],
-//! and encodes the [`Response`] or [`RequestError`]. The crate also accounts for the memory that clients use
+//! and encodes the [`Response`] or [`Failure`]. The crate also accounts for the memory that clients use
 //! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
 mod memory;
@@ -79,6 +79,10 @@ pub struct Options {
     pub share: Option<Share>,
     /// The idempotency key of a counter update or LWT, which makes it safe for the client to retry.
     pub operation: Option<Operation>,
+    /// The staleness bound of a read. Other statements ignore it.
+    pub max_staleness: Option<Duration>,
+    /// The token of the client's session. An empty token starts a session.
+    pub session_token: Option<Bytes>,
 }
 
 /// An idempotency key: the operation is applied at most once, however often the client retries it.
@@ -124,7 +128,9 @@ pub struct Response {
     /// Warnings for the client.
     pub warnings: Vec<String>,
     /// The consistency receipt, if the client requested one.
-    pub receipt: Option<Receipt>,
+    pub receipt: Option<Box<Receipt>>,
+    /// The session's new token. If there is none, the client keeps the one that it has.
+    pub session_token: Option<Bytes>,
     /// The result metadata version, if the result holds the rows of a prepared statement.
     pub columns: Option<ResultColumns>,
     /// The trace session id, if the client requested tracing.
@@ -140,9 +146,31 @@ impl From<Outcome> for Response {
             outcome,
             warnings: Vec::new(),
             receipt: None,
+            session_token: None,
             columns: None,
             tracing_id: None,
             held: Reservation::default(),
+        }
+    }
+}
+
+/// The error of a request, with the reports that its client asked for.
+#[derive(Debug)]
+pub struct Failure {
+    /// The error.
+    pub error: RequestError,
+    /// The consistency receipt, if the client requested one.
+    pub receipt: Option<Box<Receipt>>,
+    /// The trace session id, if the client requested tracing.
+    pub tracing_id: Option<Uuid>,
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        Self {
+            error,
+            receipt: None,
+            tracing_id: None,
         }
     }
 }
@@ -250,10 +278,22 @@ pub trait Connected: Send + Sync + 'static {
 /// The node's interface for protocol servers.
 pub trait Frontend: Clone + Send + Sync + 'static {
     /// Runs a statement.
+    fn execute_reported(
+        &self,
+        request: Execute,
+    ) -> impl Future<Output = Result<Response, Failure>> + Send;
+
+    /// Like [`Self::execute_reported`], without the receipt and trace id of an error.
     fn execute(
         &self,
         request: Execute,
-    ) -> impl Future<Output = Result<Response, RequestError>> + Send;
+    ) -> impl Future<Output = Result<Response, RequestError>> + Send {
+        async move {
+            self.execute_reported(request)
+                .await
+                .map_err(|failure| failure.error)
+        }
+    }
 
     /// Prepares a statement. Only the options `keyspace`, `login` and `share` apply.
     fn prepare(
@@ -263,7 +303,19 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<PreparedStatement, RequestError>> + Send;
 
     /// Runs a batch.
-    fn batch(&self, request: Batch) -> impl Future<Output = Result<Response, RequestError>> + Send;
+    fn batch_reported(
+        &self,
+        request: Batch,
+    ) -> impl Future<Output = Result<Response, Failure>> + Send;
+
+    /// Like [`Self::batch_reported`], without the receipt and trace id of an error.
+    fn batch(&self, request: Batch) -> impl Future<Output = Result<Response, RequestError>> + Send {
+        async move {
+            self.batch_reported(request)
+                .await
+                .map_err(|failure| failure.error)
+        }
+    }
 
     /// Returns the reason why a starting node cannot serve clients yet, or `None` once it can.
     fn waits_for(&self) -> Option<Arc<String>>;

@@ -224,6 +224,23 @@ impl FailureReason {
 }
 
 impl RequestError {
+    /// Returns whether a write that ends with this error may have been applied, or may be applied later. Other
+    /// errors can also follow a partial write, which only the receipt reports.
+    pub const fn is_indeterminate(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(_)
+                | Self::Truncate(_)
+                | Self::WriteTimeout { .. }
+                | Self::WriteFailure { .. }
+                | Self::ConditionalUnknown { .. }
+                | Self::ConditionalTimeout {
+                    is_applied: true,
+                    ..
+                }
+        )
+    }
+
     /// The native protocol's error code.
     pub const fn code(&self) -> u32 {
         match self {

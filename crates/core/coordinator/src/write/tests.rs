@@ -188,3 +188,16 @@ fn write_needs_no_retry_once_each_replica_has_it_or_a_hint() {
     let nowhere = run_script(ConsistencyLevel::Any, "abc", "a- b- c-").1;
     assert!(nowhere.is_over() && !nowhere.needs_no_retry());
 }
+
+#[test]
+fn down_replica_is_hinted_only_once_its_hint_is_stored() {
+    for (script, answer) in [
+        ("", None),
+        ("c-", None),
+        ("c/", None),
+        ("c~", Some(Answer::Hinted)),
+    ] {
+        let (_, write) = run_script(ConsistencyLevel::Quorum, "c", script);
+        assert_eq!(write.replica_receipts()[2].answer, answer, "{script}");
+    }
+}

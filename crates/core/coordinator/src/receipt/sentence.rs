@@ -1,0 +1,123 @@
+//! Generates the sentence of a receipt from its outcome, guarantees and flags.
+
+use super::{Guarantee, Receipt, RequestOutcome, Scope};
+use std::time::Duration;
+
+impl Receipt {
+    /// Returns one sentence that explains the outcome, the guarantees and the flags.
+    pub fn guarantee(&self) -> String {
+        let mut clauses = match self.outcome {
+            RequestOutcome::Ok if self.parts == 0 => vec!["there was nothing to write".to_owned()],
+            RequestOutcome::Ok => self.success_clauses(),
+            RequestOutcome::Failed => vec!["the request failed and had no effect".to_owned()],
+            RequestOutcome::Indeterminate => {
+                vec!["the request may have taken effect, or may take effect later".to_owned()]
+            }
+        };
+        if let Some(ticket) = &self.settle_ticket {
+            clauses.push(format!("to find out, run: SETTLE {ticket}"));
+        }
+        if let Some(node) = &self.lag_held_back_by {
+            let consequence = if self.guarantees.iter().any(|one| {
+                matches!(
+                    one,
+                    Guarantee::BoundedStaleness(_) | Guarantee::ReadYourWrites
+                )
+            }) {
+                "more replicas were needed"
+            } else {
+                "freshness could not be proven"
+            };
+            clauses.push(format!(
+                "{consequence} because node {} had not confirmed the delivery of its writes",
+                node.address
+            ));
+        }
+        clauses.join("; ")
+    }
+
+    fn success_clauses(&self) -> Vec<String> {
+        let replicas = format!("{} of {} replicas", self.answered, self.replication_factor);
+        let mut clauses = vec![match self.timestamp {
+            None => format!("read from {replicas}"),
+            Some(_) if self.flags.unsynced || self.answered == 0 => {
+                format!("acknowledged by {replicas}")
+            }
+            Some(_) => format!("durable on {replicas}"),
+        }];
+        let sees_every_write = self
+            .guarantees
+            .contains(&Guarantee::BoundedStaleness(Duration::ZERO));
+        let is_subsumed =
+            |one: &Guarantee| sees_every_write && matches!(one, Guarantee::ReadAfterWrite(_));
+        // The scopes of a guarantee are adjacent, and share one clause.
+        for group in self
+            .guarantees
+            .chunk_by(|one, next| one.name() == next.name())
+        {
+            clauses.extend(
+                group
+                    .first()
+                    .filter(|first| !is_subsumed(first))
+                    .map(|first| self.clause(first, group)),
+            );
+        }
+        let flags = [
+            self.flags.unsynced.then_some(
+                "a power failure can lose the write, because a replica may not have synced it",
+            ),
+            self.flags
+                .approximate
+                .then_some("the search is approximate and may miss rows"),
+            self.flags
+                .superseded
+                .then_some("data with a higher timestamp hides all or part of the write"),
+        ];
+        clauses.extend(flags.into_iter().flatten().map(str::to_owned));
+        clauses
+    }
+
+    /// Explains a guarantee. `group` lists it once for each of its scopes.
+    fn clause(&self, guarantee: &Guarantee, group: &[Guarantee]) -> String {
+        let quorum = levels("QUORUM", group);
+        match guarantee {
+            Guarantee::Linearizable(_) => format!(
+                "linearizable with the partition's LWTs and reads at {}",
+                levels("SERIAL", group)
+            ),
+            Guarantee::QuorumCommitted(_) => format!("visible to every later read at {quorum}"),
+            Guarantee::ReadAfterWrite(_) => {
+                format!("sees every earlier write acknowledged at {quorum}")
+            }
+            Guarantee::MonotonicQuorumReads(_) => {
+                format!("no later read at {quorum} returns older data")
+            }
+            Guarantee::BoundedStaleness(bound) if bound.is_zero() => {
+                "sees every earlier write acknowledged at ONE or above".to_owned()
+            }
+            Guarantee::BoundedStaleness(bound) => {
+                format!("sees every write acknowledged at ONE or above more than {bound:?} earlier")
+            }
+            Guarantee::ReadYourWrites => "sees the session's writes".to_owned(),
+            Guarantee::MonotonicReads => "is not older than the session's earlier reads".to_owned(),
+            Guarantee::Eventual if self.timestamp.is_some() => {
+                "a read may miss the write until it reaches more replicas".to_owned()
+            }
+            Guarantee::Eventual => "the result may be stale".to_owned(),
+            Guarantee::Hinted => {
+                "stored only as a hint, which reads do not see until it is delivered".to_owned()
+            }
+            Guarantee::AtomicBatch => "every part will be applied, but not in isolation".to_owned(),
+        }
+    }
+}
+
+/// Names the consistency levels of the scopes in `group`, as in `QUORUM or LOCAL_QUORUM in dc1`.
+fn levels(level: &str, group: &[Guarantee]) -> String {
+    let scopes = group.iter().filter_map(Guarantee::scope);
+    let levels = scopes.map(|scope| match scope {
+        Scope::Cluster => level.to_owned(),
+        Scope::Datacenter(name) => format!("LOCAL_{level} in {name}"),
+    });
+    levels.collect::<Vec<_>>().join(" or ")
+}
