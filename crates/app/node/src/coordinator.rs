@@ -5,5 +5,8 @@ pub(crate) mod hint_dispatcher;
 pub(crate) mod hints;
 mod late_writes;
 pub(crate) mod read_path;
+pub(crate) mod recorder;
+mod sampling;
+pub(crate) mod session;
 pub(crate) mod view_entries;
 pub(crate) mod write_path;

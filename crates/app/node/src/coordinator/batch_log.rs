@@ -80,7 +80,7 @@ impl<W: World> Writer<W> {
         &self,
         request: &WriteRequest,
         mutations: Vec<Mutation>,
-    ) -> Result<Option<Receipt>, RequestError> {
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         let planned = self.plan_writes(request, mutations)?; // BL1
         let mut written = self.write_logged_as_planned(request, planned.clone()).await;
         let (first, mut request) = (&request.metadata, request.clone());
@@ -127,7 +127,7 @@ impl<W: World> Writer<W> {
         &self,
         request: &WriteRequest,
         planned: Vec<PlannedWrite>,
-    ) -> Result<Option<Receipt>, AttemptError> {
+    ) -> Result<Option<Box<Receipt>>, AttemptError> {
         let replicas = self.batch_log_replicas(request, &[])?;
         let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
         let timestamp = request.timestamp.micros();
@@ -186,6 +186,7 @@ impl<W: World> Writer<W> {
         record: EncodedMutation,
     ) -> Result<Vec<HostId>, RequestError> {
         self.refuse_oversized(request, &record)?;
+        request.recorder.may_take_effect(); // OC1
         let (mut stored, mut failed) = (Vec::new(), Vec::new());
         loop {
             let missing = replicas.iter().filter(|host| !stored.contains(*host));

@@ -91,6 +91,7 @@ impl<W: World> Writer<W> {
         if can_resurrect && created_millis / 1_000 < u64::from(watermark.purge_before_secs) {
             // The range was repaired long after this write, and tombstones that cover it may have been
             // purged.
+            self.drop_late_write(mutation.table, token);
             return Ok(());
         }
         match self.replica().apply_here(mutation).await {

@@ -4,15 +4,13 @@
 
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::write_path::{WriteRequest, Writer};
+use crate::coordinator::write_path::Writer;
 use quorate_cluster::Metadata;
 use quorate_data::Mutation;
 use quorate_data::paxos_state::PaxosInstance;
 use quorate_query::view;
 use quorate_query::view::{ViewEntry, ViewMapping};
-use quorate_types::{
-    ConsistencyLevel, Deadline, Epoch, FailureReason, RequestError, WriteTimestamp, WriteType,
-};
+use quorate_types::{ConsistencyLevel, Epoch, FailureReason, RequestError};
 use std::sync::Arc;
 
 /// The number of view entries written concurrently when their number is not determined by a client's request.
@@ -149,24 +147,6 @@ impl<W: World> Writer<W> {
         let pieces = mutations.flat_map(|one| self.split_mutation(one)).collect();
         let request = self.internal_write_request(metadata, level);
         self.write(&request, pieces).await.map(drop)
-    }
-
-    /// Returns the parameters of an internal write that starts now.
-    pub(crate) fn internal_write_request(
-        &self,
-        metadata: &Arc<Metadata>,
-        level: ConsistencyLevel,
-    ) -> WriteRequest {
-        let started = self.now();
-        WriteRequest {
-            metadata: Arc::clone(metadata),
-            level,
-            write_type: WriteType::Simple,
-            timestamp: WriteTimestamp::MIN,
-            started,
-            deadline: Deadline(started.after(self.config().write_timeout)),
-            wants_receipt: false,
-        }
     }
 
     /// Returns whether a write failed because a view in its plan was dropped. That must not fail the write to

@@ -1,37 +1,39 @@
 //! The write path, from an encoded mutation to the client's reply.
 //!
-//! The state machine in `quorate_coordinator::write` makes the decisions, and [`Writer`] sends the mutation, waits and
-//! stores hints. Steps W1 (`io/grpc`, `io/native`) and W2 (`core/query`) come earlier. W6 and W7 run on each replica
-//! (`io/commitlog`, `io/storage`).
+//! [`Writer`] plans a write, `in_flight.rs` runs the state machine of `quorate_coordinator::write`, and `receipt.rs`
+//! reports the result. Steps W1 (`io/grpc`, `io/native`) and W2 (`core/query`) come earlier. W6 and W7 run on each
+//! replica (`io/commitlog`, `io/storage`).
+
+mod in_flight;
+mod receipt;
+
+pub(crate) use in_flight::{InFlightWrite, PendingVotes};
+pub(crate) use receipt::combine_outcomes;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::{AttemptError, InProgress};
-use crate::context::peer_calls::PeerFailure;
+use crate::context::in_progress::AttemptError;
 use crate::coordinator::hints::{
     HintStore, PendingHint, accepts_late_writes, predates_legacy_truncation,
 };
+use crate::coordinator::recorder::Recorder;
+use crate::coordinator::session::Session;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, Shared, join_all};
-use quorate_cluster::{Access, Metadata, TableSchema};
-use quorate_coordinator::write::{Effect, Input, Write, WritePlan};
-use quorate_coordinator::{Answer, Receipt, ReplicaReceipt, Step, is_past_gc_grace};
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use in_flight::WriteKind;
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_coordinator::write::WritePlan;
+use quorate_coordinator::{Receipt, is_past_gc_grace};
 use quorate_data::{EncodedMutation, Mutation};
-use quorate_engine::{DiskAdmission, EngineError};
-use quorate_internode::PeerRequest;
-use quorate_paxos::ProposeReply;
-use quorate_types::sync::lock;
 use quorate_types::{
-    ConsistencyLevel, Deadline, Epoch, HostId, Monotonic, RequestError, Token, TokenRange,
-    WriteTimestamp, WriteType,
+    ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp, WriteType,
 };
-use std::collections::BTreeMap;
-use std::future::poll_fn;
+use receipt::{WriteDetails, superseded_receipt};
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::task::{Poll, Waker};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The parameters that all mutations of one request share.
@@ -44,6 +46,28 @@ pub(crate) struct WriteRequest {
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
+    pub(crate) recorder: Recorder,
+    pub(crate) session: Session,
+}
+
+impl WriteRequest {
+    /// Returns whether a receipt or a session needs to know which replicas acknowledged.
+    #[inline]
+    pub(crate) fn wants_holders(&self) -> bool {
+        self.wants_receipt || self.session.is_active()
+    }
+}
+
+/// The result of a write under one plan.
+type AttemptResult = Result<Option<Box<Receipt>>, AttemptError>;
+
+/// The acknowledgements that a plan waits for.
+#[derive(Clone, Copy)]
+enum Requirement {
+    /// A consistency level, and the table's minimum level.
+    Level(ConsistencyLevel),
+    /// One replica or hint. A write that can no longer be rejected is exempt from the table's minimum level.
+    Delivery,
 }
 
 /// A mutation that has passed all checks, with its plan.
@@ -101,19 +125,47 @@ impl<W: World> Writer<W> {
         &self.0.hint_store
     }
 
+    /// Returns the parameters of an internal write that starts now.
+    pub(crate) fn internal_write_request(
+        &self,
+        metadata: &Arc<Metadata>,
+        level: ConsistencyLevel,
+    ) -> WriteRequest {
+        let started = self.now();
+        WriteRequest {
+            metadata: Arc::clone(metadata),
+            level,
+            write_type: WriteType::Simple,
+            timestamp: WriteTimestamp::MIN,
+            started,
+            deadline: Deadline(started.after(self.config().write_timeout)),
+            wants_receipt: false,
+            recorder: Recorder::default(),
+            session: Session::default(),
+        }
+    }
+
     /// Writes every mutation at the request's consistency level. Returns their combined receipt.
     pub(crate) async fn write(
         &self,
         request: &WriteRequest,
         mutations: Vec<Mutation>,
-    ) -> Result<Option<Receipt>, RequestError> {
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         let mut planned = self.plan_writes(request, mutations)?;
-        if planned.len() <= 1 {
-            return match planned.pop() {
-                Some(planned) => self.write_one(request, planned).await,
-                None => Ok(request.wants_receipt.then(|| empty_receipt(request))),
-            };
+        if planned.len() == 1
+            && let Some(planned) = planned.pop()
+        {
+            return self.write_one(request, planned).await;
         }
+        self.write_all(request, planned).await
+    }
+
+    /// Sends planned mutations concurrently. Returns their combined receipt.
+    pub(crate) async fn write_all(
+        &self,
+        request: &WriteRequest,
+        planned: Vec<PlannedWrite>,
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         let writes = planned
             .into_iter()
             .map(async |planned| self.write_one(request, planned).await);
@@ -143,7 +195,7 @@ impl<W: World> Writer<W> {
         &self,
         request: &WriteRequest,
         planned: PlannedWrite,
-    ) -> Result<Option<Receipt>, RequestError> {
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         let (written, running) = self.write_as_planned(request, planned).await;
         match written {
             Ok(receipt) => Ok(receipt),
@@ -162,7 +214,7 @@ impl<W: World> Writer<W> {
         mut running: Arc<InFlightWrite<W>>,
         mut host: HostId,
         mut timeout_error: RequestError,
-    ) -> Result<Option<Receipt>, RequestError> {
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         let mut request = request.clone();
         loop {
             if !self.replan(&mut request, host).await {
@@ -212,44 +264,31 @@ impl<W: World> Writer<W> {
         !request.deadline.has_passed(self.now())
     }
 
-    pub(crate) async fn write_as_planned(
+    /// Sends a write at once. The returned future completes when the client can be answered.
+    pub(crate) fn write_as_planned(
         &self,
         request: &WriteRequest,
         planned: PlannedWrite,
-    ) -> (Result<Option<Receipt>, AttemptError>, Arc<InFlightWrite<W>>) {
-        let planned_after = self.since(request);
-        let replication_factor = (planned.plan.contacts.len() + planned.plan.down.len()) as u32;
+    ) -> impl Future<Output = (AttemptResult, Arc<InFlightWrite<W>>)> {
+        let mut details = request.wants_holders().then(|| {
+            Box::new(WriteDetails {
+                partition: (planned.mutation.table, planned.mutation.token()),
+                planned_after: self.since(request),
+                sent_after: Duration::ZERO,
+            })
+        });
         let running = InFlightWrite::begin(self, request, planned);
-        let sent_after = self.since(request);
-        let outcome = running.answered().await;
-        if outcome.is_err() || !request.wants_receipt {
-            return (outcome.map(|()| None), running);
+        if let Some(details) = &mut details {
+            details.sent_after = self.since(request);
         }
-        // W8 Return the result and the receipt.
-        let step = |name, done_after| Step { name, done_after };
-        let steps = vec![
-            step("W3 plan", planned_after),
-            step("W5 carry out", sent_after),
-            step("W4 coordinate", self.since(request)),
-            step("W8 answer", self.since(request)),
-        ];
-        let mut progress = running.lock();
-        let (answered, replicas) = std::mem::take(&mut progress.when_answered);
-        let receipt = Receipt {
-            epoch: request.metadata.epoch,
-            level: request.level,
-            replication_factor,
-            block_for: progress.machine.block_for().total(),
-            answered,
-            replicas,
-            digests: None,
-            timestamp: Some(request.timestamp),
-            steps,
-            parts: 1,
-            decision: None,
-        };
-        drop(progress);
-        (Ok(Some(receipt)), running)
+        async move {
+            let outcome = running.answered().await;
+            let result = match &details {
+                Some(details) => self.report(request, &running, details, outcome),
+                None => outcome.map(|superseded| superseded_receipt(request, superseded)),
+            };
+            (result, running)
+        }
     }
 
     /// Delivers a late write (one that was created earlier, at `created_millis`, such as a replayed batch) to its
@@ -270,24 +309,14 @@ impl<W: World> Writer<W> {
         {
             return true;
         }
-        let started = self.now();
         let request = &WriteRequest {
-            metadata,
-            // Replicas that are down get a hint.
-            level: ConsistencyLevel::Any,
             write_type: WriteType::Batch,
-            timestamp: WriteTimestamp::MIN,
-            started,
-            deadline: Deadline(started.after(self.config().write_timeout)),
-            wants_receipt: false,
+            // Replicas that are down get a hint.
+            ..self.internal_write_request(&metadata, ConsistencyLevel::Any)
         };
-        let planned = self.plan_write(request, mutation.into(), created_millis);
-        let Ok(planned) = planned else {
+        let Ok(planned) = self.plan_as(WriteKind::Late, request, mutation.into(), created_millis)
+        else {
             return false;
-        };
-        let planned = PlannedWrite {
-            kind: WriteKind::Late,
-            ..planned
         };
         InFlightWrite::begin(self, request, planned).settled().await
     }
@@ -320,22 +349,36 @@ impl<W: World> Writer<W> {
         mutation: EncodedMutation,
         created_millis: u64,
     ) -> Result<PlannedWrite, RequestError> {
+        self.plan_as(WriteKind::New, request, mutation, created_millis)
+    }
+
+    #[inline]
+    fn plan_as(
+        &self,
+        kind: WriteKind,
+        request: &WriteRequest,
+        mutation: EncodedMutation,
+        created_millis: u64,
+    ) -> Result<PlannedWrite, RequestError> {
         self.refuse_oversized(request, &mutation)?;
         let metadata = &request.metadata;
         let table = metadata
             .table_by_id(mutation.table)
             .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let keyspace = metadata
-            .keyspace(&table.keyspace)
-            .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
-        let replicas = metadata.replicas(keyspace, mutation.token());
-        let plan = WritePlan::new(
-            request.level,
-            &keyspace.replication,
-            &replicas,
-            &self.identity().datacenter,
-            self.liveness_check(),
-        )?;
+        let requirement = match kind {
+            WriteKind::Late => Requirement::Delivery,
+            _ => Requirement::Level(request.level),
+        };
+        let (token, datacenter) = (mutation.token(), &self.identity().datacenter);
+        let plan = match self.plan_replicas(metadata, table, token, requirement, datacenter) {
+            Ok(plan) => plan,
+            Err(error) => {
+                request
+                    .recorder
+                    .failed(|| self.unsent_receipt(request, (table.id, token)));
+                return Err(error);
+            }
+        };
         self.hint_store().refuse_when_hints_overflow(&plan)?;
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
@@ -346,7 +389,7 @@ impl<W: World> Writer<W> {
             hint,
             mutation,
             plan,
-            kind: WriteKind::New,
+            kind,
         })
     }
 
@@ -359,10 +402,32 @@ impl<W: World> Writer<W> {
         level: ConsistencyLevel,
         datacenter: &Arc<str>,
     ) -> Result<WritePlan, RequestError> {
+        self.plan_replicas(
+            metadata,
+            table,
+            Token::of_key(key),
+            Requirement::Level(level),
+            datacenter,
+        )
+    }
+
+    #[inline]
+    fn plan_replicas(
+        &self,
+        metadata: &Metadata,
+        table: &TableSchema,
+        token: Token,
+        requirement: Requirement,
+        datacenter: &Arc<str>,
+    ) -> Result<WritePlan, RequestError> {
         let keyspace = metadata
             .keyspace(&table.keyspace)
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
-        let replicas = metadata.replicas(keyspace, Token::of_key(key));
+        let replicas = metadata.table_replicas(keyspace, table, token);
+        let (level, replicas) = match requirement {
+            Requirement::Level(level) => (level, replicas),
+            Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
+        };
         let (strategy, is_up) = (&keyspace.replication, self.liveness_check());
         WritePlan::new(level, strategy, &replicas, datacenter, is_up)
     }
@@ -379,9 +444,10 @@ impl<W: World> Writer<W> {
         datacenter: &Arc<str>,
         accepting: PendingVotes,
     ) -> Result<(Arc<InFlightWrite<W>>, bool), RequestError> {
-        let (metadata, key) = (&request.metadata, decided.key.clone());
-        let plan_at = |level| self.plan_commit(metadata, table, &key, level, datacenter);
-        let plan = plan_at(request.level);
+        let (metadata, token) = (&request.metadata, decided.token());
+        let plan_at =
+            |requirement| self.plan_replicas(metadata, table, token, requirement, datacenter);
+        let plan = plan_at(Requirement::Level(request.level));
         let can_meet_level = plan.is_ok();
         let planned = PlannedWrite {
             hint: PendingHint {
@@ -390,20 +456,20 @@ impl<W: World> Writer<W> {
                 gc_grace_secs: self.replica().grace_secs(table),
             },
             mutation: decided,
-            plan: plan.or_else(|_| plan_at(ConsistencyLevel::Any))?,
+            plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,
             kind: WriteKind::Decided(Arc::new(accepting)),
         };
         Ok((InFlightWrite::begin(self, request, planned), can_meet_level))
     }
 
     /// Replicates the result of a counter increment that this node has applied. The write must not be rejected now,
-    /// because the client would retry and the increment would count twice.
-    pub(crate) async fn write_counted(
+    /// because the client would retry and the increment would count twice. It is sent before this call returns.
+    pub(crate) fn write_counted(
         &self,
         request: &WriteRequest,
         planned: &PlannedWrite,
         counted: EncodedMutation,
-    ) -> Result<Option<Receipt>, AttemptError> {
+    ) -> impl Future<Output = AttemptResult> {
         let planned = PlannedWrite {
             hint: PendingHint {
                 mutation: counted.bytes().clone(),
@@ -413,7 +479,8 @@ impl<W: World> Writer<W> {
             plan: planned.plan.clone(),
             kind: WriteKind::Counted,
         };
-        self.write_as_planned(request, planned).await.0
+        self.write_as_planned(request, planned)
+            .map(|(result, _)| result)
     }
 
     /// Returns the time since the start of the request, or zero if no receipt is wanted.
@@ -423,335 +490,6 @@ impl<W: World> Writer<W> {
         } else {
             Duration::ZERO
         }
-    }
-}
-
-/// The replicas that were sent the proposal of a decided LWT, each with a future for its reply.
-pub(crate) type PendingVotes = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
-
-/// The way in which a write reaches its replicas.
-#[derive(Clone)]
-enum WriteKind {
-    /// A decided LWT. A replica in the map has applied the change if it replies that it accepted the proposal. The
-    /// other replicas are sent the change.
-    Decided(Arc<PendingVotes>),
-    /// A client's write.
-    New,
-    /// A write that was created earlier: a hint or a replayed batch. Each replica checks whether it is too old.
-    Late,
-    /// A counter update that this node has already applied.
-    Counted,
-}
-
-/// A write in progress. The callbacks of its replicas own and advance it. It continues until each replica has
-/// the write or a hint, whether or not a client waits.
-pub(crate) struct InFlightWrite<W: World> {
-    writer: Writer<W>,
-    hint: PendingHint,
-    kind: WriteKind,
-    /// The epoch of the plan.
-    epoch: Epoch,
-    started: Monotonic,
-    deadline: Deadline,
-    wants_receipt: bool,
-    progress: Mutex<Progress>,
-}
-
-struct Progress {
-    machine: Write,
-    /// The result, until the caller takes it.
-    answer: Option<Result<(), AttemptError>>,
-    /// The number of acknowledgements and the state of each replica when the result was known, for the
-    /// receipt.
-    when_answered: (u32, Vec<ReplicaReceipt>),
-    /// The waker of the task that waits for the result, or later for completion.
-    waker: Option<Waker>,
-}
-
-impl<W: World> InFlightWrite<W> {
-    // W5 Send the same bytes to every live replica.
-    fn begin(writer: &Writer<W>, request: &WriteRequest, planned: PlannedWrite) -> Arc<Self> {
-        let (machine, effects) = Write::new(planned.plan, request.write_type);
-        let running = Arc::new(Self {
-            writer: writer.clone(),
-            hint: planned.hint,
-            kind: planned.kind,
-            epoch: request.metadata.epoch,
-            started: request.started,
-            deadline: request.deadline,
-            wants_receipt: request.wants_receipt,
-            progress: Mutex::new(Progress {
-                machine,
-                answer: None,
-                when_answered: (0, Vec::new()),
-                waker: None,
-            }),
-        });
-        let noted: Weak<Self> = Arc::downgrade(&running);
-        writer.add_in_progress(noted);
-        running.execute_effects(running.lock(), effects, Some(planned.mutation));
-        running
-    }
-
-    /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
-    /// unanswered.
-    fn lock(&self) -> MutexGuard<'_, Progress> {
-        lock(&self.progress)
-    }
-
-    // W4 Count acknowledgements, enforce the timeout and decide on hints.
-    fn on_input(self: &Arc<Self>, input: Input) {
-        let elapsed = self.writer.now().since(self.started);
-        let mut progress = self.lock();
-        let effects = progress.machine.on(elapsed, input);
-        self.execute_effects(progress, effects, None);
-    }
-
-    /// Executes the effects of the state machine. `own` is the mutation for the local replica.
-    fn execute_effects(
-        self: &Arc<Self>,
-        mut progress: MutexGuard<'_, Progress>,
-        mut effects: Vec<Effect>,
-        mut own: Option<EncodedMutation>,
-    ) {
-        let ends = |effect: &mut Effect| matches!(effect, Effect::Answer(_) | Effect::PlanAgain(_));
-        for effect in effects.extract_if(.., ends) {
-            let machine = &progress.machine;
-            if effect == Effect::Answer(Ok(())) && !matches!(self.kind, WriteKind::Late) {
-                self.writer.metrics().wrote(machine.coverage());
-            }
-            progress.answer = Some(match effect {
-                Effect::Answer(outcome) => outcome.map_err(AttemptError::Failed),
-                Effect::PlanAgain(host) => Err(AttemptError::StalePlan(host, machine.timeout())),
-                Effect::Send(_) | Effect::Hint(_) => continue,
-            });
-            if self.wants_receipt {
-                let machine = &progress.machine;
-                progress.when_answered = (machine.received(), machine.replica_receipts());
-            }
-        }
-        let machine = &progress.machine;
-        let is_over = machine.is_over();
-        if is_over && !machine.is_answered() {
-            // The level is `ANY`, and not even a hint was stored.
-            progress.answer = Some(Err(AttemptError::Failed(machine.timeout())));
-        }
-        // Wake the waiting task whenever its condition may hold. If the condition does not hold, the task waits again.
-        let is_news =
-            is_over || progress.answer.is_some() || matches!(self.kind, WriteKind::Decided(_));
-        let waker = is_news.then(|| progress.waker.take()).flatten();
-        // Unlock first, because a callback may run immediately.
-        drop(progress);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-        for effect in effects {
-            match effect {
-                Effect::Send(host) => self.send(host, own.take_if(|_| host == self.writer.me())),
-                Effect::Hint(host) => self.write_hint(host),
-                Effect::Answer(_) | Effect::PlanAgain(_) => {}
-            }
-        }
-    }
-
-    fn send(self: &Arc<Self>, host: HostId, own: Option<EncodedMutation>) {
-        let (writer, running) = (&self.writer, Arc::clone(self));
-        let sent = move |sent: Result<(), PeerFailure>| running.on_input(input_for(host, sent));
-        if let WriteKind::Decided(accepting) = &self.kind
-            && let Some(reply) = accepting.get(&host)
-        {
-            if reply.peek() == Some(&Some(ProposeReply::Accept)) {
-                return sent(Ok(()));
-            }
-            let (running, reply) = (Arc::clone(self), reply.clone());
-            return writer.world().spawn(async move {
-                if reply.await == Some(ProposeReply::Accept) {
-                    running.on_input(Input::Acknowledged(host));
-                } else {
-                    // A decided change must be applied, whatever the replica has promised since.
-                    running.send_late(host);
-                }
-            });
-        }
-        match (&self.kind, own) {
-            (WriteKind::New, Some(own)) => {
-                writer
-                    .replica()
-                    .apply_planned_then(Access::Write, own, sent);
-            }
-            (WriteKind::Decided(_), Some(own)) if !writer.lacks_view_entries(&own) => {
-                writer
-                    .replica()
-                    .apply_here_then(own, DiskAdmission::Everything, move |applied| {
-                        sent(match applied {
-                            // The change was decided before its table was truncated, so nothing of it
-                            // remains.
-                            Ok(()) | Err(EngineError::Stale(_)) => Ok(()),
-                            Err(failure) => Err(failure.into()),
-                        });
-                    });
-            }
-            (WriteKind::Counted, Some(own)) => {
-                let plan = (own.table, own.epoch);
-                let range = || TokenRange::only(own.token());
-                let admitted = writer.replica().admit_planned(Access::Write, plan, range);
-                sent(admitted.map(drop).ok_or_else(PeerFailure::stale));
-            }
-            (WriteKind::New | WriteKind::Counted, None) => self.mutate(host),
-            (WriteKind::Late | WriteKind::Decided(_), _) => self.send_late(host),
-        }
-    }
-
-    /// Sends the mutation as a late write, so that the replica checks its age and any truncation.
-    fn send_late(self: &Arc<Self>, host: HostId) {
-        let (running, hint) = (Arc::clone(self), &self.hint);
-        let mutation = hint.mutation.clone();
-        let sent = self.writer.send_late(
-            host,
-            mutation,
-            (hint.created_millis, self.epoch),
-            self.deadline,
-        );
-        self.writer.world().spawn(async move {
-            let mut outcome = sent.await;
-            if let (WriteKind::Decided(_), Err(failure)) = (&running.kind, &mut outcome) {
-                // A decided change is not planned again. The other replicas may suffice, and the hint is
-                // routed to the current replicas.
-                failure.is_stale = false;
-            }
-            running.on_input(input_for(host, outcome));
-        });
-    }
-
-    fn mutate(self: &Arc<Self>, host: HostId) {
-        let running = Arc::clone(self);
-        let on_reply = move |answered: Result<_, PeerFailure>| {
-            running.on_input(input_for(host, answered.map(drop)));
-        };
-        let request = PeerRequest::Mutate(self.hint.mutation.clone());
-        self.writer
-            .ask_peer_then(host, request, self.deadline, None, on_reply);
-    }
-
-    fn write_hint(self: &Arc<Self>, host: HostId) {
-        let running = Arc::clone(self);
-        let kept = self.writer.hint_store().write_hint(host, self.hint.clone());
-        self.writer
-            .world()
-            .spawn(async move { running.on_input(kept.await) });
-    }
-
-    /// Decodes the mutation.
-    fn mutation(&self) -> Result<Mutation, RequestError> {
-        Mutation::decode(self.hint.mutation.clone())
-            .map_err(|corruption| RequestError::Server(corruption.to_string()))
-    }
-
-    /// Waits until the client can be answered.
-    pub(crate) async fn answered(&self) -> Result<(), AttemptError> {
-        self.until(|progress| progress.answer.take()).await
-    }
-
-    /// Waits until the local replica has applied the write or failed.
-    pub(crate) async fn done_locally(&self) {
-        let me = self.writer.me();
-        self.until(|progress| progress.machine.is_done_with(me).then_some(()))
-            .await;
-    }
-
-    /// Returns the replicas that have acknowledged the write so far.
-    pub(crate) fn holders(&self) -> Vec<HostId> {
-        let receipts = self.lock().machine.replica_receipts().into_iter();
-        let holders = receipts.filter(|one| one.answer == Some(Answer::Acknowledged));
-        holders.map(|one| one.replica.host_id).collect()
-    }
-
-    /// Returns the number of acknowledgements that the client waits for.
-    pub(crate) fn block_for(&self) -> u32 {
-        self.lock().machine.block_for().total()
-    }
-
-    /// Waits until no reply or hint is outstanding. Returns `true` if the write needs no retry: at least one replica
-    /// has the write or a hint, and no hint failed to be stored.
-    pub(crate) async fn settled(&self) -> bool {
-        let settled = |progress: &mut Progress| {
-            let machine = &progress.machine;
-            machine.is_over().then(|| machine.needs_no_retry())
-        };
-        self.until(settled).await
-    }
-
-    /// Waits until `look` returns a value. Only one task may wait at a time.
-    fn until<T>(
-        &self,
-        mut look: impl FnMut(&mut Progress) -> Option<T>,
-    ) -> impl Future<Output = T> {
-        poll_fn(move |context| {
-            let mut progress = self.lock();
-            if let Some(found) = look(&mut progress) {
-                return Poll::Ready(found);
-            }
-            progress.waker = Some(context.waker().clone());
-            Poll::Pending
-        })
-    }
-}
-
-impl<W: World> InProgress for InFlightWrite<W> {
-    fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool {
-        let (is_over, is_answered) = {
-            let machine = &self.lock().machine;
-            (machine.is_over(), machine.is_answered())
-        };
-        let has_client = !is_answered && !matches!(self.kind, WriteKind::Late);
-        // The deadline applies only while a client waits: calls to peers have their own timeouts, and a write to the
-        // local commit log has none. After that, stopping the node gives every replica that has not replied a hint at
-        // once.
-        let is_due = if has_client {
-            self.deadline.0 <= now
-        } else {
-            is_stopping
-        };
-        if !is_over && is_due {
-            self.on_input(Input::DeadlinePassed);
-        }
-        !is_over
-    }
-}
-
-/// Converts the outcome at one replica to an input of the state machine.
-fn input_for(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
-    match outcome {
-        Ok(()) => Input::Acknowledged(host),
-        Err(failure) if failure.is_stale => Input::Stale(host),
-        Err(failure) => Input::Failed(host, failure.reason),
-    }
-}
-
-/// Returns the combined receipt of all writes of a request, or the first error.
-pub(crate) fn combine_outcomes(
-    request: &WriteRequest,
-    outcomes: Vec<Result<Option<Receipt>, RequestError>>,
-) -> Result<Option<Receipt>, RequestError> {
-    let receipts = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let summed = receipts.into_iter().reduce(Receipt::sum).flatten();
-    Ok(summed.or_else(|| request.wants_receipt.then(|| empty_receipt(request))))
-}
-
-/// Returns the receipt of a batch that changes nothing.
-fn empty_receipt(request: &WriteRequest) -> Receipt {
-    Receipt {
-        epoch: request.metadata.epoch,
-        level: request.level,
-        replication_factor: 0,
-        block_for: 0,
-        answered: 0,
-        replicas: Vec::new(),
-        digests: None,
-        timestamp: Some(request.timestamp),
-        steps: Vec::new(),
-        parts: 0,
-        decision: None,
     }
 }
 

@@ -24,6 +24,7 @@ mod batches;
 mod cache;
 mod catch_up;
 mod errors;
+mod receipt;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -31,7 +32,10 @@ use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::AttemptError;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::pending::PendingChange;
 use crate::context::world::{BlobError, random_bytes};
+use crate::coordinator::recorder::Recorder;
+use crate::coordinator::session::Session;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::{CounterListener, LocalReplica};
@@ -39,11 +43,12 @@ use arc_swap::ArcSwap;
 use batches::{BatchQueues, IncrementRequest, IncrementResult};
 use bytes::Bytes;
 use cache::ShardCache;
+use errors::IncrementError;
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
-use quorate_cluster::Replica;
-use quorate_coordinator::{Answer, Receipt, ReplicaReceipt};
+use quorate_cluster::{Level, Replica};
+use quorate_coordinator::{Answer, Receipt};
 use quorate_data::counter::Increments;
 use quorate_data::counter::operation::{AGE_MAX_MICROS, AHEAD_MAX_MICROS, Attempt};
 use quorate_data::{EncodedMutation, Mutation};
@@ -245,7 +250,7 @@ impl Counters {
         request: &WriteRequest,
         increments: Vec<Mutation>,
         operation: Option<Operation>,
-    ) -> Result<Option<Receipt>, RequestError> {
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         if request.level == ConsistencyLevel::Any {
             let table = increments.first().map(|increment| increment.table);
             let table = table.and_then(|table| request.metadata.table_by_id(table));
@@ -268,6 +273,10 @@ impl Counters {
             let outcome = self
                 .increment_one(service, request, planned, operation)
                 .await;
+            if outcome.as_ref().is_err_and(RequestError::is_indeterminate) {
+                // OC1: the client may get the error of another partition.
+                request.recorder.may_take_effect();
+            }
             outcome.map_err(|error| match error {
                 // Other partitions may have been incremented, so the request as a whole was not rejected.
                 RequestError::Unavailable { .. } | RequestError::Overloaded(_) => {
@@ -286,7 +295,7 @@ impl Counters {
         request: &WriteRequest,
         mut planned: PlannedWrite,
         operation: Option<Operation>,
-    ) -> Result<Option<Receipt>, RequestError> {
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
         let mut request = request.clone();
         loop {
             let (increment, made) = (planned.hint.mutation.clone(), planned.hint.created_millis);
@@ -312,12 +321,8 @@ impl Counters {
         request: &WriteRequest,
         planned: PlannedWrite,
         operation: Option<Operation>,
-    ) -> Result<Option<Receipt>, AttemptError> {
-        let plan = &planned.plan;
-        let (required, total) = (
-            plan.block_for.total(),
-            plan.contacts.len() + plan.down.len(),
-        );
+    ) -> Result<Option<Box<Receipt>>, AttemptError> {
+        let required = planned.plan.block_for.total();
         let (attempt, applied_on) = match operation {
             None => (None, None),
             Some(operation) if operation.is_repeated => {
@@ -354,6 +359,8 @@ impl Counters {
                 mutation: planned.hint.mutation.clone(),
                 level: request.level,
                 attempt,
+                wants_holders: request.wants_holders()
+                    && request.metadata.level >= Level::CONSISTENCY,
             };
             let asked = service.ask_peer(leader.host_id, message, request.deadline);
             let failure = match asked.await {
@@ -361,10 +368,12 @@ impl Counters {
                     is_refused = true;
                     continue;
                 }
-                Ok(_) => {
-                    let took = service.now().since(request.started);
-                    let receipt = || led_by(leader, took, request, (required, total));
-                    return Ok(request.wants_receipt.then(receipt));
+                Ok(_) if !request.wants_holders() => return Ok(None),
+                Ok(reply) => {
+                    request.recorder.may_take_effect(); // OC1
+                    let report =
+                        Box::pin(service.report_remote(request, &planned, leader.host_id, reply));
+                    return Ok(report.await);
                 }
                 Err(failure) if failure.did_nothing => continue,
                 // The increment was not applied.
@@ -373,6 +382,10 @@ impl Counters {
                 }
                 Err(failure) => failure,
             };
+            let answer = Answer::Failed(failure.reason);
+            request
+                .recorder
+                .failed(|| service.remote_receipt(request, &planned, &[leader.host_id], answer));
             // CO1: it is unknown whether the increment was applied.
             return Err(leader_failure(request, required, leader, failure.reason).into());
         }
@@ -462,17 +475,16 @@ impl Counters {
         Err(PeerFailure::new(FailureReason::Unknown, &refused))
     }
 
-    /// Leads an increment that a peer coordinates. Returns whether it was applied. If not, another replica
-    /// may lead it.
+    /// Leads an increment that a peer coordinates. After the reply `NotCounted`, another replica may lead it.
     pub(crate) async fn lead_for<W: World>(
         &self,
         service: &CounterService<W>,
         from: HostId,
         mutation: Bytes,
-        level: ConsistencyLevel,
+        (level, wants_holders): (ConsistencyLevel, bool),
         attempt: Option<Attempt>,
         timeout: Duration,
-    ) -> Result<bool, PeerFailure> {
+    ) -> Result<PeerReply, PeerFailure> {
         let increment = EncodedMutation::decode(mutation)?;
         service
             .metadata_service()
@@ -485,7 +497,9 @@ impl Counters {
             timestamp: service.next_timestamp(),
             started: service.now(),
             deadline: Deadline(service.now().after(timeout)),
-            wants_receipt: false,
+            wants_receipt: wants_holders,
+            recorder: Recorder::default(),
+            session: Session::default(),
         };
         let replicas = request
             .metadata
@@ -497,11 +511,18 @@ impl Counters {
             let writer = service.writer();
             let planned = match writer.plan_write(&request, increment, service.write_millis()) {
                 // The coordinator saw enough live replicas, so another leader may see them too.
-                Err(RequestError::Unavailable { .. }) => return Ok(false),
+                Err(RequestError::Unavailable { .. }) => return Ok(PeerReply::NotCounted),
                 planned => planned?,
             };
             let led = lead(service, &request, planned, attempt).await?;
-            Ok(matches!(led, LeaderOutcome::Counted(_)))
+            Ok(match led {
+                LeaderOutcome::Counted(Some(receipt)) if wants_holders => PeerReply::CountedBy {
+                    epoch: receipt.epoch,
+                    holders: receipt.acknowledged_by(),
+                },
+                LeaderOutcome::Counted(_) => PeerReply::Done,
+                LeaderOutcome::Declined => PeerReply::NotCounted,
+            })
         };
         lead.await.map_err(|error| {
             let reason = match error {
@@ -557,7 +578,7 @@ async fn within<W: World, T>(
 
 /// The outcome of an increment that this node was asked to lead.
 enum LeaderOutcome {
-    Counted(Option<Receipt>),
+    Counted(Option<Box<Receipt>>),
     /// The increment was not applied, and this node cannot lead it.
     Declined,
 }
@@ -588,10 +609,13 @@ async fn count_and_write<W: World>(
 ) -> Result<LeaderOutcome, RequestError> {
     let (table, mut counted) = (planned.mutation.table, None);
     loop {
-        let result = match counted.take() {
-            Some(result) => result,
+        let (result, pending) = match counted.take() {
+            Some(result) => (
+                result,
+                service.pending_change(table, planned.mutation.token()),
+            ),
             None => match count(service, &request, &planned, attempt).await? {
-                Some(result) => result,
+                Some(applied) => applied,
                 None => return Ok(LeaderOutcome::Declined),
             },
         };
@@ -602,6 +626,7 @@ async fn count_and_write<W: World>(
             result.planned_under(request.metadata.epoch)
         };
         let written = service.writer().write_counted(&request, &planned, sent);
+        pending.finish();
         let (host, timeout_error) = match written.await {
             Ok(receipt) => return Ok(LeaderOutcome::Counted(receipt)),
             Err(AttemptError::Failed(error)) => return Err(error),
@@ -630,7 +655,7 @@ async fn count<W: World>(
     request: &WriteRequest,
     planned: &PlannedWrite,
     attempt: Option<Attempt>,
-) -> Result<Option<EncodedMutation>, RequestError> {
+) -> Result<Option<(EncodedMutation, PendingChange)>, RequestError> {
     // A retried operation may have been applied here, in which case no other node can lead it.
     if service.is_full(service.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
         return Ok(None);
@@ -642,12 +667,15 @@ async fn count<W: World>(
     })?;
     let queued = IncrementRequest::Count(increments, attempt);
     let queues = &service.inner().counters.queues;
+    // The new total can be read here before it is sent, so barriers must already wait for it.
+    let pending = service.pending_change(increment.table, increment.token());
     match queues
         .wait(service, partition, queued, request.deadline)
         .await
     {
-        IncrementResult::Counted(counted) => Ok(Some(counted)),
+        IncrementResult::Counted(counted) => Ok(Some((counted, pending))),
         IncrementResult::Refused(why) => {
+            pending.finish();
             tracing::debug!(
                 why = why.to_string(),
                 "this node declined to lead a counter update"
@@ -655,6 +683,13 @@ async fn count<W: World>(
             Ok(None)
         }
         IncrementResult::Failed(error) => {
+            if matches!(
+                error,
+                IncrementError::KeyReused | IncrementError::TableDropped
+            ) {
+                // Nothing was stored, so no replica lacks a write.
+                pending.finish();
+            }
             tracing::warn!(
                 error = error.to_string(),
                 "a counter update failed and may or may not have been applied"
@@ -710,35 +745,6 @@ fn leader_failure(
             write_type: WriteType::Counter,
             failures: vec![(leader.address.to_string(), reason)],
         },
-    }
-}
-
-/// Returns the receipt for an increment that a peer has led. The leader has waited for the other replicas.
-fn led_by(
-    leader: &Replica,
-    took: Duration,
-    request: &WriteRequest,
-    (required, total): (u32, usize),
-) -> Receipt {
-    let of_leader = ReplicaReceipt {
-        replica: leader.clone(),
-        alive: true,
-        asked: true,
-        answer: Some(Answer::Acknowledged),
-        took,
-    };
-    Receipt {
-        epoch: request.metadata.epoch,
-        level: request.level,
-        replication_factor: total as u32,
-        block_for: required,
-        answered: required,
-        replicas: vec![of_leader],
-        digests: None,
-        timestamp: Some(request.timestamp),
-        steps: Vec::new(),
-        parts: 1,
-        decision: None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Executes client requests from every protocol, from a statement and its values to a response.
 //!
 //! ```text
-//!   admit ──▶ begin ──▶ plan_of ──▶ authorize ──▶ run ──▶ trace
+//!   admit ──▶ begin ──▶ plan_of ──▶ authorize ──▶ run ──▶ report                   report.rs
 //!                                                  ├──▶ select, system tables     select.rs
 //!                                                  ├──▶ modify, batches           modify.rs
 //!                                                  ├──▶ with conditions, SETTLE   conditional.rs
@@ -9,54 +9,58 @@
 //!                                                  └──▶ roles                     access.rs
 //! ```
 //!
+//! `admission.rs` limits the requests in progress, and `prepare.rs` plans statements.
 //! `context.rs` provides the context for binding plans, and `calls.rs` runs user-defined functions. Replicas are chosen
 //! in the coordinator layer (`write_path.rs` and `read_path.rs`).
 
+mod admission;
 mod calls;
 mod change;
 mod conditional;
 mod context;
 mod explain;
 mod modify;
+mod prepare;
+mod report;
 mod select;
 mod truncate;
 
 use crate::context::NodeContext;
 use crate::coordinator::read_path::Reader;
+use crate::coordinator::recorder::Recorder;
+use crate::coordinator::session::Session;
 use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::membership::readiness::ReadinessProbe;
-use crate::metrics::{Answered, Operation};
+use crate::metrics::Operation;
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
 use crate::services::views::ViewService;
-use crate::statements::access::{AccessControl, shown_text};
+use crate::statements::access::AccessControl;
 use crate::statements::functions::Functions;
 use crate::statements::passwords::permits::at_once_max;
 use crate::statements::system_tables::SystemTables;
-use crate::statements::traces::{TracedRequest, Tracer};
+use crate::statements::traces::Tracer;
 use crate::{Condition, World};
-use bytes::Bytes;
+use admission::hold_plans;
 use explain::explained;
 use quorate_cluster::Metadata;
 use quorate_data::counter::operation::named_at;
 use quorate_gossip::ApplicationState;
 use quorate_query::{BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, Connected, Execute, Frontend, Login, Options, Outcome, PreparedStatement, Reservation,
-    Response, ResultColumns, Share, Statement, StatementId,
+    Batch, Connected, Execute, Failure, Frontend, Login, Options, Outcome, PreparedStatement,
+    Reservation, Response, ResultColumns, Statement,
 };
 use quorate_types::{
-    ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, TableId,
-    WriteTimestamp,
+    ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
 };
-use std::collections::BTreeMap;
+use report::{RequestSummary, Subject};
 use std::future::Future;
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -72,6 +76,8 @@ struct Request<'a> {
     timestamps: TimestampLimits,
     /// Whether the client has asked for a receipt or a trace.
     wants_receipt: bool,
+    recorder: Recorder,
+    session: Session,
 }
 
 impl Request<'_> {
@@ -209,8 +215,7 @@ impl<W: World> Executor<W> {
         let is_prepared = matches!(execute.statement, Statement::Prepared(_));
         let cached = self.plan_of(&mut execute.statement, &request)?;
         let plan = &cached.prepared.plan;
-        summary.operation = operation_of(plan);
-        summary.table = table_of(plan);
+        summary.planned(&cached);
         request.wants_receipt |= matches!(plan, Plan::ExplainConsistency(_));
         self.access()
             .authorize(&request.metadata, &execute.options, &cached.prepared)?;
@@ -222,71 +227,15 @@ impl<W: World> Executor<W> {
         };
         let names = execute.names.as_deref();
         let mut response = self.run(&request, &cached, &execute.values, names).await?;
-        let is_conditional = is_conditional(plan);
-        let title = if is_prepared {
-            // The result columns of an LWT are known only with its result.
-            response.columns = (!is_conditional).then_some(ResultColumns {
+        // The result columns of an LWT are known only with its result.
+        if is_prepared && !is_conditional(plan) {
+            response.columns = Some(ResultColumns {
                 id: cached.prepared.result_metadata_id,
                 have_changed: cached.have_columns_changed,
             });
-            "Execute CQL3 prepared query"
-        } else {
-            "Execute CQL3 query"
-        };
-        let shown = shown_text(plan, &cached.text);
-        self.trace(&request, title, shown, &mut response);
+        }
+        response.session_token = request.session.token();
         Ok(response)
-    }
-
-    fn prepare_planned(
-        &self,
-        text: String,
-        options: Options,
-    ) -> Result<PreparedStatement, RequestError> {
-        let share = options.share.as_ref();
-        let _guard = self.admit(share)?;
-        let _planned = hold_plan(share, &text)?;
-        let started = self.now();
-        let (keyspace, login) = (options.keyspace, options.login);
-        let metadata = self.current_metadata();
-        let prepared = quorate_query::prepare(&text, &metadata, keyspace.as_deref())?;
-        self.access()
-            .authorize_login(&metadata, login.as_ref(), &prepared)?;
-        let schema_epoch = metadata.schema_epoch;
-        let before = self.inner().prepared.get(&prepared.id);
-        let cached = CachedStatement {
-            have_columns_changed: before
-                .is_some_and(|before| before.columns_change_with(&prepared)),
-            is_outdated: false,
-            is_kept: true,
-            prepared,
-            text,
-            keyspace,
-            schema_epoch,
-        };
-        let cached = self.inner().prepared.insert(cached)?;
-        let prepared = &cached.prepared;
-        let tracing_id = options.trace.then(|| {
-            let query = shown_text(&prepared.plan, &cached.text).to_owned();
-            let traced = TracedRequest {
-                request: "Preparing CQL3 query",
-                parameters: BTreeMap::from([("query".to_owned(), query)]),
-                client: options.client,
-                duration: self.now().since(started),
-            };
-            self.tracer().keep_trace(traced, None)
-        });
-        Ok(PreparedStatement {
-            tracing_id,
-            id: prepared.id,
-            markers: prepared.markers.clone(),
-            result_columns: prepared.result_columns.clone(),
-            result_metadata_id: prepared.result_metadata_id,
-            partition_key_markers: prepared.partition_key_markers.clone(),
-            is_idempotent: prepared.is_idempotent,
-            is_select: matches!(prepared.plan, Plan::Rows(RowPlan::Select(_))),
-            is_conditional: is_conditional(&prepared.plan),
-        })
     }
 
     async fn run_batch(
@@ -316,8 +265,6 @@ impl<W: World> Executor<W> {
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
         summary.table = statements.first().map(|(plan, _)| plan.table().id);
-        let shown = format!("a batch of {} statements", statements.len());
-        let title = "Execute batch of CQL3 queries";
         if statements.iter().any(|(plan, _)| plan.is_conditional()) {
             summary.operation = Operation::Conditional;
             let given: Vec<_> = prepared
@@ -326,7 +273,7 @@ impl<W: World> Executor<W> {
                 .collect();
             let decided = Box::pin(self.run_conditional(&request, &given, true));
             let mut response = decided.await?;
-            self.trace(&request, title, &shown, &mut response);
+            response.session_token = request.session.token();
             return Ok(response);
         }
         let reads = self.with_context(&request, &[], None, |context| {
@@ -340,17 +287,20 @@ impl<W: World> Executor<W> {
             quorate_query::batch(batch.kind, &statements, context, &found)
         })?;
         let mut response = self.write_bound(&request, bound).await?;
-        self.trace(&request, title, &shown, &mut response);
+        response.session_token = request.session.token();
         Ok(response)
     }
 }
 
 impl<W: World> Frontend for Executor<W> {
-    async fn execute(&self, mut execute: Execute) -> Result<Response, RequestError> {
+    async fn execute_reported(&self, mut execute: Execute) -> Result<Response, Failure> {
         let mut summary = self.summarize(Operation::Unplanned, &execute.options);
-        let answer = self.execute_planned(&mut execute, &mut summary).await;
-        self.note_answer(&summary, answer.as_ref().err());
-        answer
+        let mut answer = self.execute_planned(&mut execute, &mut summary).await;
+        let (options, subject) = (&execute.options, Subject::Statement(&execute.statement));
+        if let Ok(response) = &mut answer {
+            self.succeeded(&summary, options, subject, response);
+        }
+        answer.map_err(|error| self.failed(&summary, options, subject, error))
     }
 
     async fn prepare(
@@ -364,11 +314,14 @@ impl<W: World> Frontend for Executor<W> {
         answer
     }
 
-    async fn batch(&self, mut batch: Batch) -> Result<Response, RequestError> {
+    async fn batch_reported(&self, mut batch: Batch) -> Result<Response, Failure> {
         let mut summary = self.summarize(Operation::Write, &batch.options);
-        let answer = self.run_batch(&mut batch, &mut summary).await;
-        self.note_answer(&summary, answer.as_ref().err());
-        answer
+        let mut answer = self.run_batch(&mut batch, &mut summary).await;
+        let (options, subject) = (&batch.options, Subject::Batch(batch.statements.len()));
+        if let Ok(response) = &mut answer {
+            self.succeeded(&summary, options, subject, response);
+        }
+        answer.map_err(|error| self.failed(&summary, options, subject, error))
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {
@@ -431,128 +384,14 @@ impl<W: World> Frontend for Executor<W> {
     }
 }
 
-/// The data for a request's metrics, whatever its outcome.
-struct RequestSummary {
-    /// For a batch, the first table.
-    table: Option<TableId>,
-    operation: Operation,
-    level: ConsistencyLevel,
-    started: Monotonic,
-}
-
-fn operation_of(plan: &Plan) -> Operation {
-    match plan {
-        Plan::Rows(rows) if rows.is_conditional() => Operation::Conditional,
-        Plan::Rows(RowPlan::Select(_)) => Operation::Read,
-        Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) => Operation::Write,
-        _ => Operation::Other,
-    }
-}
-
-fn table_of(plan: &Plan) -> Option<TableId> {
-    match plan {
-        Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
-        Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
-        Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
-        _ => None,
-    }
-}
-
 fn is_conditional(plan: &Plan) -> bool {
     matches!(plan, Plan::Rows(rows) if rows.is_conditional())
 }
 
 /// Timestamps from clients with correct clocks are less than this far ahead.
 const TIMESTAMP_AHEAD_USUAL: Duration = Duration::from_hours(1);
-/// The plans of shorter texts are too small to be worth accounting for.
-const COUNTED_TEXT_BYTES_MIN: usize = 1 << 10;
-
-/// Reserves memory for the plan of a text.
-fn hold_plan(share: Option<&Share>, text: &str) -> Result<Reservation, RequestError> {
-    let share = share.filter(|_| text.len() >= COUNTED_TEXT_BYTES_MIN);
-    Ok(match share {
-        None => Reservation::default(),
-        Some(share) => share.hold(quorate_query::plan_bytes(text) - text.len())?,
-    })
-}
-
-/// Like [`hold_plan`], for all unprepared statements.
-fn hold_plans<'a>(
-    share: Option<&Share>,
-    statements: impl IntoIterator<Item = &'a Statement>,
-) -> Result<Reservation, RequestError> {
-    let mut all = Reservation::default();
-    for statement in statements {
-        let Statement::Text(text) = statement else {
-            continue;
-        };
-        let held = hold_plan(share, text)?;
-        if all.bytes() == 0 {
-            all = held;
-        } else {
-            all.absorb(held);
-        }
-    }
-    Ok(all)
-}
-
-/// Counts a request as in progress until it is dropped.
-struct RequestGuard<W: World>(NodeContext<W>);
-
-impl<W: World> Drop for RequestGuard<W> {
-    fn drop(&mut self) {
-        self.0.in_flight().fetch_sub(1, Ordering::Relaxed);
-    }
-}
 
 impl<W: World> Executor<W> {
-    fn check_serving(&self) -> Result<(), RequestError> {
-        if self.is_serving() {
-            return Ok(());
-        }
-        Err(RequestError::Bootstrapping(
-            "the node is starting or shutting down and does not accept requests".to_owned(),
-        ))
-    }
-
-    fn summarize(&self, operation: Operation, options: &Options) -> RequestSummary {
-        let usual = self.config().default_consistency;
-        RequestSummary {
-            table: None,
-            operation,
-            level: options.consistency.unwrap_or(usual),
-            started: self.now(),
-        }
-    }
-
-    fn note_answer(&self, summary: &RequestSummary, error: Option<&RequestError>) {
-        let answered = Answered {
-            table: summary.table,
-            operation: summary.operation,
-            level: summary.level,
-            took: self.now().since(summary.started),
-        };
-        self.metrics().answered(answered, error);
-    }
-
-    /// Admits a request, or rejects it if the node is overloaded, because a growing queue makes every request
-    /// late. Clients with little in progress get a higher limit.
-    fn admit(&self, share: Option<&Share>) -> Result<RequestGuard<W>, RequestError> {
-        self.check_serving()?;
-        let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
-        let counted = RequestGuard(NodeContext::clone(self));
-        let mut in_flight_max = self.config().requests_in_flight_max;
-        if share.is_some_and(Share::is_within_free_allowance) {
-            in_flight_max *= 2;
-        }
-        if in_flight >= in_flight_max {
-            return Err(RequestError::Overloaded(format!(
-                "the node is overloaded: {in_flight} requests are in progress; retry later"
-            )));
-        }
-        Ok(counted)
-    }
-
     /// Determines the metadata snapshot, consistency level and times that the whole request uses.
     fn begin<'a>(
         &self,
@@ -584,9 +423,16 @@ impl<W: World> Executor<W> {
             usual_max: ahead(TIMESTAMP_AHEAD_USUAL),
             max: refused.map_or(WriteTimestamp::MAX, ahead),
         };
+        let metadata = self.current_metadata();
+        let session = match &options.session_token {
+            Some(token) => self
+                .reader()
+                .open_session(token, &metadata, summary.started)?,
+            None => Session::default(),
+        };
         Ok(Request {
             options,
-            metadata: self.current_metadata(),
+            metadata,
             level: summary.level,
             started: summary.started,
             now: options.now.unwrap_or_else(|| self.now_in_seconds()),
@@ -599,86 +445,9 @@ impl<W: World> Executor<W> {
             timestamp,
             timestamps,
             wants_receipt: options.receipt || options.trace,
+            recorder: summary.recorder(),
+            session,
         })
-    }
-
-    /// Returns the plan of a statement, and takes its text.
-    fn plan_of(
-        &self,
-        statement: &mut Statement,
-        request: &Request<'_>,
-    ) -> Result<Arc<CachedStatement>, RequestError> {
-        let text = match statement {
-            Statement::Text(text) => std::mem::take(text),
-            Statement::Prepared(id) => return self.known_statement(id, request),
-        };
-        let keyspace = request.options.keyspace.as_deref();
-        Ok(Arc::new(CachedStatement {
-            prepared: quorate_query::prepare(&text, &request.metadata, keyspace)?,
-            text,
-            schema_epoch: request.metadata.schema_epoch,
-            keyspace: request.options.keyspace.clone(),
-            have_columns_changed: false,
-            is_outdated: false,
-            is_kept: false,
-        }))
-    }
-
-    /// Returns the plan of a prepared statement, planning it again if the schema has changed.
-    fn known_statement(
-        &self,
-        id: &StatementId,
-        request: &Request<'_>,
-    ) -> Result<Arc<CachedStatement>, RequestError> {
-        let unprepared = || RequestError::Unprepared(Bytes::copy_from_slice(id));
-        let statements = &self.inner().prepared;
-        let mut cached = statements.get(id).ok_or_else(unprepared)?;
-        let metadata = &request.metadata;
-        if cached.schema_epoch != metadata.schema_epoch {
-            let keyspace = cached.keyspace.as_deref();
-            let prepared = quorate_query::prepare(&cached.text, metadata, keyspace)?;
-            cached = statements.insert(CachedStatement {
-                have_columns_changed: cached.columns_change_with(&prepared),
-                is_outdated: cached.is_outdated_by(&prepared),
-                prepared,
-                text: cached.text.clone(),
-                schema_epoch: metadata.schema_epoch,
-                keyspace: cached.keyspace.clone(),
-                is_kept: true,
-            })?;
-        }
-        if cached.is_outdated && request.options.caches_result_metadata {
-            return Err(unprepared());
-        }
-        Ok(cached)
-    }
-
-    /// Records a trace if the client has asked for one.
-    fn trace(
-        &self,
-        request: &Request<'_>,
-        title: &'static str,
-        query: &str,
-        response: &mut Response,
-    ) {
-        let options = request.options;
-        if !options.trace {
-            return;
-        }
-        let mut parameters = BTreeMap::from([
-            ("query".to_owned(), query.to_owned()),
-            ("consistency_level".to_owned(), request.level.to_string()),
-        ]);
-        if let Some(page_size) = options.page_size {
-            parameters.insert("page_size".to_owned(), page_size.to_string());
-        }
-        let traced = TracedRequest {
-            request: title,
-            parameters,
-            client: options.client,
-            duration: self.now().since(request.started),
-        };
-        response.tracing_id = Some(self.tracer().keep_trace(traced, response.receipt.as_ref()));
     }
 
     async fn run(
@@ -713,7 +482,7 @@ impl<W: World> Executor<W> {
             Plan::ExplainConsistency(rows) => {
                 let response =
                     Box::pin(self.run_rows(request, cached, rows, values, names)).await?;
-                let rows = explained(&response.outcome, response.receipt.as_ref());
+                let rows = explained(&response.outcome, response.receipt.as_deref());
                 Ok(Response {
                     outcome: Outcome::Rows(rows),
                     held: Reservation::default(),

@@ -212,7 +212,7 @@ fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
     }
     let outcome = match replica.answer {
         None => "had not responded yet",
-        Some(Answer::Acknowledged) => "the write is durable",
+        Some(Answer::Acknowledged) => "acknowledged the write",
         Some(Answer::Data) => "sent rows",
         Some(Answer::Digest) => "sent a digest",
         Some(Answer::Failed(_)) => "failed",

@@ -9,7 +9,8 @@ use quorate_data::read::merge_replies;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_types::{Deadline, FailureReason};
 
-/// Reads a majority of the replicas, overall and in this datacenter, and applies what this node lacks.
+/// Reads a majority of the replicas, or the table's read quorum if that is larger, both overall and in this
+/// datacenter. Applies what this node lacks.
 pub(super) async fn from_majority<W: World>(
     service: &CounterService<W>,
     command: ReadCommand,
@@ -27,8 +28,13 @@ pub(super) async fn from_majority<W: World>(
         .iter()
         .filter(|replica| replica.datacenter == *here)
         .count();
-    // This node itself is part of both majorities.
-    let (mut missing, mut missing_locally) = (set.natural.len() / 2, local / 2);
+    // This node itself is part of both quorums.
+    let others = |replicas: usize, is_local| {
+        let read_quorum = set.policy.read_size(replicas, is_local).min(replicas);
+        (replicas / 2).max(read_quorum.saturating_sub(1))
+    };
+    let (mut missing, mut missing_locally) =
+        (others(set.natural.len(), false), others(local, true));
     // The increment that is waiting needs the rest of its timeout.
     let deadline = Deadline(service.now().after(service.config().write_timeout / 4));
     let peers = set

@@ -34,6 +34,7 @@ impl<W: World> Executor<W> {
             wants_receipt,
             ..
         } = *request;
+        let (recorder, session) = (request.recorder.clone(), request.session.clone());
         let count = given.len();
         let compute = move |sandbox| {
             let request = Request {
@@ -46,6 +47,8 @@ impl<W: World> Executor<W> {
                 timestamp,
                 timestamps,
                 wants_receipt,
+                recorder,
+                session,
             };
             service.with_context(&request, &given, names.as_deref(), |context| {
                 cached.prepared.compute_values(context, sandbox)

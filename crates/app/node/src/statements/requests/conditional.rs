@@ -8,11 +8,12 @@ use crate::services::lwt::{
 };
 use crate::services::prepared::CachedStatement;
 use quorate_cluster::{ReplicationStrategy, TableSchema};
+use quorate_coordinator::Receipt;
 use quorate_data::counter::operation::{InvalidOperationId, check_id};
 use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind, request_uuid};
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
-use quorate_types::{ConsistencyLevel, RequestError};
+use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::sync::Arc;
 
 /// A statement with its values, and their names if they have some.
@@ -53,11 +54,14 @@ impl<W: World> Executor<W> {
                 .lwt()
                 .instance_of(table, conditional.key().clone(), serial_level),
             serial_level,
-            level: request.level,
+            level: request
+                .session
+                .write_level(request.level, &request.metadata, table.id),
             started: request.started,
             compiled_after: self.now().since(request.started),
             deadline: request.deadline(self.config().write_timeout),
-            wants_receipt: request.wants_receipt,
+            wants_receipt: request.wants_receipt || request.session.is_active(),
+            recorder: request.recorder.clone(),
         };
         let statements = to_wire_statements(&own);
         let client_id = self.client_request_id(request, &serial.instance, &own)?;
@@ -69,9 +73,11 @@ impl<W: World> Executor<W> {
         };
         let decided = self.lwt().decide_serially(&serial, client_id, kind, &own);
         let (decided, receipt) = decided.await?;
+        let receipt = self.note_decision(request, &serial.instance, receipt);
         let mut warnings = Vec::new();
         let refused_by = match &decided {
             Decided::Applied(written_at) => {
+                request.recorder.may_take_effect(); // OC1
                 let ahead = written_at.saturating_sub(unix_micros(self)) / 1_000_000;
                 if ahead > 0 {
                     warnings.push(format!(
@@ -92,6 +98,21 @@ impl<W: World> Executor<W> {
             receipt,
             ..Outcome::Rows(rows).into()
         })
+    }
+
+    /// Adds a decided LWT to the request's session. Returns the receipt if the client has asked for it.
+    #[inline]
+    fn note_decision(
+        &self,
+        request: &Request<'_>,
+        instance: &PaxosInstance,
+        receipt: Option<Box<Receipt>>,
+    ) -> Option<Box<Receipt>> {
+        let receipt = receipt?;
+        request
+            .session
+            .decided::<W>(self, instance.table, Token::of_key(&instance.key), &receipt);
+        request.wants_receipt.then_some(receipt)
     }
 
     /// Returns the request id for the client's idempotency key, if any. The id also covers the statements, so
@@ -173,13 +194,15 @@ impl<W: World> Executor<W> {
             started: request.started,
             compiled_after: self.now().since(request.started),
             deadline: request.deadline(self.config().write_timeout),
-            wants_receipt: request.wants_receipt,
+            wants_receipt: request.wants_receipt || request.session.is_active(),
+            recorder: request.recorder.clone(),
         };
         let client_id = ClientRequestId { id, was_sent: true };
         let settled =
             self.lwt()
                 .decide_serially(&serial, Some(client_id), RequestKind::Settle, &[]);
         let (decided, receipt) = settled.await?;
+        let receipt = self.note_decision(request, instance, receipt);
         let is_applied = matches!(decided, Decided::Applied(_));
         Ok(Response {
             receipt,

@@ -41,15 +41,22 @@ fn is_verdict(rows: &ResultSet) -> bool {
 }
 
 fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
+    let (answered, required) = (receipt.answered, receipt.block_for);
+    let answers = if answered <= required {
+        format!("{answered} of {required} answers")
+    } else {
+        format!("{answered} answers ({required} required)")
+    };
     let level = format!(
-        "{}: {} of {} answers, replication factor {}, epoch {}",
-        receipt.level,
-        receipt.answered,
-        receipt.block_for,
-        receipt.replication_factor,
-        receipt.epoch
+        "{}: {answers}, replication factor {}, epoch {}",
+        receipt.level, receipt.replication_factor, receipt.epoch
     );
     let mut lines = vec![("consistency", level)];
+    lines.extend(
+        receipt
+            .min_level
+            .map(|level| ("minimum", level.to_string())),
+    );
     lines.extend(
         receipt
             .replicas
@@ -70,6 +77,9 @@ fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
     lines.extend(decision.map(|decision| ("decision", decision)));
     let timestamp = receipt.timestamp.map(WriteTimestamp::micros);
     lines.extend(timestamp.map(|micros| ("timestamp", micros.to_string())));
+    let (guarantees, flags) = (&receipt.guarantees, receipt.flags.names());
+    lines.extend((!guarantees.is_empty()).then(|| ("guarantees", guarantees.to_string())));
+    lines.extend((!flags.is_empty()).then(|| ("flags", flags.join(", "))));
     lines.push(("guarantee", receipt.guarantee()));
     lines
 }

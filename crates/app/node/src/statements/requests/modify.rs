@@ -2,14 +2,16 @@
 
 use super::{Executor, Request};
 use crate::World;
-use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::read_path::{Freshness, ReadRequest};
+use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::WriteRequest;
-use quorate_coordinator::Receipt;
+use quorate_coordinator::{Guarantee, Receipt};
 use quorate_data::counter::operation::check_id;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_query::{BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
-use quorate_request::{Operation, Outcome, Reservation, Response, Share};
+use quorate_request::{Operation, Outcome, Response, Share};
 use quorate_types::{ConsistencyLevel, RequestError, WriteType};
+use quorate_verify::Superseded;
 use std::sync::Arc;
 
 impl<W: World> Executor<W> {
@@ -71,7 +73,7 @@ impl<W: World> Executor<W> {
             mut mutations,
             increments,
             logged,
-            warnings,
+            mut warnings,
         } = bound;
         if let Some(share) = &request.options.share {
             share.check_writable()?;
@@ -94,28 +96,75 @@ impl<W: World> Executor<W> {
             (false, true) => WriteType::Batch,
             (false, false) => WriteType::UnloggedBatch,
         };
-        let write = self.write_request(request, write_type);
-        let write = self.raise_level_of_counter_deletion(write, &mutations);
+        let mut write = self.write_request(request, write_type, &mutations);
+        self.raise_level_of_counter_deletion(&mut write, &mutations);
+        let observation = if increments.is_empty() {
+            self.observe_write(
+                &request.metadata,
+                &mutations,
+                request.started,
+                request.wants_receipt,
+            )
+        } else {
+            None
+        };
+        write.wants_receipt |= observation.is_some();
         let has_view_entries = self
             .writer()
             .add_view_entries(&request.metadata, &mut mutations)?;
-        let receipt = if !increments.is_empty() {
-            let counting = self.write_request(request, WriteType::Counter);
-            let counters = self.counter_service().counters();
-            let counted =
-                counters.increment(self.counter_service(), &counting, increments, operation);
-            let counted = Box::pin(counted).await?;
+        let mut receipt = if !increments.is_empty() {
+            let counting = self.write_request(request, WriteType::Counter, &increments);
             if mutations.is_empty() {
-                counted
+                let service = self.counter_service();
+                Box::pin(
+                    service
+                        .counters()
+                        .increment(service, &counting, increments, operation),
+                )
+                .await?
             } else {
-                Receipt::sum(counted, self.writer().write(&write, mutations).await?)
+                Box::pin(self.increment_and_delete(&counting, increments, &write, mutations))
+                    .await?
             }
         } else if has_view_entries || logged && !single {
             Box::pin(self.writer().write_logged(&write, mutations)).await?
         } else {
             self.writer().write(&write, mutations).await?
         };
-        Ok(written(receipt, warnings))
+        if let Some(receipt) = &mut receipt {
+            warnings.extend(receipt.superseded.and_then(Superseded::warning));
+            // A batch leaves the log once its parts are hinted, and a hint can expire.
+            if logged && !receipt.guarantees.contains(&Guarantee::Hinted) {
+                receipt.guarantees.add(Guarantee::AtomicBatch);
+            }
+        }
+        if let Some(observation) = &observation {
+            self.finish_observation(observation, None, &mut receipt);
+        }
+        Ok(Response {
+            warnings,
+            receipt: receipt.filter(|_| request.wants_receipt),
+            ..Outcome::Void.into()
+        })
+    }
+
+    /// Executes a counter batch that also has deletions. Drivers retry `Unavailable` and `Overloaded`, so neither may
+    /// be returned after the increments have been applied.
+    async fn increment_and_delete(
+        &self,
+        counting: &WriteRequest,
+        increments: Vec<Mutation>,
+        deleting: &WriteRequest,
+        deletions: Vec<Mutation>,
+    ) -> Result<Option<Box<Receipt>>, RequestError> {
+        let (writer, service) = (self.writer(), self.counter_service());
+        let planned = writer.plan_writes(deleting, deletions)?;
+        let counted = service
+            .counters()
+            .increment(service, counting, increments, None)
+            .await?;
+        let deleted = writer.write_all(deleting, planned).await?;
+        Ok(Receipt::sum(counted, deleted))
     }
 
     /// Reads the existing data that a write needs before its mutations can be built, at the write's consistency level.
@@ -161,6 +210,8 @@ impl<W: World> Executor<W> {
                 deadline: request.deadline(self.config().read_timeout),
                 wants_receipt: false,
                 nearest: None,
+                recorder: request.recorder.clone(),
+                freshness: Freshness::of_session(&request.session),
             };
             let (reply, _) = self.reader().read(&read, command.clone()).await?;
             held.resize(held.bytes() + reply.bytes())?;
@@ -171,46 +222,47 @@ impl<W: World> Executor<W> {
 
     /// Raises the level of a counter deletion to `ALL` if all replicas are up. Any replica may lead the next
     /// increment, and one that missed the deletion would continue from the old value.
-    fn raise_level_of_counter_deletion(
-        &self,
-        write: WriteRequest,
-        mutations: &[Mutation],
-    ) -> WriteRequest {
+    fn raise_level_of_counter_deletion(&self, write: &mut WriteRequest, mutations: &[Mutation]) {
         let first = mutations.first();
         let table = first.and_then(|first| write.metadata.table_by_id(first.table));
         if !table.is_some_and(|table| table.is_counter()) {
-            return write;
+            return;
         }
-        let all = WriteRequest {
+        let trial = WriteRequest {
             level: ConsistencyLevel::All,
+            recorder: Recorder::default(),
             ..write.clone()
         };
-        match self.writer().plan_writes(&all, mutations.to_vec()) {
-            Ok(_) => all,
-            Err(_) => write,
+        if self
+            .writer()
+            .plan_writes(&trial, mutations.to_vec())
+            .is_ok()
+        {
+            write.level = trial.level;
         }
     }
 
-    fn write_request(&self, request: &Request<'_>, write_type: WriteType) -> WriteRequest {
+    fn write_request(
+        &self,
+        request: &Request<'_>,
+        write_type: WriteType,
+        mutations: &[Mutation],
+    ) -> WriteRequest {
+        let level = mutations.iter().fold(request.level, |level, mutation| {
+            request
+                .session
+                .write_level(level, &request.metadata, mutation.table)
+        });
         WriteRequest {
             metadata: request.metadata.clone(),
-            level: request.level,
+            level,
             write_type,
             timestamp: request.timestamp,
             started: request.started,
             deadline: request.deadline(self.config().write_timeout),
             wants_receipt: request.wants_receipt,
+            recorder: request.recorder.clone(),
+            session: request.session.clone(),
         }
-    }
-}
-
-fn written(receipt: Option<Receipt>, warnings: Vec<String>) -> Response {
-    Response {
-        outcome: Outcome::Void,
-        warnings,
-        receipt,
-        columns: None,
-        tracing_id: None,
-        held: Reservation::default(),
     }
 }

@@ -2,5 +2,6 @@
 
 mod large_pages;
 mod prepared;
+mod receipts;
 mod slow_scans;
 mod system_keyspaces;

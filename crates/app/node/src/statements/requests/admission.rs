@@ -1,0 +1,78 @@
+//! Admission control: limits the number of requests in progress and reserves memory for their plans.
+
+use super::Executor;
+use crate::World;
+use crate::context::NodeContext;
+use quorate_request::{Reservation, Share, Statement};
+use quorate_types::RequestError;
+use std::sync::atomic::Ordering;
+
+/// The plans of shorter texts are too small to be worth accounting for.
+const COUNTED_TEXT_BYTES_MIN: usize = 1 << 10;
+
+/// Reserves memory for the plan of a text.
+pub(super) fn hold_plan(share: Option<&Share>, text: &str) -> Result<Reservation, RequestError> {
+    let share = share.filter(|_| text.len() >= COUNTED_TEXT_BYTES_MIN);
+    Ok(match share {
+        None => Reservation::default(),
+        Some(share) => share.hold(quorate_query::plan_bytes(text) - text.len())?,
+    })
+}
+
+/// Like [`hold_plan`], for all unprepared statements.
+pub(super) fn hold_plans<'a>(
+    share: Option<&Share>,
+    statements: impl IntoIterator<Item = &'a Statement>,
+) -> Result<Reservation, RequestError> {
+    let mut all = Reservation::default();
+    for statement in statements {
+        let Statement::Text(text) = statement else {
+            continue;
+        };
+        let held = hold_plan(share, text)?;
+        if all.bytes() == 0 {
+            all = held;
+        } else {
+            all.absorb(held);
+        }
+    }
+    Ok(all)
+}
+
+/// Counts a request as in progress until it is dropped.
+pub(super) struct RequestGuard<W: World>(NodeContext<W>);
+
+impl<W: World> Drop for RequestGuard<W> {
+    fn drop(&mut self) {
+        self.0.in_flight().fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl<W: World> Executor<W> {
+    pub(super) fn check_serving(&self) -> Result<(), RequestError> {
+        if self.is_serving() {
+            return Ok(());
+        }
+        Err(RequestError::Bootstrapping(
+            "the node is starting or shutting down and does not accept requests".to_owned(),
+        ))
+    }
+
+    /// Admits a request, or rejects it if the node is overloaded, because a growing queue makes every request
+    /// late. Clients with little in progress get a higher limit.
+    pub(super) fn admit(&self, share: Option<&Share>) -> Result<RequestGuard<W>, RequestError> {
+        self.check_serving()?;
+        let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
+        let counted = RequestGuard(NodeContext::clone(self));
+        let mut in_flight_max = self.config().requests_in_flight_max;
+        if share.is_some_and(Share::is_within_free_allowance) {
+            in_flight_max *= 2;
+        }
+        if in_flight >= in_flight_max {
+            return Err(RequestError::Overloaded(format!(
+                "the node is overloaded: {in_flight} requests are in progress; retry later"
+            )));
+        }
+        Ok(counted)
+    }
+}

@@ -1,0 +1,118 @@
+//! Plans statements, and keeps the plans of prepared statements up to date with the schema.
+
+use super::admission::hold_plan;
+use super::{Executor, Request, is_conditional};
+use crate::World;
+use crate::services::prepared::CachedStatement;
+use crate::statements::access::shown_text;
+use crate::statements::traces::TracedRequest;
+use bytes::Bytes;
+use quorate_query::{Plan, RowPlan};
+use quorate_request::{Options, PreparedStatement, Statement, StatementId};
+use quorate_types::RequestError;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl<W: World> Executor<W> {
+    pub(super) fn prepare_planned(
+        &self,
+        text: String,
+        options: Options,
+    ) -> Result<PreparedStatement, RequestError> {
+        let share = options.share.as_ref();
+        let _guard = self.admit(share)?;
+        let _planned = hold_plan(share, &text)?;
+        let started = self.now();
+        let (keyspace, login) = (options.keyspace, options.login);
+        let metadata = self.current_metadata();
+        let prepared = quorate_query::prepare(&text, &metadata, keyspace.as_deref())?;
+        self.access()
+            .authorize_login(&metadata, login.as_ref(), &prepared)?;
+        let schema_epoch = metadata.schema_epoch;
+        let before = self.inner().prepared.get(&prepared.id);
+        let cached = CachedStatement {
+            have_columns_changed: before
+                .is_some_and(|before| before.columns_change_with(&prepared)),
+            is_outdated: false,
+            is_kept: true,
+            prepared,
+            text,
+            keyspace,
+            schema_epoch,
+        };
+        let cached = self.inner().prepared.insert(cached)?;
+        let prepared = &cached.prepared;
+        let tracing_id = options.trace.then(|| {
+            let query = shown_text(&prepared.plan, &cached.text).to_owned();
+            let traced = TracedRequest {
+                request: "Preparing CQL3 query",
+                parameters: BTreeMap::from([("query".to_owned(), query)]),
+                client: options.client,
+                duration: self.now().since(started),
+            };
+            self.tracer().keep_trace(traced, None)
+        });
+        Ok(PreparedStatement {
+            tracing_id,
+            id: prepared.id,
+            markers: prepared.markers.clone(),
+            result_columns: prepared.result_columns.clone(),
+            result_metadata_id: prepared.result_metadata_id,
+            partition_key_markers: prepared.partition_key_markers.clone(),
+            is_idempotent: prepared.is_idempotent,
+            is_select: matches!(prepared.plan, Plan::Rows(RowPlan::Select(_))),
+            is_conditional: is_conditional(&prepared.plan),
+        })
+    }
+
+    /// Returns the plan of a statement, and takes its text.
+    pub(super) fn plan_of(
+        &self,
+        statement: &mut Statement,
+        request: &Request<'_>,
+    ) -> Result<Arc<CachedStatement>, RequestError> {
+        let text = match statement {
+            Statement::Text(text) => std::mem::take(text),
+            Statement::Prepared(id) => return self.known_statement(id, request),
+        };
+        let keyspace = request.options.keyspace.as_deref();
+        Ok(Arc::new(CachedStatement {
+            prepared: quorate_query::prepare(&text, &request.metadata, keyspace)?,
+            text,
+            schema_epoch: request.metadata.schema_epoch,
+            keyspace: request.options.keyspace.clone(),
+            have_columns_changed: false,
+            is_outdated: false,
+            is_kept: false,
+        }))
+    }
+
+    /// Returns the plan of a prepared statement, planning it again if the schema has changed.
+    fn known_statement(
+        &self,
+        id: &StatementId,
+        request: &Request<'_>,
+    ) -> Result<Arc<CachedStatement>, RequestError> {
+        let unprepared = || RequestError::Unprepared(Bytes::copy_from_slice(id));
+        let statements = &self.inner().prepared;
+        let mut cached = statements.get(id).ok_or_else(unprepared)?;
+        let metadata = &request.metadata;
+        if cached.schema_epoch != metadata.schema_epoch {
+            let keyspace = cached.keyspace.as_deref();
+            let prepared = quorate_query::prepare(&cached.text, metadata, keyspace)?;
+            cached = statements.insert(CachedStatement {
+                have_columns_changed: cached.columns_change_with(&prepared),
+                is_outdated: cached.is_outdated_by(&prepared),
+                prepared,
+                text: cached.text.clone(),
+                schema_epoch: metadata.schema_epoch,
+                keyspace: cached.keyspace.clone(),
+                is_kept: true,
+            })?;
+        }
+        if cached.is_outdated && request.options.caches_result_metadata {
+            return Err(unprepared());
+        }
+        Ok(cached)
+    }
+}
