@@ -1,0 +1,69 @@
+//! Deliberate protocol bugs, which the simulator injects to show that its checkers can fail.
+//!
+//! The switch exists only in builds with debug assertions. In a release build, [`ProtocolBug::is_injected`] is
+//! the constant `false`, so the compiler removes the code of every bug. The switch is local to a thread, because
+//! the simulator runs a whole cluster in one thread and tests run in parallel.
+
+use std::cell::Cell;
+
+thread_local! {
+    static INJECTED: Cell<Option<ProtocolBug>> = const { Cell::new(None) };
+}
+
+/// A consistency rule that is deliberately broken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProtocolBug {
+    /// A receipt counts the replicas of all datacenters towards the quorum of one datacenter.
+    CountAllDatacenters,
+    /// A receipt ignores the pending layout of a movement.
+    IgnoreOneLayout,
+    /// A write that was sent to a replica is reported as `failed`.
+    FailedAfterSend,
+    /// A write stops being pending when its client is answered.
+    PendingEndsAtAnswer,
+    /// A coordinator confirms a barrier although it holds hints for the replica.
+    BarrierIgnoresHints,
+    /// A delivery watermark is the time of the barrier's reply instead of its request.
+    WatermarkAtReply,
+    /// An unclean restart opens no gap.
+    RestartUnnoticed,
+    /// A replica uses a barrier reply before it has the reply's epoch.
+    BarrierIgnoresEpoch,
+    /// A repair that began before a gap closes it.
+    OldRepairClosesGap,
+    /// A replica takes its lag after it has read the rows.
+    LagAfterRows,
+    /// A bounded read relies on a new minimum write level before the range has been repaired.
+    TrustMinimumEarly,
+    /// An adaptive read may always miss its bound.
+    EndlessBudget,
+    /// A read replaces the session's replica sets instead of adding to them.
+    ReplaceSessionSets,
+    /// A session relies on a replica that may have lost its unsynced commit log.
+    TrustUnsyncedHolder,
+    /// Staleness samples leave out the replicas that got a hint.
+    SamplesOmitHinted,
+    /// Verification reports a range with a gap as delivered.
+    GapReportedDelivered,
+    /// A write counts as superseded by a write with the same timestamp, such as its own retry.
+    RetrySupersedesItself,
+    /// Post-streaming repair, LWT reads, backups and TRUNCATE use majorities instead of the table's quorum sizes.
+    MajoritiesForQuorums,
+}
+
+impl ProtocolBug {
+    /// Returns whether this bug is injected on the current thread.
+    #[inline]
+    pub fn is_injected(self) -> bool {
+        cfg!(debug_assertions) && INJECTED.get() == Some(self)
+    }
+
+    /// Injects `bug` on the current thread, replacing any earlier one. Only tests may call this.
+    pub fn inject(bug: Option<Self>) {
+        assert!(
+            cfg!(debug_assertions) || bug.is_none(),
+            "{bug:?} needs a build with debug assertions"
+        );
+        INJECTED.set(bug);
+    }
+}
