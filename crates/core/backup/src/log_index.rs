@@ -106,9 +106,15 @@ impl LogIndex {
         let tables = catalog
             .base_tables()
             .filter(|table| selection.includes(&table.keyspace, &table.name));
-        let one_per_keyspace: BTreeMap<_, _> =
-            tables.map(|table| (&table.keyspace, table.id)).collect();
-        let ranges = one_per_keyspace
+        let one_per_quorum: BTreeMap<_, _> = tables
+            .map(|table| {
+                (
+                    (&table.keyspace, table.options.consistency.read_quorum),
+                    table.id,
+                )
+            })
+            .collect();
+        let ranges = one_per_quorum
             .into_values()
             .flat_map(|table| catalog.ranges_by_id(table));
         let covered = ranges.map(|(_, replicas)| {

@@ -10,6 +10,7 @@
 //! * **MC2** A decoded state satisfies the state's invariants: IDs are unique and keys are complete.
 
 mod backups;
+mod consistency;
 mod indexes;
 mod legacy;
 mod roles;
@@ -258,6 +259,7 @@ fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
             }
         }
     }
+    consistency::check(metadata)?;
     roles::check(metadata)
 }
 
@@ -280,7 +282,7 @@ coded_struct!(Movement {
     positions,
     dead,
     waits_for,
-    is_paused,
+    is_paused + consistency,
 });
 
 coded_struct!(NodePosition { rack, tokens });

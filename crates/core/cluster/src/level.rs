@@ -9,7 +9,7 @@
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
-//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state |
+//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions |
 //!
 //! # Invariants
 //!
@@ -48,6 +48,8 @@ impl Level {
     pub const BACKUPS: Self = Self(4);
     /// The first level at which Paxos state is purged.
     pub const PAXOS_PURGE: Self = Self(4);
+    /// The first level with the `consistency` table option, replica lag and the reads that depend on it.
+    pub const CONSISTENCY: Self = Self(4);
     /// More than 1,000 tables.
     pub(crate) const MANY_TABLES: Self = Self(4);
 

@@ -26,6 +26,7 @@ mod node;
 mod options;
 mod placement;
 mod purge;
+mod quorum;
 mod ring;
 mod role;
 mod routine;
@@ -61,11 +62,15 @@ pub use metadata::{Metadata, Missing};
 pub use movement::{
     Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,
     MovementPlan, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange,
-    Planner, SILENCE, Takeovers,
+    Planner, PolicyShortfall, SILENCE, Takeovers,
 };
 pub use node::{Node, NodeState};
-pub use options::{Property, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableOptions};
+pub use options::{
+    Property, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableConsistency, TableOptions,
+    check_staleness_bound, staleness_bound,
+};
 pub use quorate_ring::ReplicationStrategy;
+pub use quorum::QuorumPolicy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};
 pub use role::{Login, Resource, Role, SaltedHash};
 pub use routine::{Routine, RoutineBody, RoutineKind, RoutineName, Routines};

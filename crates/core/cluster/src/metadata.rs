@@ -4,7 +4,8 @@
 //!
 //! * **MD1** Derived data (ring, placements, tables by ID) always matches the nodes and keyspaces: code that
 //!   changes those calls [`Metadata::rebuilt`].
-//! * **MD2** A request looks up tables and replicas without allocating.
+//! * **MD2** A request looks up tables and replicas without allocating, except for a table with a quorum policy
+//!   during a range movement.
 //! * **MD3** Columns and fields use the current definitions of their keyspace's user types.
 
 mod table_directory;
@@ -220,7 +221,8 @@ impl Metadata {
     }
 
     /// Returns the replicas of `token` in `keyspace`. For a keyspace of this state, this costs a binary search and
-    /// up to two reference count updates; otherwise the replicas may have to be computed.
+    /// up to two reference count updates; otherwise the replicas may have to be computed. Requests are planned
+    /// with [`Self::table_replicas`], which adds the quorum policy.
     pub fn replicas(&self, keyspace: &Keyspace, token: Token) -> ReplicaSet {
         if let Some(moving) = &self.derived.moving
             && let Some(placement) = moving.placements.get(&keyspace.name)
@@ -240,9 +242,9 @@ impl Metadata {
 
     /// Returns the replicas of `token` for a table, or `None` if the table does not exist.
     pub fn replicas_in(&self, table: TableId, token: Token) -> Option<ReplicaSet> {
-        let keyspace = &self.table_by_id(table)?.keyspace;
-        let keyspace = self.keyspaces.get(keyspace)?;
-        Some(self.replicas(keyspace, token))
+        let table = self.table_by_id(table)?;
+        let keyspace = self.keyspaces.get(&table.keyspace)?;
+        Some(self.table_replicas(keyspace, table, token))
     }
 
     /// Returns whether each row of the keyspace has at most one replica. False for an unknown keyspace.
@@ -272,10 +274,19 @@ impl Metadata {
             .collect()
     }
 
-    /// [`Self::replica_ranges`] of a table's keyspace; none when that is gone.
+    /// [`Self::replica_ranges`] with a table's quorum policy; none when its keyspace is gone.
     pub fn ranges_of(&self, table: &TableSchema) -> Vec<(TokenRange, ReplicaSet)> {
-        let keyspace = self.keyspaces.get(&table.keyspace);
-        keyspace.map_or_else(Vec::new, |keyspace| self.replica_ranges(keyspace))
+        let Some(keyspace) = self.keyspaces.get(&table.keyspace) else {
+            return Vec::new();
+        };
+        // The caller's schema may be from another epoch.
+        let table = self
+            .table_by_id(table.id)
+            .map_or(table, |current| &**current);
+        self.ranges()
+            .into_iter()
+            .map(|range| (range, self.table_replicas(keyspace, table, range.end())))
+            .collect()
     }
 
     /// The keyspace with this name.

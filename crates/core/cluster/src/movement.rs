@@ -12,7 +12,7 @@
 //! | Settling | current and pending | current and pending |
 //!
 //! The pending layout is the ring without the leaving nodes, with the joining nodes and any new racks or tokens,
-//! together with the keyspaces' new replication strategies.
+//! together with the keyspaces' new replication strategies and the tables' new quorum policies.
 //!
 //! The submodules hold the decisions that depend on liveness, which each node makes from its own [`LivenessView`]:
 //! whether a change may start ([`Planner`]), which replicas it needs, and who takes over for a node that is down
@@ -36,13 +36,14 @@ mod tests;
 
 pub use estimate::{MovementPlan, NodePlan};
 pub use liveness::{LivenessView, SILENCE};
-pub use participants::MissingParticipants;
+pub use participants::{MissingParticipants, PolicyShortfall};
 pub use plan_error::PlanError;
 pub use planner::{LayoutChange, PlannedChange, Planner};
 pub use takeover::{Assignment, Takeovers};
 
 use crate::{
     Keyspace, Metadata, Node, NodeState, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy,
+    TableConsistency,
 };
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +58,8 @@ pub struct Movement {
     pub step: MovementStep,
     /// The pending strategy of each keyspace whose replication changes.
     pub replication: BTreeMap<String, ReplicationStrategy>,
+    /// The pending `consistency` option of each base table whose quorum policy changes.
+    pub consistency: BTreeMap<TableId, TableConsistency>,
     /// The pending rack and tokens of each existing node that moves.
     pub positions: BTreeMap<HostId, NodePosition>,
     /// Nodes that will never return. Data that only they had is lost.
@@ -188,6 +191,13 @@ impl Metadata {
         if access == Access::Write && self.views_since(table.id, epoch).next().is_some() {
             return true; // VW2
         }
+        // These options change without a movement.
+        let consistency = &table.options.consistency;
+        let restricts_reads =
+            consistency.min_read_level.is_some() || consistency.max_staleness.is_some();
+        if access == Access::Read && epoch < table.epoch && restricts_reads {
+            return true;
+        }
         let layout = &self.layout;
         let is_old = match access {
             _ if epoch >= layout.changed => return false,
@@ -273,16 +283,26 @@ impl Metadata {
         ranges
     }
 
+    /// Returns the replica set of each moving range, once for each quorum policy among the tables of a keyspace.
+    pub fn moving_sets(&self, keyspace: &Keyspace) -> Vec<ReplicaSet> {
+        let ranges = self
+            .tables_by_policy(keyspace)
+            .into_iter()
+            .flat_map(|table| self.ranges_of(table));
+        ranges
+            .map(|(_, set)| set)
+            .filter(|set| set.next.is_some())
+            .collect()
+    }
+
     /// Returns the nodes that have work in the current step, counting only keyspaces that have tables.
     pub(crate) fn participants(&self) -> BTreeSet<HostId> {
         let Some(movement) = &self.movement else {
             return BTreeSet::new();
         };
         let keyspaces = self.keyspaces.values();
-        let ranges = keyspaces
-            .filter(|keyspace| !keyspace.tables.is_empty())
-            .flat_map(|keyspace| self.moving_ranges(keyspace));
-        let participants = ranges.flat_map(|(_, replicas)| match movement.step {
+        let sets = keyspaces.flat_map(|keyspace| self.moving_sets(keyspace));
+        let participants = sets.flat_map(|replicas| match movement.step {
             MovementStep::Copying => replicas.gaining().map(|one| one.host_id).collect(),
             MovementStep::Settling => Vec::from_iter(replicas.repair_coordinator()),
         });

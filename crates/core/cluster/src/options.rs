@@ -3,10 +3,12 @@
 //! Options that Cassandra clients send but that have no effect here are stored and shown (`memtable`,
 //! `crc_check_chance`, …). The effect of each option is implemented by the code that reads it.
 
+mod consistency;
 mod maps;
 mod property;
 mod speculative_retry;
 
+pub use consistency::{TableConsistency, check_staleness_bound, staleness_bound};
 pub use property::Property;
 pub use speculative_retry::{SpeculativeRetry, SpeculativeRetryPolicy};
 
@@ -56,6 +58,8 @@ pub struct TableOptions {
     pub compaction: BTreeMap<String, String>,
     /// `class` (full name) and its options, or `enabled: false`.
     pub compression: BTreeMap<String, String>,
+    /// Minimum levels, quorum sizes and the staleness bound.
+    pub consistency: TableConsistency,
     /// The memtable configuration's name.
     pub memtable: String,
     /// How often a read checks checksums.
@@ -91,6 +95,7 @@ impl Default for TableOptions {
             comment: String::new(),
             compaction: maps::default_compaction(),
             compression: maps::default_compression(),
+            consistency: TableConsistency::default(),
             memtable: "default".to_owned(),
             crc_check_chance: 1.0,
             default_time_to_live: 0,
@@ -123,14 +128,14 @@ impl TableOptions {
     }
 
     /// Every option in the order that DESCRIBE shows them, as a property that [`Self::with`]
-    /// reads back.
+    /// reads back. `consistency` is omitted unless it is set, because Cassandra does not have it.
     pub fn properties(&self) -> Vec<(&'static str, Property)> {
         let extensions = self
             .extensions
             .iter()
             .map(|(name, bytes)| (name.clone(), property::hex_of_bytes(bytes)))
             .collect();
-        vec![
+        let mut properties = vec![
             (
                 "additional_write_policy",
                 Property::quoted(self.additional_write_policy.text()),
@@ -177,7 +182,14 @@ impl TableOptions {
                 "speculative_retry",
                 Property::quoted(self.speculative_retry.text()),
             ),
-        ]
+        ];
+        if self.consistency != TableConsistency::default() {
+            properties.push((
+                TableConsistency::NAME,
+                Property::Map(self.consistency.to_map()),
+            ));
+        }
+        properties
     }
 
     fn set(&mut self, name: &str, property: &Property) -> Result<(), Refused> {
@@ -192,6 +204,10 @@ impl TableOptions {
             "comment" => property.text(name)?.clone_into(&mut self.comment),
             "compaction" => self.compaction = maps::compaction(property.map(name)?)?,
             "compression" => self.compression = maps::compression(property.map(name)?)?,
+            TableConsistency::NAME => {
+                self.consistency =
+                    TableConsistency::from_map(property.map(name)?).map_err(Refused::Config)?;
+            }
             "memtable" => self.memtable = memtable(property.text(name)?)?,
             "crc_check_chance" => self.crc_check_chance = property.number(name)?,
             "default_time_to_live" => self.default_time_to_live = property.integer(name)?,

@@ -1,7 +1,9 @@
 //! Replica placement: the replicas of each range of the ring. It is computed once per strategy and ring, so a
 //! request only needs a lookup. [`Topology`] chooses the replicas.
 
-use crate::{Node, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy, TokenRing};
+use crate::{
+    Node, PendingReplicas, QuorumPolicy, Replica, ReplicaSet, ReplicationStrategy, TokenRing,
+};
 use quorate_ring::Topology;
 use quorate_types::HostId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,9 +61,14 @@ impl Placement {
                     strategy: next_strategy.clone(),
                     replicas,
                     is_settling,
+                    policy: QuorumPolicy::default(),
                 })
             });
-            ReplicaSet { natural, next }
+            ReplicaSet {
+                natural,
+                next,
+                policy: QuorumPolicy::default(),
+            }
         });
         Self {
             sets: sets.collect(),
@@ -149,6 +156,7 @@ impl RingMembers {
         ReplicaSet {
             natural: natural.cloned().collect(),
             next: None,
+            policy: QuorumPolicy::default(),
         }
     }
 }

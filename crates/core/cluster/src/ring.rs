@@ -1,6 +1,6 @@
 //! The token ring, and the replica sets that requests carry.
 
-use crate::ReplicationStrategy;
+use crate::{QuorumPolicy, ReplicationStrategy};
 use quorate_types::{Endpoint, HostId, Token, TokenRange};
 use std::sync::Arc;
 
@@ -24,6 +24,8 @@ pub struct ReplicaSet {
     pub natural: Arc<[Arc<Replica>]>,
     /// The pending replicas, while the token is moving.
     pub next: Option<Arc<PendingReplicas>>,
+    /// The quorum policy of the table, or the default if the set was looked up for a keyspace.
+    pub policy: QuorumPolicy,
 }
 
 /// The pending replicas of a moving token. Requests must satisfy their consistency level over these too.
@@ -35,6 +37,8 @@ pub struct PendingReplicas {
     pub replicas: Arc<[Arc<Replica>]>,
     /// Whether reads contact the pending replicas; writes always do.
     pub is_settling: bool,
+    /// The quorum policy after the movement.
+    pub policy: QuorumPolicy,
 }
 
 impl ReplicaSet {
@@ -43,6 +47,7 @@ impl ReplicaSet {
         Self {
             natural: natural.into_iter().map(Arc::new).collect(),
             next: None,
+            policy: QuorumPolicy::default(),
         }
     }
 

@@ -3,19 +3,17 @@
 use crate::placement::RingMembers;
 use crate::{Metadata, ReplicaSet, StagingTable, TableSchema, batches_table};
 use quorate_types::{HostId, TableId, TokenRange};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ReplicaSet {
     /// Returns whether the replicas that satisfy `has` include one of every `LOCAL_QUORUM` and `QUORUM`. That takes
-    /// half of the current replicas in each datacenter, rounded up.
+    /// half of the current replicas in each datacenter, rounded up, or `read_quorum` if that is more.
     pub fn intersects_every_quorum(&self, has: impl Fn(HostId) -> bool) -> bool {
-        let mut surplus: BTreeMap<&str, i32> = BTreeMap::new();
-        for replica in self.natural.iter() {
-            *surplus.entry(&replica.datacenter).or_default() +=
-                if has(replica.host_id) { 1 } else { -1 };
-        }
-        surplus.values().all(|surplus| *surplus >= 0)
+        let side = self.current_side();
+        side.datacenters().chain([None]).all(|datacenter| {
+            let (having, all) = side.count(datacenter, &has);
+            all - having < self.policy.smallest_quorum(all, datacenter.is_some())
+        })
     }
 }
 

@@ -4,8 +4,20 @@ use crate::{Change, Metadata, ReplicationStrategy};
 
 impl Metadata {
     /// Returns the warnings for a change that led to this state: a replication factor above the number of nodes, or
-    /// a replication change that is still streaming.
+    /// a change of replication or quorum policy that is still pending.
     pub fn warnings(&self, change: &Change) -> Vec<String> {
+        if let Change::TableAltered { keyspace, name, id } = change
+            && self
+                .movement
+                .as_ref()
+                .is_some_and(|movement| movement.consistency.contains_key(id))
+        {
+            return vec![format!(
+                "Table {keyspace}.{name} is being repaired; the new consistency option takes effect when that \
+                 finishes (see `quorate admin movement`). Until then, requests satisfy both the old and the \
+                 new minimum levels and quorum sizes"
+            )];
+        }
         let (Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name)) = change else {
             return Vec::new();
         };

@@ -63,7 +63,7 @@ const fn unit(symbol: &'static str, name: &'static str, part: Part, size: i64) -
 
 impl Duration {
     /// Reads three signed vints.
-    pub(crate) fn from_wire(wire: &[u8]) -> Result<Self, InvalidValue> {
+    pub fn from_wire(wire: &[u8]) -> Result<Self, InvalidValue> {
         if wire.len() < 3 {
             return Err(InvalidValue(format!(
                 "Expected at least 3 bytes for a duration ({})",
@@ -115,8 +115,21 @@ impl Duration {
         out.into()
     }
 
+    /// Returns the length in elapsed time, in which a day has 24 hours. Returns `None` if the duration has months or
+    /// is not positive.
+    pub fn elapsed(self) -> Option<std::time::Duration> {
+        let days = std::time::Duration::from_hours(24 * u64::try_from(self.days).ok()?);
+        let elapsed = days + std::time::Duration::from_nanos(u64::try_from(self.nanos).ok()?);
+        (self.months == 0 && !elapsed.is_zero()).then_some(elapsed)
+    }
+
+    /// Reads any of the text forms as [`Self::elapsed`] time.
+    pub fn parse_elapsed(text: &str) -> Option<std::time::Duration> {
+        Self::parse(text).ok()?.elapsed()
+    }
+
     /// Reads any of the text forms.
-    pub(crate) fn parse(text: &str) -> Result<Self, InvalidValue> {
+    pub fn parse(text: &str) -> Result<Self, InvalidValue> {
         let (negative, source) = match text.strip_prefix('-') {
             Some(rest) => (true, rest),
             None => (false, text),

@@ -6,8 +6,8 @@ use super::invalid;
 use super::keyspaces::{check_modifiable, missing_table};
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, DroppedColumn, Metadata, Property, Refused,
-    TableChange, TableSchema,
+    Change, Column, ColumnDefinition, ColumnKind, DroppedColumn, Metadata, Movement, Property,
+    Refused, TableChange, TableConsistency, TableSchema,
 };
 use quorate_data::ColumnId;
 use quorate_value::{CqlType, Scalar};
@@ -80,7 +80,16 @@ impl Metadata {
             },
         }
         let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
-        if altered == *old {
+        let pending = match change {
+            TableChange::SetOptions(properties)
+                if properties.contains_key(TableConsistency::NAME) =>
+            {
+                self.check_consistency(&altered, properties)?;
+                self.defer_consistency(&old, &mut altered)?
+            }
+            _ => None,
+        };
+        if altered == *old && pending.is_none() {
             return Ok(Change::None);
         }
         altered.epoch = self.epoch;
@@ -91,6 +100,12 @@ impl Metadata {
         };
         self.alter_views_of(&altered, change)?;
         self.put_table(altered);
+        if let Some(pending) = pending {
+            self.move_ranges(Movement {
+                consistency: BTreeMap::from([(old.id, pending)]),
+                ..Movement::default()
+            })?;
+        }
         Ok(altered_table)
     }
 }

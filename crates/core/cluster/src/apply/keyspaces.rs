@@ -116,7 +116,14 @@ impl Metadata {
         if altered.replication != old.replication {
             self.check_no_movement()?;
             let members = RingMembers::new(&self.nodes, self.ring());
-            let stays = members.has_same_placement(&old.replication, &altered.replication);
+            altered.check_quorums()?;
+            // Under a quorum policy, even a strategy with the same replicas may have other quorums.
+            let has_policy = old
+                .tables
+                .values()
+                .any(|table| table.options.consistency.has_policy());
+            let stays =
+                !has_policy && members.has_same_placement(&old.replication, &altered.replication);
             if !stays && !old.tables.is_empty() {
                 // The new strategy takes effect when the data has been streamed to its replicas.
                 let pending = std::mem::replace(&mut altered.replication, old.replication.clone());
@@ -141,6 +148,9 @@ impl Metadata {
         if let Some(movement) = &mut self.movement {
             // A new keyspace with this name must not inherit the pending strategy.
             movement.replication.remove(name);
+            for table in dropped.tables.values() {
+                movement.consistency.remove(&table.id);
+            }
         }
         let tables = dropped
             .tables
@@ -183,6 +193,10 @@ impl Metadata {
         match dropped {
             None => missing_table(keyspace, table, if_exists),
             Some(dropped) => {
+                if let Some(movement) = &mut self.movement {
+                    // A new table with this ID must not inherit the pending option.
+                    movement.consistency.remove(&dropped.id);
+                }
                 let gone = Resource::table(keyspace, table);
                 self.remove_grants(|resource| *resource == gone);
                 Ok(Change::TableDropped {

@@ -242,6 +242,9 @@ impl Metadata {
         if !movement.replication.is_empty() {
             self.schema_epoch = self.epoch;
         }
+        for (table, consistency) in &movement.consistency {
+            self.install_consistency(*table, consistency);
+        }
         for (name, replication) in movement.replication {
             if let Some(keyspace) = self.keyspaces.get_mut(&name) {
                 Arc::make_mut(keyspace).replication = replication;

@@ -1,6 +1,7 @@
 //! Tests of transformations: their effects, and the message of every refusal.
 
 mod backups;
+mod consistency;
 mod movements;
 mod nodes;
 mod roles;

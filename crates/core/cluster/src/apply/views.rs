@@ -1,9 +1,10 @@
 //! CREATE, ALTER and DROP MATERIALIZED VIEW, and the restrictions that views put on changes to their base table.
 
+use super::consistency::check_inherited;
 use super::invalid;
 use crate::{
     Change, Column, ColumnDefinition, ColumnKind, Level, Metadata, Property, Refused, TableChange,
-    TableDefinition, TableSchema, View, ViewChange, ViewDefinition, ViewTest,
+    TableConsistency, TableDefinition, TableSchema, View, ViewChange, ViewDefinition, ViewTest,
 };
 use quorate_types::{Epoch, TableId, Token};
 use quorate_value::CqlType;
@@ -91,6 +92,9 @@ impl Metadata {
         check_conditions(definition, &base)?;
         let table = table_definition(definition, &base, &selected);
         let table = self.new_table(&table)?;
+        if definition.options.contains_key(TableConsistency::NAME) {
+            check_inherited(&table, &base.options.consistency)?;
+        }
         if table.options.default_time_to_live > 0 {
             return invalid(format!(
                 "Cannot set default_time_to_live for a materialized view. {EXPIRES_WITH_BASE}"
@@ -101,6 +105,7 @@ impl Metadata {
         self.check_id_is_free(table.id)?;
         let mut head = table.head();
         head.next_column_id = base.next_column_id;
+        head.options.consistency = base.options.consistency;
         head.view = Some(Arc::new(View {
             base: base.id,
             base_name: base.name.clone(),
@@ -150,6 +155,8 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         let mut altered = view.clone();
         altered.options = view.options.with(options)?;
+        self.check_consistency(&altered, options)?;
+        check_inherited(&altered, &view.options.consistency)?;
         check_grace(&altered, "a materialized view")?;
         if altered.options.default_time_to_live > 0 {
             return invalid(format!(
@@ -230,6 +237,7 @@ impl Metadata {
             });
             let mut head = table.head();
             (head.epoch, head.next_column_id) = (self.epoch, base.next_column_id);
+            head.options.consistency = base.options.consistency;
             self.put_table(TableSchema::new(head, columns.collect()));
         }
         Ok(())

@@ -216,7 +216,7 @@ coded_struct!(TableOptions {
     default_time_to_live,
     extensions,
     gc_grace_seconds,
-    incremental_backups,
+    incremental_backups + consistency,
     max_index_interval,
     memtable_flush_period_in_ms,
     min_index_interval,

@@ -74,20 +74,32 @@ macro_rules! coded_number {
 
 coded_number!(u8, u16, u32, u64, i32, i64);
 
-/// Encodes a struct as its fields, in the order given.
+/// Encodes a struct as its fields, in the order given. `flag + extension` is a boolean field
+/// and a field that is stored with it, as [`write_extended`](super::consistency::write_extended) describes.
 macro_rules! coded_struct {
-    ($name:ident { $($field:ident),* $(,)? }) => {
+    (@write $this:ident, $out:ident, $field:ident) => {
+        $crate::codec::wire::Coded::write(&$this.$field, $out);
+    };
+    (@write $this:ident, $out:ident, $field:ident + $extension:ident) => {
+        $crate::codec::consistency::write_extended($this.$field, &$this.$extension, $out);
+    };
+    (@read $reader:ident, $field:ident) => {
+        let $field = $crate::codec::wire::Coded::read($reader)?;
+    };
+    (@read $reader:ident, $field:ident + $extension:ident) => {
+        let ($field, $extension) = $crate::codec::consistency::read_extended($reader)?;
+    };
+    ($name:ident { $($field:ident $(+ $extension:ident)?),* $(,)? }) => {
         impl $crate::codec::wire::Coded for $name {
             fn write(&self, out: &mut Vec<u8>) {
-                $($crate::codec::wire::Coded::write(&self.$field, out);)*
+                $(coded_struct!(@write self, out, $field $(+ $extension)?);)*
             }
 
             fn read(
                 reader: &mut $crate::codec::wire::Reader<'_>,
             ) -> Result<Self, $crate::CorruptMetadata> {
-                Ok(Self {
-                    $($field: $crate::codec::wire::Coded::read(reader)?,)*
-                })
+                $(coded_struct!(@read reader, $field $(+ $extension)?);)*
+                Ok(Self { $($field, $($extension,)?)* })
             }
         }
     };

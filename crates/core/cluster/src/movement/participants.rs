@@ -1,8 +1,9 @@
 //! Decides which replicas a range movement needs, and which of them take part in post-streaming repair.
 
 use super::{LivenessView, PlanError};
-use crate::{Metadata, Replica, ReplicaSet};
-use quorate_types::HostId;
+use crate::quorum::Side;
+use crate::{Access, Metadata, Replica, ReplicaSet};
+use quorate_types::{ConsistencyLevel, HostId, ProtocolBug};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +13,63 @@ use std::time::Duration;
 pub enum MissingParticipants {
     /// A majority of the replicas in this datacenter.
     Majority(Arc<str>),
-    /// This node, which gains or loses the range.
+    /// This node, which gains or loses the range, or which the table's quorum policy requires.
     Node(HostId),
 }
 
+/// A scope with fewer replicas than a table's quorum policy requires for a repair or a truncation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PolicyShortfall<'s> {
+    /// The datacenter, or `None` for the cluster.
+    pub datacenter: Option<&'s str>,
+    /// The number of replicas required.
+    pub required: usize,
+    /// The number of replicas available.
+    pub alive: usize,
+    /// One of the replicas that are missing.
+    pub missing: &'s Arc<Replica>,
+}
+
 impl Metadata {
+    /// Checks that the replicas that are up intersect every set of replicas that a quorum policy accepts for a read
+    /// or a write. The caller checks for majorities in addition. Replicas that are declared dead are never required.
+    pub fn policy_shortfall<'s>(
+        &self,
+        set: &'s ReplicaSet,
+        is_up: impl Fn(HostId) -> bool,
+    ) -> Option<PolicyShortfall<'s>> {
+        if ProtocolBug::MajoritiesForQuorums.is_injected() {
+            return None;
+        }
+        let needs_all = set.needs_every_replica();
+        for side in set
+            .sides(Access::Write)
+            .filter(|side| needs_all || side.policy.read_quorum.is_some())
+        {
+            for datacenter in side.datacenters().chain([None]) {
+                let ((alive, all), is_local) =
+                    (side.count(datacenter, &is_up), datacenter.is_some());
+                let quorum = side
+                    .policy
+                    .read_size(all, is_local)
+                    .max(side.policy.write_size(all, is_local));
+                let required = if needs_all { all } else { quorum.min(all) };
+                let missing = side
+                    .within(datacenter)
+                    .find(|one| !is_up(one.host_id) && !self.is_declared_dead(one.host_id));
+                if let Some(missing) = missing.filter(|_| alive < required) {
+                    return Some(PolicyShortfall {
+                        datacenter,
+                        required,
+                        alive,
+                        missing,
+                    });
+                }
+            }
+        }
+        None
+    }
+
     /// Returns whether the current movement treats a node as dead.
     pub fn is_declared_dead(&self, host: HostId) -> bool {
         let movement = self.movement.as_ref();
@@ -56,21 +109,26 @@ impl Metadata {
         let is_missing =
             |one: &&Arc<Replica>| !is_up(one.host_id) && !self.is_declared_dead(one.host_id);
         for keyspace in self.keyspaces.values() {
-            if keyspace.tables.is_empty() {
-                continue;
-            }
-            for (_, set) in self.moving_ranges(keyspace) {
+            for set in self.moving_sets(keyspace) {
                 // All gaining and losing replicas are needed, and a majority of the rest.
                 let missing = set.gaining().chain(set.losing()).find(is_missing);
                 let lacks_majority = self.datacenter_without_majority(&set, &is_up).is_some();
                 let missing =
                     missing.or_else(|| set.all().filter(|_| lacks_majority).find(is_missing));
-                if let Some(missing) = missing {
-                    return Err(PlanError::NodeDown {
+                let missing =
+                    missing.or_else(|| Some(self.policy_shortfall(&set, &is_up)?.missing));
+                let Some(address) = missing.map(|one| one.address.clone()) else {
+                    continue;
+                };
+                return Err(match &self.movement {
+                    Some(movement) if !movement.consistency.is_empty() => {
+                        PlanError::PolicyNeedsNode { address }
+                    }
+                    _ => PlanError::NodeDown {
                         keyspace: keyspace.name.clone(),
-                        address: missing.address.clone(),
-                    });
-                }
+                        address,
+                    },
+                });
             }
         }
         Ok(())
@@ -78,7 +136,7 @@ impl Metadata {
 
     /// Returns the replicas for the post-streaming repair of a range. They must include a majority of both the
     /// current and the pending replicas in each datacenter, every gaining replica, and every losing replica that is
-    /// not dead and has been down for no longer than `down_timeout`.
+    /// not dead and has been down for no longer than `down_timeout`. A quorum policy may require more.
     pub fn repair_participants(
         &self,
         set: &ReplicaSet,
@@ -88,6 +146,9 @@ impl Metadata {
         let is_up = |host| liveness.is_up(host);
         if let Some(datacenter) = self.datacenter_without_majority(set, is_up) {
             return Err(MissingParticipants::Majority(Arc::clone(datacenter)));
+        }
+        if let Some(shortfall) = self.policy_shortfall(set, is_up) {
+            return Err(MissingParticipants::Node(shortfall.missing.host_id));
         }
         let is_given_up =
             |host| liveness.down_for(host) > down_timeout || self.is_declared_dead(host);
@@ -102,6 +163,16 @@ impl Metadata {
 }
 
 impl ReplicaSet {
+    /// Returns whether a repair of quorums cannot establish the minimum write level (**QP2**): earlier writes may be on
+    /// a single replica, or the level is not a quorum.
+    fn needs_every_replica(&self) -> bool {
+        use ConsistencyLevel::{All, Three, Two};
+        self.sides(Access::Write).any(|side| {
+            matches!(side.policy.min_write_level, Some(Two | Three | All))
+                || self.policy.allows_single_copy() && !side.policy.allows_single_copy()
+        })
+    }
+
     /// Returns the replicas with a full disk that a post-streaming repair of `hosts` only reads, so that a new node
     /// can relieve them. A full replica is spared if it loses the range, or if quorum reads will find every quorum
     /// write without it.
@@ -111,33 +182,45 @@ impl ReplicaSet {
             .iter()
             .filter(|one| is_full(one.host_id))
             .collect();
-        let is_written = |one: &&Arc<Replica>| {
-            hosts.contains(&one.host_id) && !full.iter().any(|full| full.host_id == one.host_id)
+        let is_written =
+            |host: HostId| hosts.contains(&host) && !full.iter().any(|full| full.host_id == host);
+        let pending = self
+            .pending_side(Access::Write)
+            .filter(|_| !self.needs_every_replica());
+        let is_all_spared = pending.is_some_and(|next| self.gainers_preserve_quorums(next));
+        let has_quorum = |next: Side<'_>, datacenter: Option<&str>| {
+            let (written, all) = next.count(datacenter, &is_written);
+            written > all / 2 && next.is_write_quorum(datacenter, &is_written)
         };
-        let is_all_spared = self.gainers_preserve_majorities();
         let spared = full.iter().filter(|one| {
-            let next = self.next.iter().flat_map(|next| next.replicas.iter());
-            let near = next.filter(|other| other.datacenter == one.datacenter);
             is_all_spared
                 || self.losing().any(|other| other.host_id == one.host_id)
-                || near.clone().filter(is_written).count() > near.count() / 2
+                || pending.is_some_and(|next| {
+                    has_quorum(next, Some(&*one.datacenter))
+                        && (next.policy.read_quorum.is_none() || has_quorum(next, None))
+                })
         });
         spared.map(|one| one.host_id).collect()
     }
 
-    /// Returns whether a write on any majority of the current replicas is on a majority of the pending replicas
-    /// once the gaining ones have received everything. This must hold overall and in each datacenter.
-    fn gainers_preserve_majorities(&self) -> bool {
-        let next = || self.next.iter().flat_map(|next| next.replicas.iter());
-        let holds_in = |datacenter: Option<&Arc<str>>| {
-            let is_inside =
-                |one: &&Arc<Replica>| datacenter.is_none_or(|name| one.datacenter == *name);
-            let current = self.natural.iter().filter(is_inside).count();
-            let losing = self.losing().filter(is_inside).count();
-            let holders = (current / 2 + 1).min(current).saturating_sub(losing);
-            holders + self.gaining().filter(is_inside).count()
-                > next().filter(is_inside).count() / 2
-        };
-        holds_in(None) && next().all(|one| holds_in(Some(&one.datacenter)))
+    /// Returns whether a write on any majority or write quorum of the current replicas is on the same kind of
+    /// quorum of the pending replicas once the gaining ones have received everything. This must hold overall and in
+    /// each datacenter.
+    fn gainers_preserve_quorums(&self, next: Side<'_>) -> bool {
+        // A new minimum level may require a quorum in a scope where the old one did not.
+        if self.policy.min_write_level != next.policy.min_write_level {
+            return false;
+        }
+        next.datacenters().chain([None]).all(|datacenter| {
+            let current = self.current_side().within(datacenter).count();
+            let (staying, pending) = next.count(datacenter, &|host| self.is_natural(host));
+            let holders = |before: usize| {
+                (before.min(current) + staying).saturating_sub(current) + (pending - staying)
+            };
+            let is_local = datacenter.is_some();
+            holders(current / 2 + 1) > pending / 2
+                && holders(self.policy.write_size(current, is_local))
+                    >= next.policy.write_size(pending, is_local)
+        })
     }
 }

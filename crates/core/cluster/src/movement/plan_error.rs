@@ -61,6 +61,14 @@ pub enum PlanError {
         /// The node's address.
         address: Endpoint,
     },
+    /// The repair for a new quorum policy needs a node that is down.
+    #[error(
+        "cannot change min_write_level or read_quorum while node {address} is down, because the table must be repaired first: start the node, or remove or replace it"
+    )]
+    PolicyNeedsNode {
+        /// The node's address.
+        address: Endpoint,
+    },
     /// A node has too little disk space for the ranges that it would gain.
     #[error(
         "node {address} would receive about {gained} bytes, but has only {free} bytes of disk space available: add a node first"

@@ -14,13 +14,20 @@ impl Metadata {
         host: HostId,
     ) -> Vec<(Arc<TableSchema>, TokenRange)> {
         let mut assigned = Vec::new();
-        for keyspace in self.keyspaces.values() {
-            let mut ranges = self.moving_ranges(keyspace);
+        let own = |mut ranges: Vec<(TokenRange, ReplicaSet)>| {
             ranges.retain(|(_, set)| match step {
                 MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
                 MovementStep::Settling => set.repair_coordinator() == Some(host),
             });
+            ranges
+        };
+        for keyspace in self.keyspaces.values() {
+            let of_keyspace = own(self.moving_ranges(keyspace));
             for table in keyspace.tables.values() {
+                let of_table = self
+                    .pending_consistency(table)
+                    .map(|_| own(self.ranges_of(table)));
+                let ranges = of_table.as_ref().unwrap_or(&of_keyspace);
                 assigned.extend(ranges.iter().map(|(range, _)| (Arc::clone(table), *range)));
             }
         }

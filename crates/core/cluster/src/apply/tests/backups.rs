@@ -409,3 +409,29 @@ fn a_schedule_runs_once_per_slot_and_prunes_only_after_verification() {
     let state = cluster.0.backups.repositories.get("r").unwrap();
     assert!(state.failed.contains("verify") && !state.is_due(999));
 }
+
+#[test]
+fn restore_keeps_the_consistency_option_and_needs_replicas_for_it() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&super::consistency::set("read_quorum", "3"));
+    cluster.0 = super::consistency::finished(cluster.0);
+    cluster.drop_table("t");
+    let smaller = RestoreOptions {
+        replication: Some(testing::texts(super::SIMPLE)),
+        ..options("k.t", Some("small.t"))
+    };
+    let refused = cluster.undrop(&smaller).unwrap_err().to_string();
+    assert!(
+        refused.contains("read_quorum 3 exceeds the replication factor 1"),
+        "{refused}"
+    );
+    cluster.undrop(&options("k.t", None)).unwrap();
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    assert_eq!(
+        testing::table(&cluster.0, "t")
+            .options
+            .consistency
+            .read_quorum,
+        Some(3)
+    );
+}

@@ -1,0 +1,109 @@
+//! Changes of the `consistency` table option. A change that affects where acknowledged writes must be stored is a
+//! range movement without streaming, and takes effect when the table has been repaired.
+
+use super::invalid;
+use crate::{
+    Keyspace, Level, Metadata, Property, Refused, ReplicationStrategy, TableConsistency,
+    TableSchema,
+};
+use quorate_types::{ProtocolBug, TableId};
+use std::collections::BTreeMap;
+
+impl Metadata {
+    /// Checks the option of a table or view to which `properties` have been applied.
+    pub(super) fn check_consistency(
+        &self,
+        table: &TableSchema,
+        properties: &BTreeMap<String, Property>,
+    ) -> Result<(), Refused> {
+        if !properties.contains_key(TableConsistency::NAME) {
+            return Ok(());
+        }
+        if self.level < Level::CONSISTENCY {
+            return invalid(format!(
+                "The consistency option requires format level {}, but the cluster is at level {}: \
+                 upgrade all nodes, then run `quorate admin finalize`",
+                Level::CONSISTENCY,
+                self.level
+            ));
+        }
+        let current = self
+            .keyspaces
+            .get(&table.keyspace)
+            .map(|keyspace| &keyspace.replication);
+        let pending = self
+            .movement
+            .as_ref()
+            .and_then(|movement| movement.replication.get(&table.keyspace));
+        current
+            .into_iter()
+            .chain(pending)
+            .try_for_each(|strategy| check_replication(table, strategy))
+    }
+
+    /// Keeps the option of `old` in `altered` if the new one needs a repair first. Returns the option for which a
+    /// movement must start.
+    pub(super) fn defer_consistency(
+        &self,
+        old: &TableSchema,
+        altered: &mut TableSchema,
+    ) -> Result<Option<TableConsistency>, Refused> {
+        let (current, wanted) = (old.options.consistency, altered.options.consistency);
+        let pending = self.pending_consistency(old);
+        let keeps_minimum = current.min_write_level == wanted.min_write_level
+            || ProtocolBug::TrustMinimumEarly.is_injected();
+        if pending.is_none() && keeps_minimum && current.read_quorum == wanted.read_quorum {
+            return Ok(None);
+        }
+        altered.options.consistency = current;
+        if pending == Some(&wanted) {
+            // The statement was repeated.
+            return Ok(None);
+        }
+        self.check_no_movement()?;
+        Ok(Some(wanted))
+    }
+
+    /// Sets the option of a table and its views at the end of a movement.
+    pub(super) fn install_consistency(&mut self, base: TableId, consistency: &TableConsistency) {
+        let tables = self
+            .table_by_id(base)
+            .into_iter()
+            .chain(self.views_of(base));
+        let tables: Vec<TableSchema> = tables.map(|table| TableSchema::clone(table)).collect();
+        for mut table in tables {
+            (table.options.consistency, table.epoch) = (*consistency, self.epoch);
+            self.put_table(table);
+        }
+        self.schema_epoch = self.epoch;
+    }
+}
+
+impl Keyspace {
+    /// Checks that the keyspace has enough replicas for the option of each of its tables.
+    pub(super) fn check_quorums(&self) -> Result<(), Refused> {
+        let mut tables = self.tables.values().filter(|table| table.view.is_none());
+        tables.try_for_each(|table| check_replication(table, &self.replication))
+    }
+}
+
+fn check_replication(table: &TableSchema, strategy: &ReplicationStrategy) -> Result<(), Refused> {
+    let checked = table.options.consistency.check_replication(strategy);
+    checked.map_err(|why| {
+        Refused::Config(format!(
+            "The consistency option of table {} cannot be satisfied: {why}",
+            table.full_name()
+        ))
+    })
+}
+
+/// Rejects an option on a view that differs from the `inherited` one. DESCRIBE prints that one, so it is accepted.
+pub(super) fn check_inherited(
+    view: &TableSchema,
+    inherited: &TableConsistency,
+) -> Result<(), Refused> {
+    if view.options.consistency == *inherited {
+        return Ok(());
+    }
+    invalid("A materialized view inherits the consistency option: set it on the base table")
+}
