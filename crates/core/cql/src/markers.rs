@@ -71,6 +71,7 @@ impl MarkerCollector {
         }
         self.expressions(&select.per_partition_limit);
         self.expressions(&select.limit);
+        self.expressions(&select.max_staleness);
     }
 
     fn insert(&mut self, insert: &Insert) {

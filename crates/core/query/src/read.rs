@@ -28,10 +28,11 @@ use crate::restrict::Where;
 use crate::spec::ColumnSpec;
 use crate::term::{Bound, Context, bind_markers};
 use crate::typing::Selected;
-use quorate_cluster::{Metadata, TableSchema};
+use quorate_cluster::{Metadata, TableSchema, staleness_bound};
 use quorate_types::{Permission, RequestError};
 use quorate_value::CqlType;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A planned SELECT.
 #[derive(Debug, Clone)]
@@ -70,6 +71,7 @@ struct Shape {
     group_function: Option<Typed>,
     limit: Option<Expr>,
     per_partition_limit: Option<Expr>,
+    max_staleness: Option<Expr>,
     /// The slot and masking expression of each masked column.
     masks: Vec<(usize, Expr)>,
     /// The masked columns by which rows are selected or ordered.
@@ -231,4 +233,16 @@ fn limit(term: Option<&Expr>, scope: &mut Scope<'_>) -> Result<u64, RequestError
         .ok()
         .filter(|limit| *limit > 0)
         .ok_or_else(|| invalid("LIMIT must be strictly positive"))
+}
+
+/// Evaluates the term of USING MAX_STALENESS. An unset marker specifies no bound.
+fn max_staleness(term: &Expr, scope: &mut Scope<'_>) -> Result<Option<Duration>, RequestError> {
+    let bytes = match term.term(scope)? {
+        Bound::Unset => return Ok(None),
+        Bound::Null => return Err(invalid("Invalid null value of max_staleness")),
+        Bound::Value(bytes) => bytes,
+    };
+    let written = quorate_value::Duration::from_wire(&bytes)
+        .map_err(|error| invalid(format!("Invalid max_staleness value: {error}")))?;
+    staleness_bound(written).map(Some).map_err(invalid)
 }

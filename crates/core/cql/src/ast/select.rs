@@ -25,6 +25,8 @@ pub struct Select {
     pub limit: Option<Expression>,
     /// ALLOW FILTERING.
     pub allow_filtering: bool,
+    /// USING MAX_STALENESS: a duration literal or a marker.
+    pub max_staleness: Option<Expression>,
 }
 
 /// The selection clause of a SELECT.

@@ -4,6 +4,7 @@ use super::{Parsed, Parser};
 use crate::ast::{
     Direction, Expression, InValues, Operator, Ordering, Relation, Select, SelectItem, Selection,
 };
+use crate::lexer::TokenKind;
 
 /// The statement and its clauses.
 impl Parser<'_> {
@@ -40,6 +41,11 @@ impl Parser<'_> {
         if allow_filtering {
             self.expect("FILTERING")?;
         }
+        let max_staleness = if self.accept_all(&["USING", "MAX_STALENESS"]) {
+            Some(self.staleness_bound()?)
+        } else {
+            None
+        };
         Ok(Box::new(Select {
             json,
             distinct,
@@ -51,7 +57,21 @@ impl Parser<'_> {
             per_partition_limit,
             limit,
             allow_filtering,
+            max_staleness,
         }))
+    }
+
+    /// A duration literal or a marker. The planner checks the range.
+    fn staleness_bound(&mut self) -> Parsed<Expression> {
+        if let Some(marker) = self.marker()? {
+            return Ok(Expression::Marker(marker));
+        }
+        if self.kind(0) != Some(TokenKind::Duration) {
+            return Err(self.reject(
+                "MAX_STALENESS requires a positive duration such as 200ms, or a bind marker",
+            ));
+        }
+        self.literal().map(Expression::Literal)
     }
 
     /// Consumes the modifier JSON or DISTINCT. The word is a column name instead if no selection

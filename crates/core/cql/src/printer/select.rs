@@ -24,7 +24,11 @@ impl Display for Select {
         if let Some(limit) = &self.limit {
             write!(f, " LIMIT {limit}")?;
         }
-        f.write_str(optional(self.allow_filtering, " ALLOW FILTERING"))
+        f.write_str(optional(self.allow_filtering, " ALLOW FILTERING"))?;
+        if let Some(bound) = &self.max_staleness {
+            write!(f, " USING MAX_STALENESS {bound}")?;
+        }
+        Ok(())
     }
 }
 

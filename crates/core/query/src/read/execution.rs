@@ -37,6 +37,7 @@ use quorate_types::{NowInSeconds, RequestError, Token};
 use reader::Reader;
 use resumption::ResumedQuery;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A running SELECT. The caller performs the reads from `next_reads` and passes the replies to `feed`, until
 /// there are no more reads.
@@ -53,6 +54,7 @@ pub struct SelectExecution {
     now: NowInSeconds,
     fingerprint: u64,
     limits: RowLimits,
+    max_staleness: Option<Duration>,
     /// The remaining rows or groups of the page; `u64::MAX` if the result is not paged.
     page_left: u64,
     page_bytes_max: usize,
@@ -183,6 +185,10 @@ impl SelectExecution {
             runner: None,
         };
         let mut limits = shape.limits(&mut scope)?;
+        let max_staleness = match &shape.max_staleness {
+            Some(term) => super::max_staleness(term, &mut scope)?,
+            None => None,
+        };
         let mut filters = shape.filters(&mut scope)?;
         let nearest = shape.nearest(limits.total, &mut scope)?;
         // A vector search returns all rows at once and has no position to resume from.
@@ -251,10 +257,16 @@ impl SelectExecution {
             now,
             fingerprint,
             limits,
+            max_staleness,
             page_left,
             page_bytes_max,
             current,
         })
+    }
+
+    /// Returns the bound of USING MAX_STALENESS, which the caller must apply to the reads.
+    pub const fn max_staleness(&self) -> Option<Duration> {
+        self.max_staleness
     }
 
     /// Ends the page before the row that would exceed `limit`. Must be called before the first read.

@@ -55,6 +55,7 @@ pub(crate) fn select(
         select.per_partition_limit.as_ref(),
         "[per_partition_limit]",
     )?;
+    let max_staleness = max_staleness(&mut terms, select.max_staleness.as_ref())?;
     let filter_slots = clause
         .filters
         .iter()
@@ -96,6 +97,7 @@ pub(crate) fn select(
         group_function,
         limit,
         per_partition_limit,
+        max_staleness,
         shows_static_only,
         text: select.to_string(),
         projection: None,
@@ -462,6 +464,17 @@ fn limit(
     let receiver = Receiver {
         name,
         cql_type: &Scalar::Int.into(),
+    };
+    term.map(|term| compiler.term(term, receiver)).transpose()
+}
+
+fn max_staleness(
+    compiler: &mut Compiler<'_>,
+    term: Option<&Expression>,
+) -> Result<Option<Expr>, RequestError> {
+    let receiver = Receiver {
+        name: "[max_staleness]",
+        cql_type: &Scalar::Duration.into(),
     };
     term.map(|term| compiler.term(term, receiver)).transpose()
 }

@@ -129,6 +129,7 @@ impl If {
             per_partition_limit: None,
             limit: None,
             allow_filtering: false,
+            max_staleness: None,
         };
         let all_columns = select(names, table, &everything)?;
         let position_of = |column: &Column| {

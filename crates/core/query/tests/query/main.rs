@@ -12,6 +12,7 @@ mod cassandra;
 mod collections;
 mod composites;
 mod conditions;
+mod consistency;
 mod counters;
 mod functions;
 mod indexes;

@@ -488,9 +488,10 @@ fn select_statement(named: bool) -> Generator<Select> {
         clauses,
         limit(named),
         limit(named),
+        option::of(marker(named).prop_map(Expression::Marker)),
     )
         .prop_map(
-            |(flags, selection, table, clauses, per_partition_limit, limit)| {
+            |(flags, selection, table, clauses, per_partition_limit, limit, max_staleness)| {
                 let (json, distinct, allow_filtering) = flags;
                 let (where_clause, group_by, order_by) = clauses;
                 Select {
@@ -504,6 +505,7 @@ fn select_statement(named: bool) -> Generator<Select> {
                     per_partition_limit,
                     limit,
                     allow_filtering,
+                    max_staleness,
                 }
             },
         )
