@@ -7,9 +7,13 @@
 //! * **B2** A level that is local to a datacenter counts no other datacenter's replicas.
 //! * **B3** During a range movement, a level must be satisfied by both the current and the pending replicas. A
 //!   response counts for each of the two sets that its replica belongs to.
+//! * **B4** A request satisfies both its own level and its table's minimum level.
+
+mod joint;
 
 use crate::Replicas;
-use quorate_cluster::{PendingReplicas, Replica, ReplicaSet, ReplicationStrategy};
+use joint::{JointRequirement, JointTally};
+use quorate_cluster::{Access, QuorumPolicy, Replica, ReplicaSet, ReplicationStrategy};
 use quorate_types::{ConsistencyLevel, HostId, RequestError};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -20,16 +24,8 @@ use std::sync::Arc;
 pub struct BlockFor {
     level: ConsistencyLevel,
     scope: Scope,
-    /// The additional requirement on the pending replicas during a range movement.
-    next: Option<Arc<PendingRequirement>>,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct PendingRequirement {
-    /// The current replicas.
-    natural: Arc<[Arc<Replica>]>,
-    next: Arc<PendingReplicas>,
-    scope: Scope,
+    /// The requirements that `scope` does not imply: a second level, or the levels on the pending replicas.
+    joint: Option<Arc<JointRequirement>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,8 +38,71 @@ enum Scope {
     Each(BTreeMap<Arc<str>, u32>),
 }
 
-const fn majority(replicas: u32) -> u32 {
-    replicas / 2 + 1
+/// The inputs that determine the replicas that a level requires, among the current or the pending replicas.
+#[derive(Clone, Copy)]
+struct Rules<'a> {
+    access: Access,
+    strategy: &'a ReplicationStrategy,
+    policy: QuorumPolicy,
+    local_datacenter: &'a Arc<str>,
+}
+
+impl Rules<'_> {
+    #[inline]
+    fn quorum(&self, factor: u32, is_local: bool) -> u32 {
+        match self.access {
+            Access::Read => self.policy.read_size(factor as usize, is_local) as u32,
+            Access::Write => self.policy.write_size(factor as usize, is_local) as u32,
+        }
+    }
+
+    fn scope(&self, level: ConsistencyLevel) -> Scope {
+        let (strategy, here) = (self.strategy, self.local_datacenter);
+        match (level, strategy) {
+            (ConsistencyLevel::Any | ConsistencyLevel::One, _) => Scope::Anywhere(1),
+            (ConsistencyLevel::Two, _) => Scope::Anywhere(2),
+            (ConsistencyLevel::Three, _) => Scope::Anywhere(3),
+            (ConsistencyLevel::All, _) => Scope::Anywhere(strategy.total_factor()),
+            (ConsistencyLevel::LocalOne, _) => Scope::Datacenter(Arc::clone(here), 1),
+            (ConsistencyLevel::LocalQuorum | ConsistencyLevel::LocalSerial, _) => {
+                Scope::Datacenter(
+                    Arc::clone(here),
+                    self.quorum(local_factor(strategy, here), true),
+                )
+            }
+            (ConsistencyLevel::EachQuorum, ReplicationStrategy::NetworkTopology { factors }) => {
+                Scope::Each(
+                    factors
+                        .iter()
+                        .filter(|(_, factor)| **factor > 0)
+                        .map(|(name, factor)| {
+                            (Arc::from(name.as_str()), self.quorum(*factor, true))
+                        })
+                        .collect(),
+                )
+            }
+            (
+                ConsistencyLevel::Quorum | ConsistencyLevel::Serial | ConsistencyLevel::EachQuorum,
+                _,
+            ) => Scope::Anywhere(self.quorum(strategy.total_factor(), false)),
+        }
+    }
+
+    /// Returns the table's minimum level and its scope. A local minimum does not exclude coordinators in a datacenter
+    /// without replicas: it is replaced by a level that implies it in some other datacenter.
+    fn minimum(&self) -> Option<(ConsistencyLevel, Scope)> {
+        use ConsistencyLevel::{EachQuorum, LocalOne, LocalQuorum, One, Quorum};
+        let minimum = self.policy.minimum(self.access)?;
+        let spans = self.policy.spans_datacenters;
+        let counted = match minimum {
+            _ if spans && local_factor(self.strategy, self.local_datacenter) > 0 => minimum,
+            LocalOne => One,
+            LocalQuorum | EachQuorum if spans => EachQuorum,
+            LocalQuorum | EachQuorum => Quorum,
+            other => other,
+        };
+        Some((minimum, self.scope(counted)))
+    }
 }
 
 /// Returns the replication factor in `datacenter`. `SimpleStrategy` has one factor for all datacenters, as in
@@ -74,12 +133,13 @@ impl BlockFor {
                 "ANY ConsistencyLevel is only supported for writes".to_owned(),
             )),
             ConsistencyLevel::Serial | ConsistencyLevel::LocalSerial => Err(one_partition_only()),
-            other => Ok(Self {
+            _ => Ok(Self::new(
+                Access::Read,
                 level,
-                scope: Self::scope(other, strategy, local_datacenter),
-                next: Self::next(level, replicas, local_datacenter)
-                    .filter(|side| side.next.is_settling),
-            }),
+                strategy,
+                replicas,
+                local_datacenter,
+            )),
         }
     }
 
@@ -98,63 +158,41 @@ impl BlockFor {
                 "You must use conditional updates for serializable writes".to_owned(),
             ));
         }
-        Ok(Self {
+        Ok(Self::new(
+            Access::Write,
             level,
-            scope: Self::scope(level, strategy, local_datacenter),
-            next: Self::next(level, replicas, local_datacenter),
-        })
+            strategy,
+            replicas,
+            local_datacenter,
+        ))
     }
 
-    fn next(
-        level: ConsistencyLevel,
-        replicas: &ReplicaSet,
-        local_datacenter: &Arc<str>,
-    ) -> Option<Arc<PendingRequirement>> {
-        let next = replicas.next.as_ref()?;
-        // ANY may be satisfied without any replica.
-        (level != ConsistencyLevel::Any).then(|| {
-            Arc::new(PendingRequirement {
-                natural: Arc::clone(&replicas.natural),
-                next: Arc::clone(next),
-                scope: Self::scope(level, &next.strategy, local_datacenter),
-            })
-        })
-    }
-
-    fn scope(
+    #[inline]
+    fn new(
+        access: Access,
         level: ConsistencyLevel,
         strategy: &ReplicationStrategy,
+        replicas: &ReplicaSet,
         local_datacenter: &Arc<str>,
-    ) -> Scope {
-        let local = || local_factor(strategy, local_datacenter);
-        match level {
-            ConsistencyLevel::Any | ConsistencyLevel::One => Scope::Anywhere(1),
-            ConsistencyLevel::Two => Scope::Anywhere(2),
-            ConsistencyLevel::Three => Scope::Anywhere(3),
-            ConsistencyLevel::Quorum | ConsistencyLevel::Serial => {
-                Scope::Anywhere(majority(strategy.total_factor()))
-            }
-            ConsistencyLevel::All => Scope::Anywhere(strategy.total_factor()),
-            ConsistencyLevel::LocalOne => Scope::Datacenter(local_datacenter.clone(), 1),
-            ConsistencyLevel::LocalQuorum | ConsistencyLevel::LocalSerial => {
-                Scope::Datacenter(local_datacenter.clone(), majority(local()))
-            }
-            ConsistencyLevel::EachQuorum => match strategy {
-                ReplicationStrategy::NetworkTopology { factors } => Scope::Each(
-                    factors
-                        .iter()
-                        .filter(|(_, factor)| **factor > 0)
-                        .map(|(name, factor)| (Arc::from(name.as_str()), majority(*factor)))
-                        .collect(),
-                ),
-                ReplicationStrategy::Simple { .. } | ReplicationStrategy::Local => {
-                    Scope::Anywhere(majority(strategy.total_factor()))
-                }
-            },
+    ) -> Self {
+        let rules = Rules {
+            access,
+            strategy,
+            policy: replicas.policy,
+            local_datacenter,
+        };
+        if replicas.next.is_some() || replicas.policy.minimum(access).is_some() {
+            return Self::jointly(&rules, level, replicas);
+        }
+        Self {
+            level,
+            scope: rules.scope(level),
+            joint: None,
         }
     }
 
-    /// Returns the consistency level that this requirement was computed from.
+    /// Returns the requested level, or the table's minimum if that requires more replicas. It is ANY only if a hint
+    /// suffices.
     pub const fn level(&self) -> ConsistencyLevel {
         self.level
     }
@@ -166,18 +204,19 @@ impl BlockFor {
 
     /// Whether an answer of `replica` counts (**B2**).
     pub fn counts(&self, replica: &Replica) -> bool {
-        let is_next =
-            |side: &PendingRequirement| side.is_pending(replica) && side.scope.counts(replica);
-        let next = self.next.as_deref();
-        self.is_natural(replica) && self.scope.counts(replica) || next.is_some_and(is_next)
+        self.is_natural(replica) && self.scope.counts(replica)
+            || self
+                .joint
+                .as_ref()
+                .is_some_and(|joint| joint.counts(replica))
     }
 
     /// Returns whether `replica` is a current replica. Outside a range movement, only current replicas are
     /// contacted.
     fn is_natural(&self, replica: &Replica) -> bool {
-        self.next
+        self.joint
             .as_ref()
-            .is_none_or(|side| has(&side.natural, replica))
+            .is_none_or(|joint| joint.is_natural(replica))
     }
 
     /// Checks that the live replicas can satisfy the level.
@@ -206,9 +245,11 @@ impl BlockFor {
 
     /// Splits `candidates` (nearest first) into the fewest replicas that satisfy the level, and the spare replicas.
     pub fn choose(&self, mut candidates: Replicas) -> (Replicas, Replicas) {
-        if let Some(side) = &self.next {
-            // Prefer replicas that are both current and pending.
-            candidates.sort_by_key(|one| !(has(&side.natural, one) && side.is_pending(one)));
+        if let Some(joint) = &self.joint {
+            // Prefer replicas that count towards every requirement.
+            candidates.sort_by_key(|one| {
+                !(joint.is_natural(one) && self.scope.counts(one) && joint.counts_everywhere(one))
+            });
         }
         let mut tally = Tally::new(self);
         let (mut chosen, mut spare) = (Replicas::new(), Replicas::new());
@@ -224,16 +265,6 @@ impl BlockFor {
             }
         }
         (chosen, spare)
-    }
-}
-
-fn has(replicas: &[Arc<Replica>], wanted: &Replica) -> bool {
-    replicas.iter().any(|one| one.host_id == wanted.host_id)
-}
-
-impl PendingRequirement {
-    fn is_pending(&self, replica: &Replica) -> bool {
-        has(&self.next.replicas, replica)
     }
 }
 
@@ -262,22 +293,17 @@ pub struct Tally {
     received: u32,
     /// Counts per datacenter, for `Scope::Each`.
     by_datacenter: SmallVec<[(Arc<str>, u32); 3]>,
-    /// The tally of the pending replicas.
-    next: Option<Box<Self>>,
+    joint: Option<Box<JointTally>>,
 }
 
 impl Tally {
     /// Creates a tally with no responses.
     pub fn new(block_for: &BlockFor) -> Self {
-        let pending_tally = |side: &Arc<PendingRequirement>| {
-            Box::new(Self::new(&BlockFor {
-                level: block_for.level,
-                scope: side.scope.clone(),
-                next: None,
-            }))
-        };
         Self {
-            next: block_for.next.as_ref().map(pending_tally),
+            joint: block_for
+                .joint
+                .as_ref()
+                .map(|joint| Box::new(joint.tally())),
             block_for: block_for.clone(),
             counted: SmallVec::new(),
             received: 0,
@@ -287,10 +313,8 @@ impl Tally {
 
     /// Counts an answer; a second one of the same replica changes nothing (**B1**).
     pub fn count(&mut self, replica: &Replica) {
-        if let (Some(next), Some(side)) = (&mut self.next, &self.block_for.next)
-            && side.is_pending(replica)
-        {
-            next.count(replica);
+        if let Some(joint) = &mut self.joint {
+            joint.count(replica);
         }
         let is_counted = self.block_for.is_natural(replica) && self.block_for.scope.counts(replica);
         if !is_counted || !self.insert(replica.host_id) {
@@ -323,10 +347,10 @@ impl Tally {
 
     /// Returns whether a response from `replica` would bring the level closer to being satisfied.
     pub fn is_wanted(&self, replica: &Replica) -> bool {
-        let side = self.block_for.next.as_ref();
-        if let (Some(next), Some(side)) = (&self.next, side)
-            && side.is_pending(replica)
-            && next.is_wanted(replica)
+        if self
+            .joint
+            .as_ref()
+            .is_some_and(|joint| joint.is_wanted(replica))
         {
             return true;
         }
@@ -347,11 +371,11 @@ impl Tally {
         self.received
     }
 
-    /// Returns the responses received and required: for the pending replicas if only they fall short, otherwise for
-    /// the current replicas.
+    /// Returns the responses received and required: for the level on the current replicas, unless only another
+    /// requirement falls short.
     pub fn numbers(&self) -> (u32, u32) {
-        match &self.next {
-            Some(next) if self.own_shortfall().is_none() && !next.is_satisfied() => next.numbers(),
+        match self.joint.as_ref().and_then(|joint| joint.unsatisfied()) {
+            Some(other) if self.own_shortfall().is_none() => other.numbers(),
             _ => (self.received, self.block_for.total()),
         }
     }
@@ -371,8 +395,8 @@ impl Tally {
     /// Returns the responses required, the responses counted, and the datacenter concerned; `None` if the level is
     /// satisfied.
     fn shortfall(&self) -> Option<(u32, u32, Option<String>)> {
-        let next = || self.next.as_ref()?.shortfall();
-        self.own_shortfall().or_else(next)
+        self.own_shortfall()
+            .or_else(|| self.joint.as_ref()?.unsatisfied()?.own_shortfall())
     }
 
     fn own_shortfall(&self) -> Option<(u32, u32, Option<String>)> {
@@ -398,5 +422,7 @@ pub fn one_partition_only() -> RequestError {
 
 #[cfg(test)]
 mod quorums;
+#[cfg(test)]
+mod sizes;
 #[cfg(test)]
 mod tests;

@@ -11,16 +11,16 @@ pub enum Source {
     Unreachable,
 }
 
-/// Returns whether every majority of `replicas` includes one of the healthy `sources`.
-pub fn sources_cover_majorities(replicas: usize, sources: &[Source]) -> bool {
+/// Returns whether every set of `quorum` of the `replicas` includes one of the healthy `sources`.
+pub fn sources_cover_quorums(replicas: usize, quorum: usize, sources: &[Source]) -> bool {
     let healthy = sources.iter().filter(|source| **source == Source::Healthy);
-    healthy.count() + replicas / 2 + 1 > replicas
+    healthy.count() + quorum > replicas
 }
 
-/// Returns whether repair from `sources`, which are the other replicas, restores every majority write that still
-/// exists anywhere.
-pub fn sources_suffice(replicas: usize, sources: &[Source]) -> bool {
-    sources_cover_majorities(replicas, sources) || !sources.contains(&Source::Unreachable)
+/// Returns whether repair from `sources`, which are the other replicas, restores every write that `quorum` replicas
+/// acknowledged and that still exists anywhere.
+pub fn sources_suffice(replicas: usize, quorum: usize, sources: &[Source]) -> bool {
+    sources_cover_quorums(replicas, quorum, sources) || !sources.contains(&Source::Unreachable)
 }
 
 #[cfg(test)]
@@ -41,8 +41,9 @@ mod tests {
             (&[Healthy, Healthy, Healthy, Unreachable], true),
             (&[Healthy, Healthy, Incomplete, Unreachable], false),
         ] {
+            let replicas = sources.len() + 1;
             assert_eq!(
-                sources_suffice(sources.len() + 1, sources),
+                sources_suffice(replicas, replicas / 2 + 1, sources),
                 suffice,
                 "{sources:?}"
             );
@@ -51,6 +52,17 @@ mod tests {
 
     #[test]
     fn no_source_covers_a_single_replica() {
-        assert!(!sources_cover_majorities(1, &[]));
+        assert!(!sources_cover_quorums(1, 1, &[]));
+    }
+
+    #[test]
+    fn smaller_write_quorum_needs_more_sources() {
+        assert!(!sources_suffice(
+            5,
+            2,
+            &[Healthy, Healthy, Healthy, Unreachable]
+        ));
+        assert!(sources_cover_quorums(5, 2, &[Healthy; 4]));
+        assert!(!sources_cover_quorums(5, 1, &[Healthy; 4]));
     }
 }

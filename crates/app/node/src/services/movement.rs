@@ -356,12 +356,8 @@ impl<W: World> MovementService<W> {
         if present != Some((movement, step)) {
             return Err(MovementError::StepEnded);
         }
-        if metadata.table_by_id(table.id).is_none() {
-            return Ok(None);
-        }
-        let keyspace = metadata.keyspace(&table.keyspace)?;
-        let set = metadata.replicas(keyspace, range.end());
-        Ok(Some((metadata, set)))
+        let set = metadata.replicas_in(table.id, range.end());
+        Ok(set.map(|set| (metadata, set)))
     }
 
     /// Repairs a range across its current and pending replicas.

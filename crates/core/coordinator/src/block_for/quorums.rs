@@ -67,11 +67,11 @@ fn replication(has_two: bool, factors: (u32, u32)) -> BTreeMap<String, String> {
     }
 }
 
-fn applied(metadata: &Metadata, transformation: &Transformation) -> Metadata {
+pub(super) fn applied(metadata: &Metadata, transformation: &Transformation) -> Metadata {
     metadata.apply(transformation).unwrap().0
 }
 
-fn cluster(nodes: u32, has_two: bool, factors: (u32, u32)) -> Metadata {
+pub(super) fn cluster(nodes: u32, has_two: bool, factors: (u32, u32)) -> Metadata {
     let mut metadata = Metadata::empty("test");
     for number in 1..=nodes {
         let node = node(number, has_two);

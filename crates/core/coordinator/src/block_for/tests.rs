@@ -1,7 +1,7 @@
 //! Tests of the responses required by each consistency level.
 
 use super::*;
-use quorate_cluster::Access;
+use quorate_cluster::PendingReplicas;
 use uuid::Uuid;
 
 fn replica(number: u128, datacenter: &str) -> Replica {
@@ -79,10 +79,12 @@ fn is_enough(level: ConsistencyLevel, is_read: bool, is_settling: bool, answers:
         strategy: ReplicationStrategy::Simple { factor: 4 },
         replicas: replicas(&[3, 4, 5, 6]).into(),
         is_settling,
+        policy: QuorumPolicy::default(),
     };
     let set = ReplicaSet {
         natural: replicas(&[1, 2, 3]).into(),
         next: Some(Arc::new(next)),
+        policy: QuorumPolicy::default(),
     };
     let strategy = ReplicationStrategy::Simple { factor: 3 };
     let block_for = if is_read {

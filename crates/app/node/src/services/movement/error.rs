@@ -2,7 +2,6 @@
 
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::storage_error::StorageError;
-use quorate_cluster::Missing;
 use std::sync::Arc;
 
 /// The reason why streaming, post-streaming repair or cleanup cannot proceed.
@@ -18,8 +17,6 @@ pub(super) enum MovementError {
     NodeDown { name: String },
     #[error("{}", .0.message)]
     Replica(PeerFailure),
-    #[error(transparent)]
-    Schema(#[from] Missing),
     #[error(transparent)]
     Storage(#[from] StorageError),
 }

@@ -72,38 +72,39 @@ impl<W: World> MovementService<W> {
         let here = &self.identity().datacenter;
         let mut keyspaces = metadata.keyspaces.values();
         keyspaces.any(|keyspace| {
-            let mut ranges = metadata.moving_ranges(keyspace).into_iter();
-            !keyspace.tables.is_empty()
-                && ranges.any(|(_, set)| {
-                    let is_available = |set: &ReplicaSet, level, here| {
-                        WritePlan::new(level, &keyspace.replication, set, here, &is_up).is_ok()
-                    };
-                    let everywhere = set.natural.iter().map(|one| &one.datacenter);
-                    let mut levels = everywhere
-                        .map(|there| (ConsistencyLevel::LocalQuorum, there))
-                        .chain([(ConsistencyLevel::Quorum, here)]);
-                    let current_only = ReplicaSet {
-                        next: None,
-                        ..set.clone()
-                    };
-                    let is_gone = |host: HostId| {
-                        let liveness = self.liveness();
-                        !is_up(host) && liveness.down_for(host, self.now()) > DOWN_NODE_TIMEOUT
-                    };
-                    let is_harmed = levels.any(|(level, here)| {
-                        // In a datacenter that is being abandoned, the level is unavailable whichever nodes
-                        // are up. The operator asked for that.
-                        let strategy = &keyspace.replication;
-                        WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
-                            && is_available(&current_only, level, here)
-                            && !is_available(&set, level, here)
-                    });
-                    is_harmed
-                        || set.gaining().any(|one| is_gone(one.host_id))
-                        || metadata
-                            .datacenter_without_majority(&set, |host| !is_gone(host))
-                            .is_some()
-                })
+            metadata.moving_sets(keyspace).into_iter().any(|set| {
+                let is_available = |set: &ReplicaSet, level, here| {
+                    WritePlan::new(level, &keyspace.replication, set, here, &is_up).is_ok()
+                };
+                let everywhere = set.natural.iter().map(|one| &one.datacenter);
+                let mut levels = everywhere
+                    .map(|there| (ConsistencyLevel::LocalQuorum, there))
+                    .chain([(ConsistencyLevel::Quorum, here)]);
+                let current_only = ReplicaSet {
+                    next: None,
+                    ..set.clone()
+                };
+                let is_gone = |host: HostId| {
+                    let liveness = self.liveness();
+                    !is_up(host) && liveness.down_for(host, self.now()) > DOWN_NODE_TIMEOUT
+                };
+                let is_harmed = levels.any(|(level, here)| {
+                    // In a datacenter that is being abandoned, the level is unavailable whichever nodes
+                    // are up. The operator asked for that.
+                    let strategy = &keyspace.replication;
+                    WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
+                        && is_available(&current_only, level, here)
+                        && !is_available(&set, level, here)
+                });
+                is_harmed
+                    || set.gaining().any(|one| is_gone(one.host_id))
+                    || metadata
+                        .datacenter_without_majority(&set, |host| !is_gone(host))
+                        .is_some()
+                    || metadata
+                        .policy_shortfall(&set, |host| !is_gone(host))
+                        .is_some()
+            })
         })
     }
 }

@@ -63,7 +63,7 @@ impl<W: World> MovementService<W> {
         planner.plan(change)
     }
 
-    /// Checks that the movement for a replication change can start now.
+    /// Checks that the movement for a change of replication or quorum policy can start now.
     pub(crate) fn check_replication(&self, entry: &Transformation) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);

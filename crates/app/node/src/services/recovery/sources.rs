@@ -5,7 +5,7 @@ use crate::context::NodeContext;
 use crate::context::sources::{is_reachable, source_of};
 use crate::{Condition, World};
 use quorate_cluster::ReplicaSet;
-use quorate_coordinator::{Source, sources_cover_majorities, sources_suffice};
+use quorate_coordinator::{Source, sources_cover_quorums, sources_suffice};
 use quorate_types::HostId;
 
 /// The other current replicas of a range.
@@ -34,7 +34,7 @@ impl<'a, W: World> Sources<'a, W> {
                 .find(|(other, _)| *other == host)
                 .map_or(Source::Unreachable, |(_, source)| *source)
         };
-        if self.satisfy(sources_cover_majorities, known) {
+        if self.satisfy(sources_cover_quorums, known) {
             Ok(having(Source::Healthy).collect())
         } else if self.satisfy(sources_suffice, known) {
             let fenced =
@@ -64,8 +64,8 @@ impl<'a, W: World> Sources<'a, W> {
                 source_of(self.context, host)
             }
         };
-        let is_alone_or_covered = |replicas, sources: &[Source]| {
-            sources.is_empty() || sources_cover_majorities(replicas, sources)
+        let is_alone_or_covered = |replicas, quorum, sources: &[Source]| {
+            sources.is_empty() || sources_cover_quorums(replicas, quorum, sources)
         };
         self.others().next().is_some() && self.satisfy(is_alone_or_covered, classify)
     }
@@ -78,7 +78,7 @@ impl<'a, W: World> Sources<'a, W> {
     /// Applies a rule to all replicas, for QUORUM, and to those of this datacenter, for LOCAL_QUORUM.
     fn satisfy(
         &self,
-        rule: impl Fn(usize, &[Source]) -> bool,
+        rule: impl Fn(usize, usize, &[Source]) -> bool,
         classify: impl Fn(HostId) -> Source,
     ) -> bool {
         [false, true].into_iter().all(|is_local| {
@@ -93,7 +93,12 @@ impl<'a, W: World> Sources<'a, W> {
                 .filter(|host| *host != self.context.me())
                 .map(&classify)
                 .collect();
-            rule(replicas.count(), &sources)
+            let count = replicas.count();
+            rule(
+                count,
+                self.set.policy.smallest_protected_write(count, is_local),
+                &sources,
+            )
         })
     }
 }

@@ -4,10 +4,16 @@ use super::{Executor, Request};
 use crate::World;
 use crate::context::world::random_bytes;
 use crate::statements::access::authored;
-use quorate_cluster::{Change, RoutineKind, RoutineName, Transformation};
+use futures_util::future::select;
+use quorate_cluster::SchemaChange::{AlterKeyspace, AlterTable};
+use quorate_cluster::{
+    Change, Metadata, RoutineKind, RoutineName, TableChange, TableConsistency, Transformation,
+};
 use quorate_query::SchemaPlan;
 use quorate_request::{Outcome, Response, SchemaChange, SchemaChangeKind, SchemaTarget};
-use quorate_types::RequestError;
+use quorate_types::{Epoch, RequestError, TableId};
+use std::pin::pin;
+use std::sync::Arc;
 
 impl<W: World> Executor<W> {
     /// Commits a schema statement as an entry of the metadata log.
@@ -19,20 +25,38 @@ impl<W: World> Executor<W> {
         self.check_routine(request, plan).await?;
         let id = uuid::Builder::from_random_bytes(random_bytes(self.world())).into_uuid();
         let transformation = plan.transformation(id, self.world().unix_micros());
-        let moves_rows = matches!(
+        let consistency_of = match &transformation {
+            Transformation::Schema(AlterTable {
+                keyspace,
+                table,
+                change: TableChange::SetOptions(options),
+                ..
+            }) if options.contains_key(TableConsistency::NAME) => {
+                Some((keyspace.clone(), table.clone()))
+            }
+            _ => None,
+        };
+        let sets_replication = matches!(
             &transformation,
-            Transformation::Schema(quorate_cluster::SchemaChange::AlterKeyspace {
+            Transformation::Schema(AlterKeyspace {
                 replication: Some(_),
                 ..
             })
         );
-        if moves_rows {
+        if consistency_of.is_some() || sets_replication {
             self.movements().check_replication(&transformation)?;
         }
-        let (change, metadata) = self
+        let (mut change, mut metadata) = self
             .metadata_service()
             .commit(authored(request.options, transformation))
             .await?;
+        if let Some((keyspace, name)) = consistency_of
+            && let Some((id, movement)) = pending_change(&metadata, &keyspace, &name)
+        {
+            // A repeated statement changes nothing, but gets the same answer as the first.
+            change = Change::TableAltered { keyspace, name, id };
+            metadata = self.await_consistency(request, movement).await?;
+        }
         let mut warnings = metadata.warnings(&change);
         warnings.extend(plan.warning().map(str::to_owned));
         let outcome = match schema_change(&change) {
@@ -52,6 +76,51 @@ impl<W: World> Executor<W> {
             ..Response::from(outcome)
         })
     }
+
+    /// Waits briefly for the movement that changes a table's consistency option, because a small table is repaired
+    /// quickly. Returns the newest metadata.
+    async fn await_consistency(
+        &self,
+        request: &Request<'_>,
+        movement: Epoch,
+    ) -> Result<Arc<Metadata>, RequestError> {
+        let timeout = request
+            .deadline(self.config().write_timeout)
+            .remaining(self.now())
+            / 2;
+        let ended = async {
+            let mut seen = self.last_change();
+            while self
+                .current_metadata()
+                .movement
+                .as_ref()
+                .is_some_and(|current| current.id == movement)
+            {
+                seen = self.change_after(seen).await;
+            }
+        };
+        select(pin!(ended), pin!(self.world().sleep(timeout))).await;
+        let metadata = self.current_metadata();
+        if metadata.layout.aborted == movement {
+            return Err(RequestError::Invalid(
+                "The consistency option was not changed, because its movement was aborted; any other options of the statement were applied"
+                    .to_owned(),
+            ));
+        }
+        Ok(metadata)
+    }
+}
+
+/// Returns the IDs of a table and of the movement that changes its consistency option, if there is one.
+fn pending_change(metadata: &Metadata, keyspace: &str, name: &str) -> Option<(TableId, Epoch)> {
+    let (table, movement) = (
+        metadata.table(keyspace, name).ok()?,
+        metadata.movement.as_ref()?,
+    );
+    movement
+        .consistency
+        .contains_key(&table.id)
+        .then_some((table.id, movement.id))
 }
 
 /// Returns the schema change event that clients receive for a change.

@@ -209,7 +209,7 @@ impl<W: World> Executor<W> {
 
     /// Checks that the nodes for which `counts` is true are a majority of every range's replicas in each
     /// datacenter. A datacenter that missed the truncation would acknowledge writes at `LOCAL_QUORUM` and
-    /// lose them later.
+    /// lose them later. The table's quorum policy may require more than majorities.
     fn check_majorities(
         &self,
         metadata: &Metadata,
@@ -226,7 +226,18 @@ impl<W: World> Executor<W> {
             .iter()
             .try_for_each(|(_, replicas)| {
                 WritePlan::new(level, strategy, replicas, here, counts).map(drop)
-            })
+            })?;
+        for (_, replicas) in metadata.ranges_of(table) {
+            if let Some(shortfall) = metadata.policy_shortfall(&replicas, counts) {
+                return Err(RequestError::Unavailable {
+                    level,
+                    required: shortfall.required as u32,
+                    alive: shortfall.alive as u32,
+                    datacenter: shortfall.datacenter.map(str::to_owned),
+                });
+            }
+        }
+        Ok(())
     }
 }
 
