@@ -91,7 +91,7 @@ impl<'r> PreparePhase<'r> {
     /// Returns whether a quorum has promised.
     pub fn has_quorum(&self) -> bool {
         self.electorate
-            .is_enough(|host| self.promises.iter().any(|one| one.host == host))
+            .is_enough_to_read(|host| self.promises.iter().any(|one| one.host == host))
     }
 
     /// Returns whether a live replica has not been asked yet.

@@ -173,19 +173,21 @@ impl RequestState {
 
     /// Ends an applied request after its commit. `holders` have the write, and `is_level_met` is whether they
     /// satisfy its consistency level, which requires `block_for` replicas.
+    ///
+    /// A report includes step C8 only if its coordinator may derive guarantees from the holders. `now` is `None` if
+    /// it may not, because it planned the request for another layout.
     pub fn on_committed(
         &mut self,
-        now: Monotonic,
+        now: Option<Monotonic>,
         holders: &[HostId],
         block_for: u32,
         is_level_met: bool,
     ) -> Answer {
-        self.on_step_done(now);
-        let more = holders
-            .iter()
-            .filter(|host| !self.report.hosts.contains(host));
-        let more: Vec<HostId> = more.copied().collect();
-        self.report.hosts.extend(more);
+        if let Some(now) = now {
+            self.on_step_done(now);
+        }
+        // An acceptor that has not applied the change does not return it to reads.
+        holders.clone_into(&mut self.report.hosts);
         self.report.received = replica_count(self.report.hosts.len());
         self.report.block_for = block_for;
         self.finish(if is_level_met {
@@ -328,13 +330,24 @@ mod tests {
     }
 
     #[test]
+    fn commit_does_not_report_acceptors_as_holders() {
+        let mut state = proposed();
+        state.on_vote_started(host(1), 2);
+        state.on_accepted(host(2));
+        let Answer::Applied(report) = state.on_committed(None, &[host(2)], 1, true) else {
+            panic!("the consistency level is met")
+        };
+        assert_eq!((report.hosts, report.steps.len()), (vec![host(2)], 0));
+    }
+
+    #[test]
     fn commit_below_the_consistency_level_counts_each_replica_once() {
         let mut state = proposed();
         state.on_prepared(ballot(9, 1), &[promised(1, None), promised(3, None)], 2);
         state.on_vote_started(host(1), 2);
         state.on_accepted(host(2));
         let Answer::AppliedLate(report) =
-            state.on_committed(Monotonic(5), &[2, 1].map(host), 3, false)
+            state.on_committed(Some(Monotonic(5)), &[1, 2].map(host), 3, false)
         else {
             panic!("the consistency level is not met")
         };

@@ -1,7 +1,7 @@
 //! The replicas that vote on a partition, and the decisions that depend only on them.
 
 use crate::replica_count;
-use quorate_cluster::{Metadata, Replica};
+use quorate_cluster::{Metadata, QuorumPolicy, Replica};
 use quorate_data::paxos_state::{Answer, PaxosInstance};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
@@ -25,7 +25,7 @@ impl Voters {
         let dropped = || RequestError::Invalid("the table has been dropped".to_owned());
         let table = metadata.table_by_id(instance.table).ok_or_else(dropped)?;
         let keyspace = metadata.keyspace(&table.keyspace).map_err(|_| dropped())?;
-        let set = metadata.replicas(keyspace, Token::of_key(&instance.key));
+        let set = metadata.table_replicas(keyspace, table, Token::of_key(&instance.key));
         let votes = |replica: &Arc<Replica>| {
             let own = instance.datacenter.as_deref();
             own.is_none_or(|own| own == replica.datacenter.as_bytes())
@@ -34,14 +34,25 @@ impl Voters {
             let side = replicas.iter().filter(|one| votes(one));
             side.map(|one| one.host_id).collect()
         };
-        let natural = Electorate::new(side(&set.natural));
-        let next = set.next.as_ref().map(|next| side(&next.replicas));
+        // The conditions must see every quorum write, so a round reads a replica of each write quorum.
+        let read_size = |policy: QuorumPolicy, voters: usize| {
+            voters + 1 - policy.smallest_quorum(voters, instance.datacenter.is_some())
+        };
+        let natural = side(&set.natural);
+        let natural_reads = read_size(set.policy, natural.len());
+        let natural = Electorate::new(natural);
+        let next = set
+            .next
+            .as_ref()
+            .map(|next| (side(&next.replicas), next.policy));
         Ok(Self {
             replicas: set.all().filter(|one| votes(one)).cloned().collect(),
             // If a datacenter is losing all its replicas, the current ones vote until the movement ends.
-            electorate: match next.filter(|next| !next.is_empty()) {
-                Some(next) => natural.and(next),
-                None => natural,
+            electorate: match next.filter(|(next, _)| !next.is_empty()) {
+                Some((next, policy)) => natural
+                    .reading([natural_reads, read_size(policy, next.len())])
+                    .and(next),
+                None => natural.reading([natural_reads, 0]),
             },
         })
     }
@@ -71,7 +82,7 @@ impl Voters {
         others: &[HostId],
     ) -> Option<Answer> {
         let is_alive = |host| host == me || others.contains(&host);
-        (!self.electorate.is_enough(is_alive)).then(|| Answer::Unavailable {
+        (!self.electorate.is_enough_to_read(is_alive)).then(|| Answer::Unavailable {
             level: match instance.datacenter {
                 Some(_) => ConsistencyLevel::LocalSerial,
                 None => ConsistencyLevel::Serial,

@@ -16,6 +16,8 @@ pub struct Electorate {
     /// would cost more.
     side: Vec<HostId>,
     other_side: Option<Vec<HostId>>,
+    /// The number of acceptors of each set that a prepare must read. It has an effect only above a majority.
+    read_sizes: [usize; 2],
 }
 
 fn sorted(acceptors: impl IntoIterator<Item = HostId>) -> Vec<HostId> {
@@ -31,6 +33,7 @@ impl Electorate {
         Self {
             side: sorted(acceptors),
             other_side: None,
+            read_sizes: [0; 2],
         }
     }
 
@@ -43,6 +46,13 @@ impl Electorate {
         }
     }
 
+    /// Requires promises from at least this many acceptors of the first and of the second set, for data that may have
+    /// been written to a minority without Paxos. A majority still chooses a proposal.
+    #[must_use]
+    pub fn reading(self, read_sizes: [usize; 2]) -> Self {
+        Self { read_sizes, ..self }
+    }
+
     fn sides(&self) -> impl Iterator<Item = &Vec<HostId>> {
         std::iter::once(&self.side).chain(&self.other_side)
     }
@@ -52,13 +62,14 @@ impl Electorate {
         self.sides().flatten().copied().collect()
     }
 
-    /// Returns the size of the smallest quorum.
+    /// Returns the size of the smallest quorum of promises.
     pub fn needed(&self) -> usize {
         let majority = |side: &[HostId]| side.len() / 2 + 1;
-        let own = majority(&self.side);
+        let [own_reads, other_reads] = self.read_sizes;
+        let own = majority(&self.side).max(own_reads);
         self.other_side.as_ref().map_or(own, |other| {
             let in_both = self.side.iter().filter(|host| other.contains(host)).count();
-            let others = majority(other);
+            let others = majority(other).max(other_reads);
             own + others - in_both.min(own).min(others)
         })
     }
@@ -66,6 +77,20 @@ impl Electorate {
     /// Returns whether `host` is an acceptor in either set.
     pub fn contains(&self, host: HostId) -> bool {
         self.sides().any(|side| side.contains(&host))
+    }
+
+    /// Returns whether the acceptors for which `promises` holds form a quorum that satisfies [`Self::reading`].
+    pub fn is_enough_to_read(&self, promises: impl Fn(HostId) -> bool) -> bool {
+        let suffices = |side: &[HostId], size: usize| {
+            let promising = side.iter().filter(|host| promises(**host)).count();
+            promising > side.len() / 2 && promising >= size
+        };
+        let [own_reads, other_reads] = self.read_sizes;
+        suffices(&self.side, own_reads)
+            && self
+                .other_side
+                .as_deref()
+                .is_none_or(|other| suffices(other, other_reads))
     }
 
     /// Returns whether the acceptors for which `agrees` holds form a quorum. The empty set is never a quorum.

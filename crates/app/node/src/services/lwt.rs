@@ -24,12 +24,14 @@
 mod forward;
 mod leader;
 mod peer_requests;
+mod receipt;
 mod request;
 mod round;
 
 use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::read_path::{ReadRequest, SerialReader};
+use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
@@ -64,6 +66,7 @@ pub(crate) struct SerialRequest {
     pub(crate) compiled_after: Duration,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
+    pub(crate) recorder: Recorder,
 }
 
 /// A request id that the client has chosen.
@@ -91,7 +94,7 @@ impl<W: World> SerialReader for LwtService<W> {
         &'a self,
         request: &'a ReadRequest,
         command: ReadCommand,
-    ) -> BoxFuture<'a, Result<(DataReply, Option<Receipt>), RequestError>> {
+    ) -> BoxFuture<'a, Result<(DataReply, Option<Box<Receipt>>), RequestError>> {
         Box::pin(self.read_serially(request, command))
     }
 }
@@ -156,7 +159,7 @@ impl<W: World> LwtService<W> {
         &self,
         request: &ReadRequest,
         mut command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+    ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
         let ReadTarget::Partition(key) = &command.target else {
             return Err(one_partition_only());
         };
@@ -169,6 +172,7 @@ impl<W: World> LwtService<W> {
             compiled_after: self.now().since(request.started),
             deadline: request.deadline,
             wants_receipt: request.wants_receipt,
+            recorder: request.recorder.clone(),
         };
         command.read_at_once(ROUND_READ_BYTES);
         let (outcome, receipt) = self

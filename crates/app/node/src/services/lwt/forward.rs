@@ -4,15 +4,14 @@
 use super::{ClientRequestId, LwtService, Outcome, SerialRequest, Statements, datacenter_bytes};
 use crate::World;
 use crate::context::world::random_bytes;
-use quorate_cluster::Replica;
-use quorate_coordinator::{Answer as ReplicaAnswer, Decision, Receipt, ReplicaReceipt, Step};
+use quorate_coordinator::Receipt;
 use quorate_data::DataReply;
 use quorate_data::paxos_state::{
     Answer, LeaderRequest, Message, Reply, RequestId, RequestKind, RoundReport,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::Voters;
-use quorate_types::{Deadline, HostId, RequestError, WriteTimestamp};
+use quorate_types::{Deadline, HostId, RequestError};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -31,7 +30,7 @@ impl<W: World> LwtService<W> {
         client_id: Option<ClientRequestId>,
         kind: RequestKind,
         statements: &Statements,
-    ) -> Result<(Outcome, Option<Receipt>), RequestError> {
+    ) -> Result<(Outcome, Option<Box<Receipt>>), RequestError> {
         let mut call = LwtCall {
             lwt: self,
             request,
@@ -41,8 +40,21 @@ impl<W: World> LwtService<W> {
             was_sent: client_id.is_some_and(|client_id| client_id.was_sent),
             tried: Vec::new(),
         };
+        let is_settle = matches!(kind, RequestKind::Settle);
         let (answer, sent_after) = call.try_leaders(kind, statements).await?;
-        call.conclude(answer, sent_after)
+        let receipt = request
+            .wants_receipt
+            .then(|| self.receipt(request, &answer, is_settle, sent_after))
+            .flatten();
+        match call.conclude(answer) {
+            Ok(outcome) => Ok((outcome, receipt)),
+            Err(error) => {
+                if let Some(receipt) = receipt {
+                    request.recorder.failed(|| *receipt);
+                }
+                Err(error)
+            }
+        }
     }
 
     fn new_request_id(&self) -> RequestId {
@@ -202,14 +214,16 @@ impl<W: World> LwtCall<'_, W> {
         Ok(leader.map(|leader| leader.host_id))
     }
 
-    // C8 Return the result and the receipt.
-    fn conclude(
-        &self,
-        answer: Answer,
-        sent_after: Duration,
-    ) -> Result<(Outcome, Option<Receipt>), RequestError> {
+    // C8 Return the result.
+    fn conclude(&self, answer: Answer) -> Result<Outcome, RequestError> {
         let serial_level = self.request.serial_level;
-        let receipt = |report: &RoundReport| self.receipt(report, sent_after);
+        // This answer rules out neither an earlier attempt nor one that an unresponsive leader still holds.
+        if self.was_sent
+            && !self.is_read
+            && matches!(answer, Answer::Invalid(_) | Answer::Forgotten)
+        {
+            self.request.recorder.may_take_effect();
+        }
         // If no leader ran a round, the answer does not contain the quorum size.
         let needed = |report: &RoundReport| {
             let voters = Voters::of(&self.request.metadata, &self.request.instance);
@@ -220,13 +234,13 @@ impl<W: World> LwtCall<'_, W> {
         match answer {
             Answer::Applied(report) => {
                 let written_at = report.ballot.map_or(0, |ballot| ballot.micros);
-                Ok((Outcome::Applied(written_at), receipt(&report)))
+                Ok(Outcome::Applied(written_at))
             }
-            Answer::Rows(rows, report) => {
+            Answer::Rows(rows, _) => {
                 let rows = DataReply::decode(rows).map_err(|corruption| {
                     RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {corruption}"))
                 })?;
-                Ok((Outcome::Rows(rows), receipt(&report)))
+                Ok(Outcome::Rows(rows))
             }
             Answer::AppliedLate(report) => Err(RequestError::ConditionalTimeout {
                 level: self.request.level,
@@ -278,79 +292,5 @@ impl<W: World> LwtCall<'_, W> {
                 "no replica is available to lead LWTs for this partition; retry later".to_owned(),
             )),
         }
-    }
-
-    fn receipt(&self, report: &RoundReport, sent_after: Duration) -> Option<Receipt> {
-        let request = self.request;
-        let ballot = report.ballot.filter(|_| request.wants_receipt)?;
-        let voters = Voters::of(&request.metadata, &request.instance).ok()?;
-        let is_up = self.lwt.liveness_check();
-        let wrote = report.steps.len() > 2;
-        // By this time the leader had the replies that it counted.
-        let counted = report.steps.get(if wrote { 3 } else { 0 }).copied();
-        let took = sent_after + Duration::from_micros(counted.unwrap_or(0));
-        let replicas = voters.replicas.iter().map(|replica| {
-            let (has_answered, alive) = (
-                report.hosts.contains(&replica.host_id),
-                is_up(replica.host_id),
-            );
-            let answer = if wrote {
-                ReplicaAnswer::Acknowledged
-            } else {
-                ReplicaAnswer::Data
-            };
-            ReplicaReceipt {
-                replica: Replica::clone(replica),
-                alive,
-                answer: has_answered.then_some(answer),
-                asked: has_answered || wrote && alive,
-                took,
-            }
-        });
-        let named = [
-            "C4 prepare",
-            "C5 decide",
-            "C6 accept",
-            "C7 propose",
-            "C8 answer",
-        ];
-        let on_leader = named
-            .into_iter()
-            .zip(&report.steps)
-            .map(|(name, micros)| Step {
-                name,
-                done_after: sent_after + Duration::from_micros(*micros),
-            });
-        let step = |name, done_after| Step { name, done_after };
-        let before = [
-            step("C1 receive", Duration::ZERO),
-            step("C2 compile", request.compiled_after),
-            step("C3 hand over", sent_after),
-        ];
-        Some(Receipt {
-            epoch: request.metadata.epoch,
-            // The consistency level for writes does not apply if nothing was written.
-            level: if wrote {
-                request.level
-            } else {
-                request.serial_level
-            },
-            replication_factor: u32::try_from(voters.replicas.len()).unwrap_or(u32::MAX),
-            block_for: report.block_for,
-            answered: report.received,
-            replicas: replicas.collect(),
-            digests: None,
-            timestamp: wrote.then(|| {
-                WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX))
-            }),
-            steps: before.into_iter().chain(on_leader).collect(),
-            parts: 1,
-            decision: Some(Decision {
-                serial_level: request.serial_level,
-                ballot,
-                round_trips: report.round_trips,
-                contentions: report.contentions,
-            }),
-        })
     }
 }

@@ -21,7 +21,7 @@ use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
 use quorate_lwt::prepare::merge_reads;
 use quorate_lwt::{Promises, RequestState, RoundError, Voters};
 use quorate_query::Conditional;
-use quorate_types::{Epoch, HostId, RequestError};
+use quorate_types::{Epoch, HostId, RequestError, Token};
 use std::sync::Arc;
 
 impl From<Refusal> for RoundError {
@@ -242,7 +242,7 @@ impl<W: World> Rounds<W> {
         self.step_done(&items);
         let Some((evaluated, rows)) = change else {
             for (item, reply) in items.iter().zip(replies) {
-                item.reply(reply);
+                item.reply(&round_context.metadata, reply);
             }
             self.state.on_read_only_round();
             return Ok(());
@@ -256,7 +256,8 @@ impl<W: World> Rounds<W> {
         let commit = self
             .decide(&round_context, proposal, &items, &replies)
             .await?;
-        self.reply(commit, &items, replies).await;
+        self.reply(&round_context.metadata, commit, &items, replies)
+            .await;
         self.state.on_committed();
         Ok(())
     }
@@ -269,9 +270,21 @@ impl<W: World> Rounds<W> {
 }
 
 impl Item<'_> {
-    /// Sends the request its reply from a successful round.
-    fn reply(&self, reply: RoundReply) {
-        self.queued.answer(|state| state.on_round_done(reply));
+    /// Sends the request its reply from a successful round that commits nothing for it. A write that an earlier round
+    /// applied is known only to be on a majority, and is not acknowledged if its table requires more (**QP2**).
+    fn reply(&self, metadata: &Metadata, reply: RoundReply) {
+        let instance = &self.queued.request.instance;
+        let needs_more = || {
+            let datacenter = instance.datacenter.as_deref().map(String::from_utf8_lossy);
+            let set = metadata.replicas_in(instance.table, Token::of_key(&instance.key));
+            set.is_some_and(|set| !set.majority_satisfies_policy(datacenter.as_deref()))
+        };
+        if reply == RoundReply::Applied && self.conditional.is_some() && needs_more() {
+            self.queued
+                .answer(|state| state.finish(Answer::AppliedLate));
+        } else {
+            self.queued.answer(|state| state.on_round_done(reply));
+        }
     }
 }
 

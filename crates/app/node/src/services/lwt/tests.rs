@@ -1,5 +1,6 @@
 //! Tests of LWTs on a few nodes: leaders, round trips, and outcomes when replicas do not reply.
 
+mod policies;
 mod purging;
 
 use crate::NodeConfig;

@@ -5,11 +5,15 @@ use crate::World;
 use crate::coordinator::write_path::{InFlightWrite, PendingVotes, WriteRequest};
 use crate::services::lwt::LwtService;
 use crate::services::lwt::request::QueuedRequest;
+use bytes::Bytes;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_data::EncodedMutation;
-use quorate_data::paxos_state::{LeaderRequest, Message, Proposal, Propose, Reply};
+use quorate_cluster::Metadata;
+use quorate_data::paxos_state::{
+    LeaderRequest, Message, Proposal, Propose, Reply, RequestId, RequestKind,
+};
+use quorate_data::{EncodedMutation, Mutation};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::accept::{
     AcceptPhase, AcceptPlan, commit_level, proposed_requests, view_entry_level, vote_in,
@@ -17,7 +21,8 @@ use quorate_lwt::accept::{
 use quorate_lwt::evaluate::RoundReply;
 use quorate_lwt::{RequestState, RoundError};
 use quorate_paxos::ProposeReply;
-use quorate_types::{Ballot, Deadline, WriteTimestamp, WriteType};
+use quorate_types::{Ballot, Deadline, Epoch, Token, WriteTimestamp, WriteType};
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,6 +33,51 @@ pub(super) struct Commit<W: World> {
     /// Whether enough replicas are up for the commit's consistency level, and the proposal's view entries were written
     /// at their consistency level.
     can_meet_level: bool,
+    /// The requests whose changes the proposal contains.
+    requests: BTreeSet<RequestId>,
+    /// Whether an acceptor has already applied the proposal.
+    is_readable: bool,
+    /// The epoch of the plan of `running`.
+    planned: Epoch,
+    /// The encoded mutation, and the time at which its round began, for [`Self::restart`].
+    decided: Bytes,
+    since_millis: u64,
+}
+
+impl<W: World> Commit<W> {
+    /// Returns whether a movement of a table with a quorum policy has started since the commit was planned. The
+    /// leader applies a decided change even under a stale plan, so the movement's repair may have missed it (**QP2**).
+    fn is_outdated(&self, metadata: &Metadata, write: &LeaderRequest) -> bool {
+        self.planned < metadata.layout.writes
+            && metadata
+                .replicas_in(write.instance.table, Token::of_key(&write.instance.key))
+                .is_some_and(|set| set.has_write_policy())
+    }
+
+    /// Delivers the change again under the current metadata. Returns `None` if the write cannot be planned.
+    fn restart(&mut self, lwt: &LwtService<W>, write: &LeaderRequest) -> Option<()> {
+        let (writer, metadata) = (lwt.writer(), lwt.current_metadata());
+        let request = WriteRequest {
+            write_type: WriteType::Cas,
+            ..writer.internal_write_request(&metadata, write.level)
+        };
+        let table = metadata.table_by_id(write.instance.table)?;
+        let decided = EncodedMutation::from(Mutation::decode(self.decided.clone()).ok()?);
+        let datacenter: Arc<str> = Arc::from(&*String::from_utf8_lossy(&write.datacenter));
+        let (running, can_meet_level) = writer
+            .write_decided(
+                &request,
+                table,
+                decided,
+                self.since_millis,
+                &datacenter,
+                PendingVotes::new(),
+            )
+            .ok()?;
+        (self.running, self.planned) = (running, metadata.epoch);
+        self.can_meet_level &= can_meet_level;
+        Some(())
+    }
 }
 
 impl<W: World> Rounds<W> {
@@ -49,16 +99,26 @@ impl<W: World> Rounds<W> {
         let are_views_written = self
             .write_view_entries(round_context, &proposal, write)
             .await?;
-        mark_proposed(&proposal, items)?; // CD2
+        let requests = proposed_requests(&proposal);
+        mark_proposed(&requests, items)?; // CD2
         let plan = AcceptPlan::new(&round_context.voters, self.lwt.me());
         let change = |applies| if applies { &decided } else { &undecided };
 
+        // If the round fails from here on, some replicas may have applied rows that no write delivers to the others.
+        let pending = self.lwt.pending_change(decided.table, decided.token());
+
         // C6 Accept on this node first.
         let (replica, own) = (self.lwt.replica(), change(plan.leader_applies).clone());
-        replica
+        if let Err(refusal) = replica
             .acceptor()
             .propose(replica, self.instance.clone(), ballot, own)
-            .await?;
+            .await
+        {
+            if !plan.leader_applies {
+                pending.finish();
+            }
+            return Err(refusal.into());
+        }
         self.step_done(items);
 
         // C7 Propose. A replica that forms a majority with this node applies the change at once.
@@ -71,7 +131,13 @@ impl<W: World> Rounds<W> {
                 ready(Some(ProposeReply::Accept)).boxed().shared(),
             );
         }
-        self.vote(round_context, ballot, &accepting, items).await?;
+        if let Err(error) = self.vote(round_context, ballot, &accepting, items).await {
+            if !plan.others_apply {
+                // The rows become readable only through a later round, which tracks them itself.
+                pending.finish();
+            }
+            return Err(error);
+        }
         for (item, reply) in items.iter().zip(replies) {
             item.queued.with_state(|state| state.on_chosen(reply));
         }
@@ -80,10 +146,19 @@ impl<W: World> Rounds<W> {
             // The replicas have accepted the change but have not applied it.
             accepting.clear();
         }
-        let mut commit =
+        let encoded = decided.bytes().clone();
+        let (running, can_meet_level) =
             self.start_commit(round_context, ballot, decided, write, accepting, until)?;
-        commit.can_meet_level &= are_views_written;
-        Ok(commit)
+        pending.finish();
+        Ok(Commit {
+            running,
+            can_meet_level: can_meet_level && are_views_written,
+            requests,
+            is_readable: plan.others_apply,
+            planned: round_context.metadata.epoch,
+            decided: encoded,
+            since_millis: round_context.since_millis,
+        })
     }
 
     /// Ends the round if its proposal is too large.
@@ -186,6 +261,7 @@ impl<W: World> Rounds<W> {
     }
 
     /// Starts to deliver a chosen proposal as an ordinary write. The replicas in `accepting` apply it by accepting.
+    /// Also returns whether enough replicas are up for its consistency level.
     fn start_commit(
         &self,
         round_context: &RoundContext,
@@ -194,16 +270,15 @@ impl<W: World> Rounds<W> {
         write: Option<&LeaderRequest>,
         accepting: PendingVotes,
         deadline: Deadline,
-    ) -> Result<Commit<W>, RoundError> {
+    ) -> Result<(Arc<InFlightWrite<W>>, bool), RoundError> {
         let lwt = &self.lwt;
         let request = WriteRequest {
-            metadata: round_context.metadata.clone(),
-            level: commit_level(write),
             write_type: WriteType::Cas,
             timestamp: WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX)),
-            started: lwt.now(),
             deadline,
-            wants_receipt: false,
+            ..lwt
+                .writer()
+                .internal_write_request(&round_context.metadata, commit_level(write))
         };
         let datacenter = write.map(|write| String::from_utf8_lossy(&write.datacenter));
         let datacenter = Arc::from(datacenter.as_deref().unwrap_or(&lwt.identity().datacenter));
@@ -211,26 +286,32 @@ impl<W: World> Rounds<W> {
         let started =
             lwt.writer()
                 .write_decided(&request, table, decided, since, &datacenter, accepting);
-        let (running, can_meet_level) =
-            started.map_err(|error| RoundError::Failed(error.to_string()))?;
-        Ok(Commit {
-            running,
-            can_meet_level,
-        })
+        started.map_err(|error| RoundError::Failed(error.to_string()))
     }
 
     /// Replies to the requests of a chosen proposal. Completes when this node has applied it.
     pub(super) async fn reply(
         &self,
+        metadata: &Metadata,
         commit: Commit<W>,
         items: &[Item<'_>],
         replies: Vec<RoundReply>,
     ) {
+        if !commit.is_readable
+            && replies
+                .iter()
+                .any(|reply| matches!(reply, RoundReply::Rows(_)))
+        {
+            // The rows may include the proposal, which a later read in the client's session must find on a replica.
+            commit.running.done_locally().await;
+        }
         let mut applied = Vec::new();
         for (item, reply) in items.iter().zip(replies) {
             match reply {
-                RoundReply::Applied => applied.push(Arc::clone(item.queued)),
-                other => item.reply(other),
+                RoundReply::Applied if commit.requests.contains(&item.queued.request.id) => {
+                    applied.push(Arc::clone(item.queued));
+                }
+                other => item.reply(metadata, other),
             }
         }
         let running = Arc::clone(&commit.running);
@@ -245,8 +326,7 @@ impl<W: World> Rounds<W> {
 }
 
 /// Marks the requests of a proposal as proposed. Fails if one of them has already been answered.
-fn mark_proposed(proposal: &Proposal, items: &[Item<'_>]) -> Result<(), RoundError> {
-    let ids = proposed_requests(proposal);
+fn mark_proposed(ids: &BTreeSet<RequestId>, items: &[Item<'_>]) -> Result<(), RoundError> {
     let mut proposed = items
         .iter()
         .filter(|item| ids.contains(&item.queued.request.id));
@@ -261,14 +341,28 @@ fn mark_proposed(proposal: &Proposal, items: &[Item<'_>]) -> Result<(), RoundErr
 /// writes counts the acknowledgements.
 async fn reply_applied<W: World>(
     lwt: LwtService<W>,
-    commit: Commit<W>,
+    mut commit: Commit<W>,
     applied: Vec<Arc<QueuedRequest>>,
 ) {
-    let running = commit.running;
-    let is_level_met = running.answered().await.is_ok() && commit.can_meet_level;
-    let holders = running.holders();
+    // All writes of a round have the same level, but SETTLE has its own.
+    let writes = applied.iter().map(|one| &one.request);
+    let write = writes.min_by_key(|request| matches!(request.kind, RequestKind::Settle));
+    let (is_level_met, layout) = loop {
+        let is_acknowledged = commit.running.answered().await.is_ok();
+        let metadata = lwt.peek();
+        let Some(write) = write.filter(|write| commit.is_outdated(&metadata, write)) else {
+            break (
+                is_acknowledged && commit.can_meet_level,
+                metadata.layout.changed,
+            );
+        };
+        if commit.restart(&lwt, write).is_none() {
+            break (false, metadata.layout.changed);
+        }
+    };
+    let (holders, block_for) = (commit.running.holders(), commit.running.block_for());
     for one in applied {
-        let (now, block_for) = (lwt.now(), running.block_for());
+        let now = (one.request.epoch >= layout).then(|| lwt.now());
         one.answer(|state| state.on_committed(now, &holders, block_for, is_level_met));
     }
 }
