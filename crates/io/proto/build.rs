@@ -6,8 +6,13 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let proto = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../../proto");
-    let sources = ["quorate.proto", "admin.proto", "backup.proto"]
-        .map(|name| proto.join("quorate/v1").join(name));
+    let sources = [
+        "quorate.proto",
+        "admin.proto",
+        "backup.proto",
+        "consistency.proto",
+    ]
+    .map(|name| proto.join("quorate/v1").join(name));
     println!(
         "cargo::rerun-if-changed={}",
         proto.join("quorate/v1").display()
@@ -17,6 +22,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(descriptors, files.encode_to_vec())?;
     tonic_prost_build::configure()
         .bytes(".")
+        // These rare fields would otherwise enlarge every response.
+        .boxed(".quorate.v1.Error.receipt")
+        .boxed(".quorate.v1.Receipt.lagging_node")
         .codec_path("crate::codec::Counting")
         .compile_fds(files)?;
     Ok(())

@@ -120,6 +120,8 @@ fn options(
         login: None,
         share: None,
         operation: operation.transpose()?,
+        max_staleness: options.max_staleness_micros.map(Duration::from_micros),
+        session_token: options.session_token,
     })
 }
 
@@ -157,7 +159,8 @@ pub(crate) fn response(
     proto::ExecuteResponse {
         result: Some(result),
         warnings: response.warnings,
-        receipt: receipt.as_ref().map(crate::receipt::to_proto),
+        receipt: receipt.as_deref().map(crate::receipt::to_proto),
+        session_token: response.session_token.unwrap_or_default(),
     }
 }
 

@@ -1,8 +1,9 @@
 //! Converts request errors to gRPC statuses, with the error's fields as details.
 
-use crate::proto;
+use crate::{proto, receipt};
 use bytes::Bytes;
 use prost::Message;
+use quorate_request::Failure;
 use quorate_types::RequestError;
 use tonic::{Code, Status};
 
@@ -13,9 +14,57 @@ const ERROR_TYPE_URL: &str = "type.googleapis.com/quorate.v1.Error";
 /// message that quotes a huge statement would break the connection for all of its calls.
 const TEXT_BYTES_MAX: usize = 1_000;
 
+/// Header bytes that a status with a receipt may take. gRPC for Java and Python accepts 8 KiB by
+/// default, and the rest is left for the other headers and the enclosing messages.
+const STATUS_BYTES_MAX: usize = 7 << 10;
+
 pub(crate) fn status(error: &RequestError) -> Status {
-    let code = code(error);
-    let detail = detail(error);
+    encode_status(code(error), &detail(error))
+}
+
+/// Converts a failure to a status, with as much of its receipt as fits.
+pub(crate) fn status_with_receipt(failure: &Failure) -> Status {
+    let mut detail = detail_with_receipt(failure);
+    truncate_receipt(&mut detail);
+    encode_status(code(&failure.error), &detail)
+}
+
+/// Converts a failure with its whole receipt.
+pub(crate) fn detail_with_receipt(failure: &Failure) -> proto::Error {
+    let receipt = failure.receipt.as_deref().map(receipt::to_proto);
+    proto::Error {
+        receipt: receipt.map(Box::new),
+        ..detail(&failure.error)
+    }
+}
+
+/// Clears fields of the receipt, the least useful first, until the status fits. The outcome and the
+/// counts always remain.
+fn truncate_receipt(detail: &mut proto::Error) {
+    let cuts: [fn(&mut proto::Receipt); 4] = [
+        // The error has the same ticket.
+        |receipt| receipt.ticket.clear(),
+        |receipt| receipt.steps.clear(),
+        |receipt| receipt.replicas.clear(),
+        |receipt| {
+            receipt.guarantee.clear();
+            receipt.history.clear();
+        },
+    ];
+    for cut in cuts {
+        // The message is sent percent-encoded, and again beside the error in Base64.
+        let message = detail.message.len();
+        let bytes = 3 * message + (message + detail.encoded_len()).div_ceil(3) * 4;
+        if bytes > STATUS_BYTES_MAX
+            && let Some(receipt) = detail.receipt.as_deref_mut()
+        {
+            cut(receipt);
+            receipt.truncated = true;
+        }
+    }
+}
+
+fn encode_status(code: Code, detail: &proto::Error) -> Status {
     let message = detail.message.clone();
     let details = proto::StatusDetails {
         code: code as i32,
@@ -53,7 +102,7 @@ const fn code(error: &RequestError) -> Code {
 }
 
 /// Converts an error with all of its fields, truncating long texts.
-pub(crate) fn detail(error: &RequestError) -> proto::Error {
+fn detail(error: &RequestError) -> proto::Error {
     let mut detail = proto::Error::from(error);
     for text in [&mut detail.message, &mut detail.cause] {
         if text.len() > TEXT_BYTES_MAX {
@@ -76,6 +125,39 @@ mod tests {
         assert!(status.message().len() <= TEXT_BYTES_MAX + 3);
         assert!(status.message().ends_with("ö..."));
         assert!(status.details().len() < 4 * TEXT_BYTES_MAX);
+    }
+
+    #[test]
+    fn receipt_is_truncated_only_if_the_status_would_exceed_the_header_limit() {
+        let replica = proto::receipt::Replica {
+            host_id: Bytes::from_static(&[7; 16]),
+            address: "quorate-12.quorate.production.svc.cluster.local:7000".to_owned(),
+            answer: "acknowledged".to_owned(),
+            ..Default::default()
+        };
+        for message in ["short".to_owned(), "ö".repeat(2_000)] {
+            for count in 0..200 {
+                let mut error = detail(&RequestError::Server(message.clone()));
+                error.receipt = Some(Box::new(proto::Receipt {
+                    outcome: "indeterminate".to_owned(),
+                    replicas: vec![replica.clone(); count],
+                    ..Default::default()
+                }));
+                truncate_receipt(&mut error);
+                let response = encode_status(Code::Internal, &error).into_http::<()>();
+                // HTTP/2 counts 32 bytes of overhead for each header.
+                let sizes = response
+                    .headers()
+                    .iter()
+                    .map(|(name, value)| name.as_str().len() + value.len() + 32);
+                let bytes: usize = sizes.sum();
+                assert!(bytes < 8_000, "{count} replicas: {bytes} bytes");
+                let receipt = error.receipt.unwrap();
+                assert_eq!(receipt.outcome, "indeterminate");
+                assert_eq!(receipt.truncated, receipt.replicas.len() != count);
+                assert!(count > 9 || !receipt.truncated, "{count} replicas");
+            }
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 mod admin;
 mod admission;
 mod backup;
+mod consistency_admin;
 mod convert;
 mod errors;
 mod login;
@@ -20,6 +21,7 @@ mod values;
 
 pub use admin::Operator;
 pub use backup::BackupOperator;
+pub use consistency_admin::ConsistencyOperator;
 pub use login::credentials;
 pub use quorate_proto::v1 as proto;
 pub use server::{Listener, ServeError, serve};

@@ -2,10 +2,12 @@
 
 use crate::proto;
 use bytes::Bytes;
-use quorate_coordinator::{Receipt, ReplicaReceipt};
+use quorate_coordinator::{Guarantee, Receipt, ReplicaReceipt, Scope};
 use quorate_types::WriteTimestamp;
+use quorate_verify::RowRecord;
 
 pub(crate) fn to_proto(receipt: &Receipt) -> proto::Receipt {
+    let history = receipt.record.as_ref().map(RowRecord::to_json);
     proto::Receipt {
         epoch: receipt.epoch.0,
         consistency: proto::Consistency::from(receipt.level).into(),
@@ -35,6 +37,37 @@ pub(crate) fn to_proto(receipt: &Receipt) -> proto::Receipt {
             round_trips: decision.round_trips,
             contentions: decision.contentions,
         }),
+        outcome: receipt.outcome.name().to_owned(),
+        guarantees: receipt.guarantees.iter().map(guarantee).collect(),
+        flags: receipt
+            .flags
+            .names()
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        minimum_consistency: receipt
+            .min_level
+            .map_or(0, |level| proto::Consistency::from(level).into()),
+        ticket: receipt.settle_ticket.clone().unwrap_or_default(),
+        lagging_node: receipt.lag_held_back_by.as_ref().map(|node| {
+            Box::new(proto::receipt::Node {
+                host_id: Bytes::copy_from_slice(node.host_id.0.as_bytes()),
+                address: node.address.to_string(),
+            })
+        }),
+        history: history.unwrap_or_default(),
+        truncated: false,
+    }
+}
+
+fn guarantee(guarantee: &Guarantee) -> proto::receipt::Guarantee {
+    let (scope, bound) = (guarantee.scope(), guarantee.max_staleness());
+    proto::receipt::Guarantee {
+        name: guarantee.name().to_owned(),
+        scope: scope.map_or("", Scope::name).to_owned(),
+        datacenter: scope.and_then(Scope::datacenter).map(str::to_owned),
+        // Rounding down would claim more than was proven.
+        staleness_micros: bound.map(|bound| bound.as_nanos().div_ceil(1_000) as u64),
     }
 }
 

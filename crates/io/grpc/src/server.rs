@@ -3,8 +3,10 @@
 use crate::admin::{AdminService, Operator};
 use crate::admission::{AdmissionLayer, ConnectionState};
 use crate::backup::BackupOperator;
+use crate::consistency_admin::ConsistencyOperator;
 use crate::proto::admin_server::AdminServer;
 use crate::proto::backup_admin_server::BackupAdminServer;
+use crate::proto::consistency_admin_server::ConsistencyAdminServer;
 use crate::proto::quorate_server::QuorateServer;
 use crate::service::Service;
 use quorate_net::{ConnectionLimiter, Cores, Identity, incoming};
@@ -71,7 +73,7 @@ async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
 ///
 /// # Errors
 /// [`ServeError`].
-pub async fn serve<F: Frontend, O: Operator + BackupOperator>(
+pub async fn serve<F: Frontend, O: Operator + BackupOperator + ConsistencyOperator>(
     listener: Listener,
     frontend: F,
     operator: O,
@@ -128,6 +130,10 @@ pub async fn serve<F: Frontend, O: Operator + BackupOperator>(
         .add_service(older_reflection)
         .add_service(quorate)
         .add_service(BackupAdminServer::new(AdminService {
+            frontend: frontend.clone(),
+            operator: operator.clone(),
+        }))
+        .add_service(ConsistencyAdminServer::new(AdminService {
             frontend: frontend.clone(),
             operator: operator.clone(),
         }))

@@ -8,7 +8,7 @@ use crate::{convert, errors, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
 use prost::Message;
-use quorate_request::{FREE_BYTES, Frontend, Options, Reservation, ResponseThrottle};
+use quorate_request::{FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle};
 use quorate_types::RequestError;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
@@ -76,7 +76,7 @@ fn streaming_response<T>(outgoing: mpsc::Receiver<Outgoing<T>>) -> Response<Resp
 
 /// Builds the response of a unary call.
 fn unary_response<T>(outcome: Outcome<T>, caller: &Caller) -> Result<Response<T>, Status> {
-    let (answer, held) = outcome.map_err(|error| errors::status(&error))?;
+    let (answer, held) = outcome.map_err(|failure| errors::status_with_receipt(&failure))?;
     let mut response = Response::new(answer);
     if held.bytes() > 0 {
         let reservations = UnsentResponses::default();
@@ -225,7 +225,12 @@ fn deadline_of(metadata: &MetadataMap) -> Option<Duration> {
 }
 
 /// A response with its memory reservation, or an error.
-type Outcome<T> = Result<(T, Reservation), RequestError>;
+type Outcome<T> = Result<(T, Reservation), Failure>;
+
+/// Reserves memory for a request in its connection's share.
+fn reserve(caller: &Caller, request: &impl Message) -> Result<Reservation, RequestError> {
+    Ok(caller.share.hold(request.encoded_len())?)
+}
 
 async fn execute<F: Frontend>(
     frontend: &F,
@@ -233,13 +238,17 @@ async fn execute<F: Frontend>(
     caller: &Caller,
     timeout: Option<Duration>,
 ) -> Outcome<proto::ExecuteResponse> {
-    let _request = caller.share.hold(request.encoded_len())?;
+    let _request = reserve(caller, &request)?;
     let wanted = wants_receipt(&request);
     let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::execute(request, timeout)?;
     request.options.login.clone_from(&caller.login);
     request.options.share = Some(caller.share.clone());
-    Ok(finish(frontend.execute(request).await?, wanted, format))
+    Ok(finish(
+        frontend.execute_reported(request).await?,
+        wanted,
+        format,
+    ))
 }
 
 fn finish(
@@ -253,6 +262,7 @@ fn finish(
 
 /// Fails a large result if it does not fit beside the connection's unread responses. Small results
 /// always pass, so that a slow stream does not block other calls on the connection.
+#[expect(clippy::result_large_err, reason = "the response is larger still")]
 fn check_response_memory<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> {
     let (answer, held) = outcome?;
     let (used, bytes_max) = (caller.share.used(), caller.share.bytes_max());
@@ -260,7 +270,7 @@ fn check_response_memory<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> 
     if held.bytes() > FREE_BYTES && used > bytes_max && used > 2 * held.bytes() {
         return Err(RequestError::Overloaded(format!(
             "Unread responses on this connection hold {used} bytes of memory; read them before sending more requests"
-        )));
+        )).into());
     }
     Ok((answer, held))
 }
@@ -289,7 +299,7 @@ async fn prepare<F: Frontend>(
     request: proto::PrepareRequest,
     caller: &Caller,
 ) -> Outcome<proto::PrepareResponse> {
-    let held = caller.share.hold(request.encoded_len())?;
+    let held = reserve(caller, &request)?;
     let keyspace = (!request.keyspace.is_empty()).then_some(request.keyspace);
     let options = Options {
         keyspace,
@@ -307,7 +317,7 @@ async fn batch<F: Frontend>(
     caller: &Caller,
     timeout: Option<Duration>,
 ) -> Outcome<proto::ExecuteResponse> {
-    let _request = caller.share.hold(request.encoded_len())?;
+    let _request = reserve(caller, &request)?;
     let wanted = request
         .options
         .as_ref()
@@ -316,7 +326,11 @@ async fn batch<F: Frontend>(
     let mut request = convert::batch(request, timeout)?;
     request.options.login.clone_from(&caller.login);
     request.options.share = Some(caller.share.clone());
-    Ok(finish(frontend.batch(request).await?, wanted, format))
+    Ok(finish(
+        frontend.batch_reported(request).await?,
+        wanted,
+        format,
+    ))
 }
 
 /// Runs a statement page after page; ends with the last page or the first error.
@@ -332,7 +346,10 @@ async fn send_pages<F: Frontend>(
         let outcome = execute(&frontend, request.clone(), &caller, None).await;
         let (page, held) = match outcome {
             Ok((page, held)) => (Ok(page), held),
-            Err(error) => (Err(errors::status(&error)), Reservation::default()),
+            Err(failure) => (
+                Err(errors::status_with_receipt(&failure)),
+                Reservation::default(),
+            ),
         };
         let next = match &page {
             Ok(proto::ExecuteResponse {
@@ -341,6 +358,13 @@ async fn send_pages<F: Frontend>(
             }) => rows.paging_state.clone(),
             Ok(_) | Err(_) => bytes::Bytes::new(),
         };
+        if let Ok(page) = &page
+            && !page.session_token.is_empty()
+        {
+            // The last page's token must cover the earlier pages too.
+            let options = request.options.get_or_insert_default();
+            options.session_token = Some(page.session_token.clone());
+        }
         permit.send((page, caller.unsent(held)));
         if next.is_empty() {
             return;
@@ -429,13 +453,13 @@ async fn answer<F: Frontend>(
         Some(Kind::Batch(request)) => batch(frontend, request, caller, None)
             .await
             .map(|(response, held)| (Answer::Execute(response), held)),
-        None => Err(RequestError::Protocol(
-            "the session message contains no request".to_owned(),
-        )),
+        None => {
+            Err(RequestError::Protocol("the session message contains no request".to_owned()).into())
+        }
     };
     let outcome = check_response_memory(outcome, caller);
-    let (response, held) = outcome.unwrap_or_else(|error| {
-        let error = Answer::Error(errors::detail(&error));
+    let (response, held) = outcome.unwrap_or_else(|failure| {
+        let error = Answer::Error(errors::detail_with_receipt(&failure));
         (error, Reservation::default())
     });
     let response = proto::SessionResponse {

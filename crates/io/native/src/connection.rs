@@ -25,7 +25,7 @@ use crate::outgoing::Outgoing;
 use crate::requests::{Answer, RequestContext};
 use crate::session::Session;
 use crate::shared::Shared;
-use crate::{convert, operation, receipt};
+use crate::{convert, freshness, operation, receipt};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_frame::segment::SegmentReader;
@@ -550,6 +550,13 @@ impl<F: Frontend> Connection<F> {
                 return None;
             }
         };
+        let freshness = match freshness::of_payload(&frame.custom_payload) {
+            Ok(freshness) => freshness,
+            Err(error) => {
+                self.refuse(stream, &error);
+                return None;
+            }
+        };
         self.session.count_request();
         let work = RequestContext {
             frontend: self.shared.frontend.clone(),
@@ -559,6 +566,7 @@ impl<F: Frontend> Connection<F> {
             tracing: frame.tracing,
             wants_receipt: frame.custom_payload.contains_key(receipt::KEY),
             operation,
+            freshness,
         };
         let answer = work.answer(stream, frame);
         Some(answer.map(move |answer| {

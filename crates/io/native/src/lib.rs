@@ -10,6 +10,7 @@ mod convert;
 mod decompression;
 mod events;
 mod executor;
+mod freshness;
 mod incoming;
 mod login;
 mod operation;

@@ -1,7 +1,10 @@
 //! Receipts in the protocol's custom payload, as JSON.
+//!
+//! The Rust driver writes the same JSON (`app/client/src/receipt/json.rs`), and
+//! `quorate admin verify --receipts` reads it.
 
 use bytes::Bytes;
-use quorate_coordinator::{Receipt, ReplicaReceipt};
+use quorate_coordinator::{Decision, Guarantee, Receipt, ReplicaReceipt, Scope};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -22,6 +25,12 @@ fn to_json(receipt: &Receipt) -> Value {
             "micros": step.done_after.as_micros() as u64,
         })
     });
+    let lagging_node = receipt.lag_held_back_by.as_ref().map(|node| {
+        json!({
+            "host_id": node.host_id.0.to_string(),
+            "address": node.address.to_string(),
+        })
+    });
     json!({
         "epoch": receipt.epoch.0,
         "consistency": receipt.level.to_string(),
@@ -34,6 +43,37 @@ fn to_json(receipt: &Receipt) -> Value {
         "guarantee": receipt.guarantee(),
         "steps": steps.collect::<Vec<_>>(),
         "reads": receipt.parts,
+        "decision": receipt.decision.as_ref().map(decision),
+        "outcome": receipt.outcome.name(),
+        "guarantees": receipt.guarantees.iter().map(guarantee).collect::<Vec<_>>(),
+        "flags": receipt.flags.names(),
+        "minimum_consistency": receipt.min_level.map(|level| level.to_string()),
+        "ticket": receipt.settle_ticket,
+        "lagging_node": lagging_node,
+        "history": receipt.record,
+        // Only the client knows the order of a session's requests.
+        "session": null,
+    })
+}
+
+fn decision(decision: &Decision) -> Value {
+    json!({
+        "serial_consistency": decision.serial_level.to_string(),
+        "micros": decision.ballot.micros,
+        "proposer": decision.ballot.proposer.0.to_string(),
+        "round_trips": decision.round_trips,
+        "contentions": decision.contentions,
+    })
+}
+
+fn guarantee(guarantee: &Guarantee) -> Value {
+    let (scope, bound) = (guarantee.scope(), guarantee.max_staleness());
+    json!({
+        "name": guarantee.name(),
+        "scope": scope.map(Scope::name),
+        "datacenter": scope.and_then(Scope::datacenter),
+        // Rounding down would claim more than was proven.
+        "staleness_micros": bound.map(|bound| bound.as_nanos().div_ceil(1_000) as u64),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Executes native protocol requests through the frontend, and converts the results to responses.
 
 use crate::convert::{bound_value, error, prepared_of, schema_change, statement_id};
+use crate::freshness::{FreshnessOptions, SESSION_KEY};
 use crate::login::log_in;
 use crate::receipt;
 use crate::session::Session;
@@ -13,7 +14,7 @@ use quorate_frame::{
 };
 use quorate_query::ResultSet;
 use quorate_request::{
-    Execute, Frontend, Operation, Options, Outcome, Reservation, Share, Statement,
+    Execute, Failure, Frontend, Operation, Options, Outcome, Reservation, Share, Statement,
 };
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::BTreeMap;
@@ -41,6 +42,16 @@ pub(crate) struct RowsAnswer {
 }
 
 impl Answer {
+    /// Returns an ERROR frame, with the receipt and the trace if the client asked for them.
+    #[cold]
+    fn of_failure(stream: i16, failure: &Failure) -> Self {
+        let receipt = failure.receipt.as_deref();
+        let mut frame = ResponseFrame::new(stream, error(&failure.error));
+        frame.tracing_id = failure.tracing_id;
+        frame.custom_payload = receipt.map(receipt::payload).unwrap_or_default();
+        Self::Frame(frame)
+    }
+
     /// Takes the response's memory reservation.
     pub(crate) fn take_held(&mut self) -> Reservation {
         match self {
@@ -62,6 +73,7 @@ pub(crate) struct RequestContext<F> {
     pub(crate) wants_receipt: bool,
     /// The idempotency key of a counter update or an LWT.
     pub(crate) operation: Option<Operation>,
+    pub(crate) freshness: Option<Box<FreshnessOptions>>,
 }
 
 impl<F: Frontend> RequestContext<F> {
@@ -88,14 +100,12 @@ impl<F: Frontend> RequestContext<F> {
             other => Box::pin(self.execute_other(stream, other)),
         };
         work.map(move |outcome| {
-            outcome.unwrap_or_else(|failure| {
-                Answer::Frame(ResponseFrame::new(stream, error(&failure)))
-            })
+            outcome.unwrap_or_else(|failure| Answer::of_failure(stream, &failure))
         })
     }
 
     /// Executes the less frequent requests: PREPARE, BATCH and AUTH_RESPONSE.
-    async fn execute_other(self, stream: i16, request: Request) -> Result<Answer, RequestError> {
+    async fn execute_other(self, stream: i16, request: Request) -> Result<Answer, Failure> {
         match request {
             Request::Prepare { text, keyspace } => {
                 let options = Options {
@@ -114,7 +124,7 @@ impl<F: Frontend> RequestContext<F> {
             }
             Request::Batch(batch) => {
                 let batch = self.batch(batch)?;
-                let response = self.frontend.batch(batch).await?;
+                let response = self.frontend.batch_reported(batch).await?;
                 Ok(self.result(stream, response, false, None))
             }
             Request::AuthResponse(token) => {
@@ -129,7 +139,8 @@ impl<F: Frontend> RequestContext<F> {
             other => Err(RequestError::Server(format!(
                 "internal error: unexpected {} message",
                 other.opcode().name()
-            ))),
+            ))
+            .into()),
         }
     }
 
@@ -139,11 +150,11 @@ impl<F: Frontend> RequestContext<F> {
         statement: Result<Statement, RequestError>,
         known_metadata: Option<Bytes>,
         parameters: QueryParameters,
-    ) -> impl Future<Output = Result<Answer, RequestError>> + use<F> {
+    ) -> impl Future<Output = Result<Answer, Failure>> + use<F> {
         let skip_metadata = parameters.skip_metadata;
         let request = statement.and_then(|statement| self.execute_of(statement, parameters));
         async move {
-            let response = self.frontend.execute(request?).await?;
+            let response = self.frontend.execute_reported(request?).await?;
             Ok(self.result(stream, response, skip_metadata, known_metadata))
         }
     }
@@ -222,6 +233,7 @@ impl<F: Frontend> RequestContext<F> {
                 RequestError::Invalid(format!("Invalid value {now} for now_in_seconds"))
             })
         });
+        let freshness = self.freshness.as_deref();
         Ok(Options {
             consistency: Some(consistency),
             serial_consistency,
@@ -233,6 +245,8 @@ impl<F: Frontend> RequestContext<F> {
             trace: self.tracing,
             receipt: self.wants_receipt,
             operation: self.operation,
+            max_staleness: freshness.and_then(|options| options.max_staleness),
+            session_token: freshness.and_then(|options| options.session_token.clone()),
             client: Some(self.session.address.ip()),
             login: self.session.login(),
             share: Some(self.share.clone()),
@@ -249,7 +263,10 @@ impl<F: Frontend> RequestContext<F> {
     ) -> Answer {
         let columns = response.columns;
         let receipt = response.receipt.filter(|_| self.wants_receipt);
-        let custom_payload = receipt.as_ref().map(receipt::payload).unwrap_or_default();
+        let mut custom_payload = receipt.as_deref().map(receipt::payload).unwrap_or_default();
+        if let Some(token) = response.session_token {
+            custom_payload.insert(SESSION_KEY.to_owned(), token);
+        }
         let result = match response.outcome {
             Outcome::Rows(result) => {
                 let is_known = columns.is_some_and(|columns| {

@@ -4,7 +4,9 @@ use super::*;
 use crate::NativeConfig;
 use quorate_cluster::Metadata;
 use quorate_net::{ConnectionLimiter, Cores};
-use quorate_request::{Batch, Connected, Execute, Login, Memory, Options, PreparedStatement};
+use quorate_request::{
+    Batch, Connected, Execute, Failure, Login, Memory, Options, PreparedStatement,
+};
 use quorate_types::HostId;
 use std::net::IpAddr;
 use tokio::io::DuplexStream;
@@ -31,16 +33,16 @@ fn unsupported<T: Send>() -> impl Future<Output = Result<T, RequestError>> + Sen
 }
 
 impl Frontend for FakeNode {
-    async fn execute(&self, _: Execute) -> Result<quorate_request::Response, RequestError> {
-        unsupported().await
+    async fn execute_reported(&self, _: Execute) -> Result<quorate_request::Response, Failure> {
+        unsupported().await.map_err(Failure::from)
     }
 
     async fn prepare(&self, _: String, _: Options) -> Result<PreparedStatement, RequestError> {
         unsupported().await
     }
 
-    async fn batch(&self, _: Batch) -> Result<quorate_request::Response, RequestError> {
-        unsupported().await
+    async fn batch_reported(&self, _: Batch) -> Result<quorate_request::Response, Failure> {
+        unsupported().await.map_err(Failure::from)
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {

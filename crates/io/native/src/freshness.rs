@@ -1,0 +1,81 @@
+//! The staleness bound and the session token in the custom payload.
+
+use bytes::Bytes;
+use quorate_types::RequestError;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Payload key of the staleness bound, a CQL duration in UTF-8 such as `200ms`.
+const MAX_STALENESS_KEY: &str = "quorate-max-staleness";
+/// Payload key of the session token, in requests and responses. An empty value starts a session.
+pub(crate) const SESSION_KEY: &str = "quorate-session";
+
+/// A longer bound is not parsed, and is quoted only in part.
+const BOUND_BYTES_MAX: usize = 64;
+
+/// The options that limit how stale a read may be. The node validates the range and the token.
+#[derive(Debug)]
+pub(crate) struct FreshnessOptions {
+    pub(crate) max_staleness: Option<Duration>,
+    pub(crate) session_token: Option<Bytes>,
+}
+
+/// Parses the options from a request's custom payload. They are boxed to keep the future of an
+/// ordinary request small.
+pub(crate) fn of_payload(
+    payload: &BTreeMap<String, Bytes>,
+) -> Result<Option<Box<FreshnessOptions>>, RequestError> {
+    let (bound, token) = (payload.get(MAX_STALENESS_KEY), payload.get(SESSION_KEY));
+    if bound.is_none() && token.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(Box::new(FreshnessOptions {
+        max_staleness: bound.map(|bound| parse_bound(bound)).transpose()?,
+        session_token: token.cloned(),
+    })))
+}
+
+fn parse_bound(bytes: &[u8]) -> Result<Duration, RequestError> {
+    let text = String::from_utf8_lossy(bytes.get(..BOUND_BYTES_MAX).unwrap_or(bytes));
+    let bound = quorate_value::Duration::parse_elapsed(text.trim());
+    bound.filter(|_| bytes.len() <= BOUND_BYTES_MAX).ok_or_else(|| {
+        RequestError::Invalid(format!(
+            "{MAX_STALENESS_KEY} must be a positive duration as text, such as 200ms or 5s, got {text:?}"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bound_is_a_cql_duration() {
+        for (text, millis) in [("200ms", 200), (" 1m30s ", 90_000), ("1d", 86_400_000)] {
+            assert_eq!(
+                parse_bound(text.as_bytes()),
+                Ok(Duration::from_millis(millis))
+            );
+        }
+    }
+
+    #[test]
+    fn invalid_bound_gets_a_short_error_that_names_the_key() {
+        let long = format!("1s{}x", " ".repeat(1 << 20));
+        let cases: [&[u8]; 8] = [
+            b"",
+            b"200",
+            b"0s",
+            b"-1s",
+            b"1mo",
+            b"\xff\0",
+            b"99999999999999999999h",
+            long.as_bytes(),
+        ];
+        for bytes in cases {
+            let message = parse_bound(bytes).unwrap_err().to_string();
+            assert!(message.starts_with(MAX_STALENESS_KEY), "{message}");
+            assert!(message.len() < 200, "{message}");
+        }
+    }
+}
