@@ -1,7 +1,9 @@
 //! Batches: several modifications sent as one request.
 
+use crate::statement::Overrides;
 use crate::{PreparedStatement, RequestOptions, Value, Values};
 use quorate_proto::v1::batch_request::Kind;
+use quorate_types::ConsistencyLevel;
 
 /// A batch of INSERT, UPDATE and DELETE statements, sent as one request.
 ///
@@ -24,16 +26,17 @@ pub struct Batch {
     pub(crate) kind: Kind,
     pub(crate) entries: Vec<Entry>,
     pub(crate) options: RequestOptions,
+    pub(crate) overrides: Overrides,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
-    pub(crate) statement: Statement,
+    pub(crate) statement: EntryStatement,
     pub(crate) values: Values,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Statement {
+pub(crate) enum EntryStatement {
     Text(String),
     Prepared(PreparedStatement),
 }
@@ -45,6 +48,7 @@ impl Batch {
             kind: Kind::Logged,
             entries: Vec::new(),
             options: RequestOptions::default(),
+            overrides: Overrides::default(),
         }
     }
 
@@ -68,7 +72,7 @@ impl Batch {
     #[must_use]
     pub fn statement(mut self, cql: impl Into<String>, values: impl Into<Values>) -> Self {
         self.entries.push(Entry {
-            statement: Statement::Text(cql.into()),
+            statement: EntryStatement::Text(cql.into()),
             values: values.into(),
         });
         self
@@ -84,7 +88,7 @@ impl Batch {
     /// Adds a prepared statement in place, which is convenient in a loop.
     pub fn push_prepared(&mut self, statement: &PreparedStatement, values: impl Into<Values>) {
         self.entries.push(Entry {
-            statement: Statement::Prepared(statement.clone()),
+            statement: EntryStatement::Prepared(statement.clone()),
             values: values.into(),
         });
     }
@@ -93,6 +97,20 @@ impl Batch {
     #[must_use]
     pub fn options(mut self, options: RequestOptions) -> Self {
         self.options = options;
+        self
+    }
+
+    /// Sets the consistency level. This takes precedence over [`RequestOptions::consistency`].
+    #[must_use]
+    pub const fn consistency(mut self, level: ConsistencyLevel) -> Self {
+        self.overrides.consistency = Some(level);
+        self
+    }
+
+    /// Requests a receipt, which [`Client::send`](crate::Client::send) also returns for an error.
+    #[must_use]
+    pub const fn with_receipt(mut self) -> Self {
+        self.overrides.receipt = true;
         self
     }
 
@@ -111,8 +129,8 @@ impl Batch {
     pub(crate) fn is_idempotent(&self) -> bool {
         self.options.idempotent.unwrap_or_else(|| {
             self.entries.iter().all(|entry| match &entry.statement {
-                Statement::Text(_) => false,
-                Statement::Prepared(statement) => statement.is_idempotent(),
+                EntryStatement::Text(_) => false,
+                EntryStatement::Prepared(statement) => statement.is_idempotent(),
             })
         })
     }
@@ -123,10 +141,10 @@ impl Entry {
     pub(crate) fn positional(&self) -> Result<Vec<Value>, String> {
         match (&self.values, &self.statement) {
             (Values::Positional(values), _) => Ok(values.clone()),
-            (Values::Named(_), Statement::Text(_)) => {
+            (Values::Named(_), EntryStatement::Text(_)) => {
                 Err("named values in a batch require a prepared statement".to_owned())
             }
-            (Values::Named(_), Statement::Prepared(statement)) => statement
+            (Values::Named(_), EntryStatement::Prepared(statement)) => statement
                 .markers()
                 .iter()
                 .enumerate()

@@ -1,6 +1,6 @@
 //! `ClientBuilder`: configures a client and makes the first connection to the cluster.
 
-use crate::session::Failure;
+use crate::connection::CallError;
 use crate::settings::Settings;
 use crate::watch::Subscription;
 use crate::{Access, Client, ClientError, Tls};
@@ -176,8 +176,8 @@ impl ClientBuilder {
                     check_datacenter(&settings, &view)?;
                     return Ok(Client::start(Arc::clone(&settings), subscription, view));
                 }
-                Err(Failure::Refused(error)) => return Err(error.into()),
-                Err(Failure::NotSent(error) | Failure::Lost(error)) => {
+                Err(CallError::Refused(error, _)) => return Err(error.into()),
+                Err(CallError::NotSent(error) | CallError::Lost(error)) => {
                     tried.push((address.clone(), error));
                 }
             }

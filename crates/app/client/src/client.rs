@@ -1,23 +1,28 @@
 //! `Client`, the driver's entry point. Its methods turn statements into protocol requests and pass them
 //! to the `executor` module, which routes and retries them.
 
-use crate::batch::Statement;
+use crate::attempts::Attempts;
+use crate::batch::EntryStatement;
 use crate::executor::{Inner, Job};
 use crate::pages::{pages_from, rows_of};
 use crate::query::is_select;
 use crate::routing::Routing;
+use crate::session::SharedSession;
 use crate::settings::Settings;
+use crate::statement::{Form, Overrides};
 use crate::watch::Subscription;
 use crate::{
-    Batch, ClientError, ClusterView, Operation, PreparedStatement, Query, QueryResult,
-    RequestOptions, Row, Values, convert, proto, watch,
+    Batch, BoundStatement, ClientError, ClusterView, Failure, Operation, Outcome,
+    PreparedStatement, Query, QueryResult, RequestOptions, Response, Row, Statement, Values,
+    convert, proto, watch,
 };
 use bytes::Bytes;
 use futures_util::Stream;
 use proto::execute_request::Statement as StatementKind;
 use proto::session_request::Request;
-use proto::session_response::Response;
+use proto::session_response::Response as Reply;
 use quorate_types::{ConsistencyLevel, RequestError};
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,6 +47,8 @@ const VIEW_WAIT_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// The session in which requests run, if this client belongs to one.
+    session: Option<Arc<SharedSession>>,
 }
 
 impl Client {
@@ -54,7 +61,49 @@ impl Client {
         inner.install_view(view);
         let watch_future = watch::follow(Arc::downgrade(&inner), subscription);
         let _ = inner.watch_task.set(tokio::spawn(watch_future));
-        Self { inner }
+        Self {
+            inner,
+            session: None,
+        }
+    }
+
+    pub(crate) fn in_session(&self, state: Arc<SharedSession>) -> Self {
+        Self {
+            inner: Arc::clone(&self.inner),
+            session: Some(state),
+        }
+    }
+
+    /// Executes a [`Query`], a [`BoundStatement`] or a [`Batch`]. Unlike the other methods, it returns
+    /// the typed guarantees of a receipt, and the outcome and receipt of an error.
+    ///
+    /// ```no_run
+    /// # async fn run(client: quorate_client::Client) {
+    /// use quorate_client::{Outcome, Query};
+    ///
+    /// let insert = Query::new("INSERT INTO shop.carts (user, item) VALUES ('ada', 'tea')");
+    /// match client.send(insert.with_receipt()).await {
+    ///     Ok(response) => eprintln!("{:?}", response.receipt().map(|receipt| receipt.summary())),
+    ///     Err(failure) if failure.outcome() == Outcome::Failed => eprintln!("not written: {failure}"),
+    ///     Err(failure) => eprintln!("possibly written: {failure}"),
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn send(&self, statement: impl Into<Statement>) -> Result<Response, Failure> {
+        let mut statement = statement.into();
+        let mut job = match &mut statement.form {
+            Form::Query(query) => self.query_job(query),
+            Form::Bound(bound) => self.bound_job(bound),
+            Form::Batch(batch) => self
+                .batch_job(batch)
+                .map_err(|error| Failure::new(error, Outcome::Failed, None))?,
+        };
+        let mut attempts = Attempts::new(job.reads, job.keyed_options().as_deref());
+        let result = self.run_execute(&mut job, &mut attempts).await;
+        result.map_err(|error| attempts.into_failure(error))
     }
 
     /// Executes a statement with the client's default options. For a SELECT, returns only the first
@@ -75,29 +124,34 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn query(&self, query: Query) -> Result<QueryResult, ClientError> {
+        Ok(self.send(query).await?.into_result())
+    }
+
+    /// Moves the query's text and values into a job.
+    fn query_job(&self, query: &mut Query) -> Job<'static> {
         let Query {
             cql,
             values,
             options,
+            overrides,
         } = query;
-        let reads = is_select(&cql);
-        let keyspace = self.keyspace_of(&options);
+        let reads = is_select(cql);
         let request = convert::execute_request(
-            StatementKind::Cql(cql),
-            values,
-            self.options(&options, keyspace, !reads),
+            StatementKind::Cql(mem::take(cql)),
+            mem::take(values),
+            self.options(options, overrides, self.keyspace_of(options), !reads),
         );
-        self.run_execute(Job {
+        Job {
             idempotent: options.idempotent.unwrap_or(reads),
-            level: options.consistency,
-            timeout: self.timeout(&options),
+            reads,
+            level: overrides.level(options),
+            timeout: self.timeout(options),
             coordinator: options.coordinator,
             request: Request::Execute(request),
             partition: None,
             prefers_leader: false,
             prepared: Vec::new(),
-        })
-        .await
+        }
     }
 
     /// Prepares a statement, so that the server plans it once for many executions.
@@ -110,21 +164,20 @@ impl Client {
             cql: cql.to_owned(),
             keyspace: keyspace.clone(),
         };
-        let job = Job {
+        let mut job = Job {
             request: Request::Prepare(request),
             partition: None,
             prefers_leader: false,
             level: None,
             idempotent: true,
+            reads: true,
             prepared: Vec::new(),
             coordinator: None,
             timeout: self.inner.settings.request_timeout,
         };
-        match self.inner.run(job).await? {
-            Response::Prepare(response) => {
-                Ok(convert::prepared(cql.to_owned(), keyspace, response)?)
-            }
-            Response::Execute(_) | Response::Error(_) => Err(unexpected_response()),
+        match self.inner.run(&mut job, &mut Attempts::default()).await? {
+            Reply::Prepare(response) => Ok(convert::prepared(cql.to_owned(), keyspace, response)?),
+            Reply::Execute(_) | Reply::Error(_) => Err(unexpected_response()),
         }
     }
 
@@ -138,25 +191,38 @@ impl Client {
         values: impl Into<Values>,
         options: RequestOptions,
     ) -> Result<QueryResult, ClientError> {
-        let values = values.into();
+        let bound = statement.bind(values).options(options);
+        Ok(self.send(bound).await?.into_result())
+    }
+
+    /// Moves the statement's values into a job.
+    fn bound_job<'a>(&self, bound: &'a mut BoundStatement) -> Job<'a> {
+        let values = mem::take(&mut bound.values);
+        let BoundStatement {
+            statement,
+            options,
+            overrides,
+            ..
+        } = &*bound;
+        let level = overrides.level(options);
         let partition = statement.keyspace().zip(statement.token(&values));
         let request = convert::execute_request(
             StatementKind::PreparedId(statement.inner.id.clone()),
             values,
-            self.options(&options, String::new(), !statement.reads()),
+            self.options(options, overrides, String::new(), !statement.reads()),
         );
-        self.run_execute(Job {
+        Job {
             idempotent: options.idempotent.unwrap_or(statement.is_idempotent()),
-            level: options.consistency,
-            timeout: self.timeout(&options),
+            reads: statement.reads(),
+            level,
+            timeout: self.timeout(options),
             coordinator: options.coordinator,
             request: Request::Execute(request),
             partition,
             prefers_leader: statement.is_conditional()
-                || options.consistency.is_some_and(ConsistencyLevel::is_serial),
+                || level.is_some_and(ConsistencyLevel::is_serial),
             prepared: vec![statement],
-        })
-        .await
+        }
     }
 
     /// Executes a batch, preferably on a replica of the first prepared statement whose partition key is
@@ -165,14 +231,18 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn batch(&self, batch: Batch) -> Result<QueryResult, ClientError> {
+        Ok(self.send(batch).await?.into_result())
+    }
+
+    fn batch_job<'a>(&self, batch: &'a Batch) -> Result<Job<'a>, ClientError> {
         use proto::batch_request::statement::Statement as EntryKind;
         let mut statements = Vec::with_capacity(batch.entries.len());
         let (mut prepared, mut partition) = (Vec::new(), None);
         for entry in &batch.entries {
             let values = entry.positional().map_err(ClientError::InvalidArgument)?;
             let statement = match &entry.statement {
-                Statement::Text(cql) => EntryKind::Cql(cql.clone()),
-                Statement::Prepared(statement) => {
+                EntryStatement::Text(cql) => EntryKind::Cql(cql.clone()),
+                EntryStatement::Prepared(statement) => {
                     partition = partition
                         .or_else(|| statement.keyspace().zip(statement.token(&entry.values)));
                     prepared.push(statement);
@@ -190,11 +260,12 @@ impl Client {
         let request = proto::BatchRequest {
             kind: batch.kind.into(),
             statements,
-            options: Some(self.options(options, self.keyspace_of(options), true)),
+            options: Some(self.options(options, &batch.overrides, self.keyspace_of(options), true)),
         };
-        self.run_execute(Job {
+        Ok(Job {
             idempotent: batch.is_idempotent(),
-            level: options.consistency,
+            reads: false,
+            level: batch.overrides.level(options),
             timeout: self.timeout(options),
             coordinator: options.coordinator,
             request: Request::Batch(request),
@@ -202,7 +273,6 @@ impl Client {
             prefers_leader: prepared.iter().any(|statement| statement.is_conditional()),
             prepared,
         })
-        .await
     }
 
     /// Executes a SELECT and returns a stream of its rows. Pages are fetched on demand. Each page is a
@@ -311,7 +381,13 @@ impl Client {
         own.or_else(|| self.keyspace()).unwrap_or_default()
     }
 
-    fn options(&self, options: &RequestOptions, keyspace: String, writes: bool) -> proto::Options {
+    fn options(
+        &self,
+        options: &RequestOptions,
+        overrides: &Overrides,
+        keyspace: String,
+        writes: bool,
+    ) -> proto::Options {
         let settings = &self.inner.settings;
         let code = |level: Option<ConsistencyLevel>| {
             level.map_or(0, |level| proto::Consistency::from(level).into())
@@ -321,27 +397,58 @@ impl Client {
         let own_clock = || stamped.then(|| self.inner.clock.next());
         let operation = options.operation.as_ref().map(Operation::mark_sent);
         proto::Options {
-            consistency: code(options.consistency.or(settings.consistency)),
+            consistency: code(overrides.level(options).or(settings.consistency)),
             serial_consistency: code(options.serial_consistency.or(settings.serial_consistency)),
             page_size: options.page_size.or(settings.page_size).unwrap_or(0),
             paging_state: options.paging_state.clone().unwrap_or_default(),
             keyspace,
             timestamp: options.timestamp.or_else(own_clock),
-            receipt: options.receipt,
+            receipt: options.receipt || overrides.receipt,
             timeout_micros: u64::try_from(self.timeout(options).as_micros()).unwrap_or(0),
             operation: operation
                 .map(|(id, _)| Bytes::copy_from_slice(id.as_bytes()))
                 .unwrap_or_default(),
             operation_repeated: operation.is_some_and(|(_, was_sent)| was_sent),
             typed_values: false,
+            max_staleness_micros: overrides
+                .max_staleness
+                .map(|bound| u64::try_from(bound.as_micros()).unwrap_or(u64::MAX)),
+            session_token: None,
         }
     }
 
-    async fn run_execute(&self, job: Job<'_>) -> Result<QueryResult, ClientError> {
-        let Response::Execute(response) = self.inner.run(job).await? else {
-            return Err(unexpected_response());
+    /// Fails if a node could ignore the job's staleness bound or session without reporting an error.
+    fn check_node_versions(&self, job: &mut Job<'_>) -> Result<(), ClientError> {
+        let bound = job
+            .options()
+            .and_then(|options| options.max_staleness_micros);
+        if (bound.is_some() || self.session.is_some())
+            && self.inner.has_old_node.load(Ordering::Relaxed)
+        {
+            return Err(ClientError::InvalidArgument(
+                "a node runs a release without sessions and staleness bounds; upgrade all nodes, then run `quorate admin finalize`".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    async fn run_execute(
+        &self,
+        job: &mut Job<'_>,
+        attempts: &mut Attempts,
+    ) -> Result<Response, ClientError> {
+        self.check_node_versions(job)?;
+        let (reply, position) = match &self.session {
+            Some(state) => self.inner.run_in_session(state, job, attempts).await?,
+            None => (self.inner.run(job, attempts).await?, None),
         };
-        let result = convert::query_result(response)?;
+        let result = match reply {
+            Reply::Execute(response) => {
+                Response::from_proto(response, position).map_err(ClientError::from)
+            }
+            Reply::Prepare(_) | Reply::Error(_) => Err(unexpected_response()),
+        }
+        .inspect_err(|_| attempts.record_lost_response())?;
         if let Some(keyspace) = &result.keyspace_changed {
             self.inner.keyspace.store(Some(Arc::new(keyspace.clone())));
         }

@@ -123,10 +123,10 @@ fn column(column: proto::Column) -> Result<ColumnSpec, RequestError> {
     })
 }
 
+/// Converts a response, except for its receipt.
 pub(crate) fn query_result(response: proto::ExecuteResponse) -> Result<QueryResult, RequestError> {
     let mut result = QueryResult {
         warnings: response.warnings,
-        receipt: response.receipt.map(receipt),
         ..QueryResult::default()
     };
     match response.result {
@@ -190,7 +190,7 @@ pub(crate) fn prepared(
     })
 }
 
-fn receipt(receipt: proto::Receipt) -> Receipt {
+pub(crate) fn receipt(receipt: proto::Receipt) -> Receipt {
     let consistency = receipt.consistency().level();
     let replicas = receipt.replicas.into_iter().map(|replica| ReplicaReceipt {
         host_id: host_id(&replica.host_id),

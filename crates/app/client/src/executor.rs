@@ -11,11 +11,12 @@
 //! * **RN3** A counter update or LWT that may have been applied is resent only with its idempotency
 //!   key, and is marked as a retry.
 
+use crate::attempts::Attempts;
 use crate::clock::Clock;
+use crate::connection::CallError;
 use crate::node::Node;
 use crate::retry::{Decision, Retries};
 use crate::routing::{Routing, RoutingHint};
-use crate::session::Failure;
 use crate::settings::Settings;
 use crate::{ClientError, ClusterView, PreparedStatement, proto};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -43,6 +44,8 @@ pub(crate) struct Inner {
     pub(crate) clock: Clock,
     pub(crate) rotation: AtomicUsize,
     pub(crate) closed: AtomicBool,
+    /// Whether a node runs a release that ignores staleness bounds and session tokens.
+    pub(crate) has_old_node: AtomicBool,
     pub(crate) watch_task: OnceLock<JoinHandle<()>>,
 }
 
@@ -54,11 +57,39 @@ pub(crate) struct Job<'a> {
     pub(crate) prefers_leader: bool,
     pub(crate) level: Option<ConsistencyLevel>,
     pub(crate) idempotent: bool,
+    /// Whether the request is known to change nothing.
+    pub(crate) reads: bool,
     /// The statements to prepare again if a node returns `Unprepared`.
     pub(crate) prepared: Vec<&'a PreparedStatement>,
     pub(crate) timeout: Duration,
     /// The only node that may coordinate the request.
     pub(crate) coordinator: Option<HostId>,
+}
+
+impl Job<'_> {
+    /// Returns the request's options, or `None` if it prepares a statement.
+    pub(crate) fn options(&mut self) -> Option<&mut proto::Options> {
+        match &mut self.request {
+            Request::Execute(request) => request.options.as_mut(),
+            Request::Batch(request) => request.options.as_mut(),
+            Request::Prepare(_) => None,
+        }
+    }
+
+    fn is_in_session(&self) -> bool {
+        let options = match &self.request {
+            Request::Execute(request) => request.options.as_ref(),
+            Request::Batch(request) => request.options.as_ref(),
+            Request::Prepare(_) => None,
+        };
+        options.is_some_and(|options| options.session_token.is_some())
+    }
+
+    /// Returns the request's options if it has an idempotency key.
+    pub(crate) fn keyed_options(&mut self) -> Option<&mut proto::Options> {
+        self.options()
+            .filter(|options| !options.operation.is_empty())
+    }
 }
 
 impl Inner {
@@ -78,12 +109,17 @@ impl Inner {
             clock: Clock::default(),
             rotation: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
+            has_old_node: AtomicBool::new(false),
             watch_task: OnceLock::new(),
         }
     }
 
     /// Sends a request to the best node, and fails over to others if the retry policy allows it.
-    pub(crate) async fn run(&self, job: Job<'_>) -> Result<Response, ClientError> {
+    pub(crate) async fn run(
+        &self,
+        job: &mut Job<'_>,
+        attempts: &mut Attempts,
+    ) -> Result<Response, ClientError> {
         if self.closed.load(Ordering::Acquire) {
             return Err(ClientError::Closed);
         }
@@ -99,19 +135,24 @@ impl Inner {
                 "the request is {bytes} bytes, which exceeds the limit of {REQUEST_BYTES_MAX} bytes"
             )));
         }
-        tokio::time::timeout(job.timeout, self.resolve(job))
+        tokio::time::timeout(job.timeout, self.resolve(job, attempts))
             .await
             .unwrap_or(Err(ClientError::Timeout))
     }
 
     /// Executes a job. A job with an idempotency key is retried until its outcome is known.
-    async fn resolve(&self, mut job: Job<'_>) -> Result<Response, ClientError> {
+    async fn resolve(
+        &self,
+        job: &mut Job<'_>,
+        attempts: &mut Attempts,
+    ) -> Result<Response, ClientError> {
         // RN3: ignore the caller's idempotency flag, because every retry must be marked as one.
-        job.idempotent &= keyed_options(&mut job.request).is_none();
+        let has_key = job.keyed_options().is_some();
+        job.idempotent &= !has_key;
         let mut unresolved = None;
         loop {
-            let outcome = self.try_nodes(&job).await;
-            let (Err(error), Some(options)) = (&outcome, keyed_options(&mut job.request)) else {
+            let outcome = self.try_nodes(job, attempts).await;
+            let (Err(error), Some(options)) = (&outcome, job.keyed_options()) else {
                 return outcome;
             };
             if !is_outcome_unknown(error, options.operation_repeated) {
@@ -129,22 +170,26 @@ impl Inner {
     }
 
     /// Tries the nodes of the query plan in order.
-    async fn try_nodes(&self, job: &Job<'_>) -> Result<Response, ClientError> {
+    async fn try_nodes(
+        &self,
+        job: &Job<'_>,
+        attempts: &mut Attempts,
+    ) -> Result<Response, ClientError> {
         let plan = self.routing.load().plan(self.hint(job));
         let mut retries = Retries::default();
         let (mut tried, mut refusal) = (Vec::new(), None);
         for node in plan {
-            match attempt(&node, job, &mut retries).await {
+            match attempt(&node, job, &mut retries, attempts).await {
                 Ok(response) => return Ok(response),
-                Err((Failure::Refused(error), Decision::NextNode)) => refusal = Some(error),
-                Err((Failure::Refused(error), Decision::Fail | Decision::SameNode)) => {
+                Err((CallError::Refused(error, _), Decision::NextNode)) => refusal = Some(error),
+                Err((CallError::Refused(error, _), Decision::Fail | Decision::SameNode)) => {
                     return Err(error.into());
                 }
-                Err((Failure::Lost(message), _)) if !job.idempotent => {
+                Err((CallError::Lost(message), _)) if !job.idempotent => {
                     let address = node.address().to_owned();
                     return Err(ClientError::Transport { address, message });
                 }
-                Err((Failure::NotSent(message) | Failure::Lost(message), _)) => {
+                Err((CallError::NotSent(message) | CallError::Lost(message), _)) => {
                     tried.push((node.address().to_owned(), message));
                 }
             }
@@ -161,6 +206,8 @@ impl Inner {
         if is_known && view.epoch < current.view.epoch || self.closed.load(Ordering::Acquire) {
             return;
         }
+        let has_old_node = view.nodes.iter().any(|node| is_old_build(&node.build));
+        self.has_old_node.store(has_old_node, Ordering::Relaxed);
         let view = Arc::new(view);
         let connect =
             |host_id, address: &str| Node::new(host_id, address, Arc::clone(&self.settings));
@@ -197,19 +244,26 @@ impl Inner {
             datacenter: Some(&self.datacenter),
             stays_local: is_local && self.settings.datacenter.is_some(),
             coordinator: job.coordinator,
-            rotation: self.rotation.fetch_add(1, Ordering::Relaxed),
+            rotation: match job.partition {
+                // The replica that coordinated a session's write can usually serve its reads locally.
+                Some((_, token)) if job.is_in_session() => token.value() as u32 as usize,
+                _ => self.rotation.fetch_add(1, Ordering::Relaxed),
+            },
         }
     }
 }
 
-/// Returns the options of a request if it has an idempotency key.
-fn keyed_options(request: &mut Request) -> Option<&mut proto::Options> {
-    let options = match request {
-        Request::Execute(request) => request.options.as_mut(),
-        Request::Batch(request) => request.options.as_mut(),
-        Request::Prepare(_) => None,
-    };
-    options.filter(|options| !options.operation.is_empty())
+/// The first format level whose nodes know staleness bounds and session tokens.
+const FRESHNESS_LEVEL: u32 = 4;
+
+/// Returns whether a build, such as `0.3.0+level.3`, is known to be below [`FRESHNESS_LEVEL`].
+fn is_old_build(build: &str) -> bool {
+    match build.rsplit_once("+level.") {
+        Some((_, level)) => level
+            .parse::<u32>()
+            .is_ok_and(|level| level < FRESHNESS_LEVEL),
+        None => !build.is_empty(),
+    }
 }
 
 /// The delay between attempts of a request with an idempotency key.
@@ -248,15 +302,24 @@ async fn attempt(
     node: &Arc<Node>,
     job: &Job<'_>,
     retries: &mut Retries,
-) -> Result<Response, (Failure, Decision)> {
+    attempts: &mut Attempts,
+) -> Result<Response, (CallError, Decision)> {
     let mut has_prepared = job.prepared.is_empty();
     let mut updated = None;
     loop {
         let request = updated.as_ref().unwrap_or(&job.request);
         let error = match node.call(request).await {
             Ok(response) => return Ok(response),
-            Err(Failure::Refused(error)) => error,
-            Err(failure) => return Err((failure, Decision::NextNode)),
+            Err(CallError::Refused(error, receipt)) => {
+                attempts.record_error(&error, receipt);
+                error
+            }
+            Err(failure) => {
+                if matches!(failure, CallError::Lost(_)) {
+                    attempts.record_lost_response();
+                }
+                return Err((failure, Decision::NextNode));
+            }
         };
         if matches!(error, RequestError::Unprepared(_)) && !has_prepared {
             has_prepared = true;
@@ -265,7 +328,7 @@ async fn attempt(
         }
         match retries.decide(&error, job.idempotent) {
             Decision::SameNode => {}
-            decision => return Err((Failure::Refused(error), decision)),
+            decision => return Err((CallError::Refused(error, None), decision)),
         }
     }
 }
@@ -276,7 +339,7 @@ async fn prepare_again(
     node: &Arc<Node>,
     job: &Job<'_>,
     retries: &mut Retries,
-) -> Result<Option<Request>, (Failure, Decision)> {
+) -> Result<Option<Request>, (CallError, Decision)> {
     let mut updated = None;
     for statement in &job.prepared {
         let prepare = proto::PrepareRequest {
@@ -286,13 +349,13 @@ async fn prepare_again(
         let id = match node.call(&Request::Prepare(prepare)).await {
             Ok(Response::Prepare(prepared)) => prepared.id,
             Ok(Response::Execute(_) | Response::Error(_)) => continue,
-            Err(Failure::Refused(error)) => {
+            Err(CallError::Refused(error, _)) => {
                 let decision = retries.decide(&error, true);
-                return Err((Failure::Refused(error), decision));
+                return Err((CallError::Refused(error, None), decision));
             }
             // The execution itself was rejected as unprepared, so it was not applied.
-            Err(Failure::NotSent(message) | Failure::Lost(message)) => {
-                return Err((Failure::NotSent(message), Decision::NextNode));
+            Err(CallError::NotSent(message) | CallError::Lost(message)) => {
+                return Err((CallError::NotSent(message), Decision::NextNode));
             }
         };
         if id != statement.inner.id {

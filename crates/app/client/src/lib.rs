@@ -37,11 +37,17 @@
 //!
 //! [`Client::execute`] returns only the first page of a result. [`Client::rows`] streams all pages.
 //!
+//! # Consistency
+//!
+//! [`Client::send`] returns a [`DetailedReceipt`] with the [`Guarantee`]s that a request delivered, or
+//! a [`Failure`] whose [`Outcome`] shows whether a failed write may still take effect. To read safely
+//! from one replica, set [`Query::max_staleness`] or use a [`Session`].
+//!
 //! # Routing
 //!
 //! A prepared statement whose partition key is fully bound goes to a replica of that partition,
 //! preferring the local datacenter. Other requests are distributed round-robin. Nodes that are down
-//! or unreachable are tried last.
+//! or unreachable are tried last. In a [`Session`], each partition always prefers the same replica.
 //!
 //! # Retries
 //!
@@ -66,14 +72,16 @@
 //! [`Operation`].
 
 // To read the implementation, start with `client.rs`, then `executor.rs`, `routing.rs`, `retry.rs` and
-// `session.rs`.
+// `connection.rs`.
 
 mod access;
+mod attempts;
 mod batch;
 mod builder;
 mod client;
 mod clock;
 mod cluster;
+mod connection;
 mod convert;
 mod error;
 mod executor;
@@ -83,11 +91,13 @@ mod pages;
 mod prepared;
 mod query;
 mod receipt;
+mod response;
 mod result;
 mod retry;
 mod routing;
 mod session;
 mod settings;
+mod statement;
 mod value;
 mod values;
 mod watch;
@@ -104,8 +114,14 @@ pub use error::ClientError;
 pub use operation::Operation;
 pub use prepared::PreparedStatement;
 pub use query::{Query, RequestOptions};
-pub use receipt::{Decision, Receipt, ReplicaReceipt, StepReceipt};
+pub use receipt::{
+    Decision, DetailedReceipt, Flag, Guarantee, GuaranteeKind, Outcome, Receipt, ReplicaReceipt,
+    StepReceipt,
+};
+pub use response::{Failure, Response};
 pub use result::{ColumnIndex, ColumnSpec, QueryResult, Row, SchemaChange};
+pub use session::{Session, SessionToken};
+pub use statement::{BoundStatement, Statement};
 pub use value::{FromValue, Value};
 pub use values::Values;
 

@@ -8,8 +8,8 @@
 //! Requests never wait for an unreachable node while another node is usable. Routing puts the node
 //! last, and a background task reconnects with exponential backoff.
 
+use crate::connection::{CallError, Connection};
 use crate::proto;
-use crate::session::{Failure, Session};
 use crate::settings::Settings;
 use arc_swap::ArcSwapOption;
 use proto::session_request::Request;
@@ -29,7 +29,7 @@ pub(crate) struct Node {
     host_id: HostId,
     address: String,
     settings: Arc<Settings>,
-    session: ArcSwapOption<Session>,
+    connection: ArcSwapOption<Connection>,
     /// Held while connecting, so that only one task connects at a time.
     connecting: Mutex<()>,
     /// Set when a connection attempt fails or the connection breaks. While it is set, a background task
@@ -43,7 +43,7 @@ impl Node {
             host_id,
             address: address.to_owned(),
             settings,
-            session: ArcSwapOption::empty(),
+            connection: ArcSwapOption::empty(),
             connecting: Mutex::new(()),
             unreachable: AtomicBool::new(false),
         })
@@ -63,27 +63,29 @@ impl Node {
     }
 
     /// Sends a request and waits for the response, connecting first if necessary.
-    pub(crate) async fn call(self: &Arc<Self>, request: &Request) -> Result<Response, Failure> {
-        if let Some(session) = self.open_session() {
-            match session.call(request.clone()).await {
+    pub(crate) async fn call(self: &Arc<Self>, request: &Request) -> Result<Response, CallError> {
+        if let Some(connection) = self.open_connection() {
+            match connection.call(request.clone()).await {
                 // The connection had broken unnoticed. The node may still be up, so reconnect.
-                Err(Failure::NotSent(_)) => {}
+                Err(CallError::NotSent(_)) => {}
                 outcome => return outcome,
             }
         }
-        let session = self.connected().await.map_err(Failure::NotSent)?;
-        session.call(request.clone()).await
+        let connection = self.connected().await.map_err(CallError::NotSent)?;
+        connection.call(request.clone()).await
     }
 
-    fn open_session(&self) -> Option<Arc<Session>> {
-        self.session.load_full().filter(|session| session.is_open())
+    fn open_connection(&self) -> Option<Arc<Connection>> {
+        self.connection
+            .load_full()
+            .filter(|connection| connection.is_open())
     }
 
-    /// Returns the open session, or opens a new one.
-    async fn connected(self: &Arc<Self>) -> Result<Arc<Session>, String> {
+    /// Returns the open connection, or opens a new one.
+    async fn connected(self: &Arc<Self>) -> Result<Arc<Connection>, String> {
         let _guard = self.connecting.lock().await;
-        if let Some(session) = self.open_session() {
-            return Ok(session);
+        if let Some(connection) = self.open_connection() {
+            return Ok(connection);
         }
         let node = Arc::downgrade(self);
         let on_break = move || {
@@ -92,13 +94,13 @@ impl Node {
                 node.reconnect_in_background();
             }
         };
-        match Session::open(&self.address, &self.settings, on_break).await {
-            Ok(session) => {
-                let session = Arc::new(session);
-                self.session.store(Some(Arc::clone(&session)));
+        match Connection::open(&self.address, &self.settings, on_break).await {
+            Ok(connection) => {
+                let connection = Arc::new(connection);
+                self.connection.store(Some(Arc::clone(&connection)));
                 self.unreachable.store(false, Ordering::Relaxed);
                 tracing::debug!(address = self.address, "connected");
-                Ok(session)
+                Ok(connection)
             }
             Err(error) => {
                 tracing::debug!(
@@ -129,7 +131,7 @@ async fn reconnect(node: Weak<Node>) {
         let Some(node) = node.upgrade() else {
             return;
         };
-        // A request may have reconnected first. If that session has broken since, it started another
+        // A request may have reconnected first. If that connection has broken since, it started another
         // reconnection task, because the flag had been cleared.
         if !node.is_unreachable() || node.connected().await.is_ok() {
             return;

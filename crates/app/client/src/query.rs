@@ -1,5 +1,6 @@
 //! Unprepared statements (`Query`) and per-request options (`RequestOptions`).
 
+use crate::statement::Overrides;
 use crate::{Operation, Values};
 use bytes::Bytes;
 use quorate_types::{ConsistencyLevel, HostId};
@@ -60,6 +61,7 @@ pub struct Query {
     pub(crate) cql: String,
     pub(crate) values: Values,
     pub(crate) options: RequestOptions,
+    pub(crate) overrides: Overrides,
 }
 
 impl Query {
@@ -69,6 +71,7 @@ impl Query {
             cql: cql.into(),
             values: Values::default(),
             options: RequestOptions::default(),
+            overrides: Overrides::default(),
         }
     }
 
@@ -83,6 +86,29 @@ impl Query {
     #[must_use]
     pub fn options(mut self, options: RequestOptions) -> Self {
         self.options = options;
+        self
+    }
+
+    /// Sets the consistency level. This takes precedence over [`RequestOptions::consistency`].
+    #[must_use]
+    pub const fn consistency(mut self, level: ConsistencyLevel) -> Self {
+        self.overrides.consistency = Some(level);
+        self
+    }
+
+    /// Requests a receipt, which [`Client::send`](crate::Client::send) also returns for an error.
+    #[must_use]
+    pub const fn with_receipt(mut self) -> Self {
+        self.overrides.receipt = true;
+        self
+    }
+
+    /// Sets a staleness bound for a SELECT, from 1 ms to 24 hours. The result includes every write that
+    /// was acknowledged more than `bound` before the read began. The consistency level still applies,
+    /// so choose `One` or `LocalOne` to read from a single replica.
+    #[must_use]
+    pub const fn max_staleness(mut self, bound: Duration) -> Self {
+        self.overrides.max_staleness = Some(bound);
         self
     }
 }

@@ -1,9 +1,16 @@
 //! Receipts: the server's report of how a request was executed and which guarantee it provides.
 
+mod detailed;
+mod guarantee;
+mod json;
+
+pub use detailed::DetailedReceipt;
+pub use guarantee::{Flag, Guarantee, GuaranteeKind, Outcome};
+
 use quorate_types::{ConsistencyLevel, HostId};
 use std::fmt;
 
-/// One request's receipt.
+/// One request's receipt. [`DetailedReceipt`] adds the outcome and the typed guarantees.
 ///
 /// ```no_run
 /// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
@@ -41,7 +48,7 @@ pub struct Receipt {
     /// The steps that were done, each with the time since the request's start.
     pub steps: Vec<StepReceipt>,
     /// The number of reads (token ranges or pages) that this receipt covers. `replicas` describes the
-    /// first.
+    /// weakest.
     pub reads: u32,
     /// The Paxos details of a lightweight transaction or serial read.
     pub decision: Option<Decision>,
@@ -106,15 +113,22 @@ pub struct StepReceipt {
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = self.consistency.map_or("default", ConsistencyLevel::name);
+        let (answered, required) = (self.answered, self.block_for);
+        write!(f, "consistency  {level}: ")?;
+        if answered <= required {
+            write!(f, "{answered} of {required} answers")?;
+        } else {
+            write!(f, "{answered} answers ({required} required)")?;
+        }
         write!(
             f,
-            "consistency  {level}: {} of {} answers, replication factor {}, epoch {}",
-            self.answered, self.block_for, self.replication_factor, self.epoch
+            ", replication factor {}, epoch {}",
+            self.replication_factor, self.epoch
         )?;
         if self.reads > 1 {
             write!(
                 f,
-                "\nreads        {} (replicas are shown for the first read)",
+                "\nreads        {} (replicas are shown for the weakest read)",
                 self.reads
             )?;
         }
@@ -233,5 +247,10 @@ digests      agreed
 steps        R8 2.50 s
 guarantee    every write acknowledged at QUORUM is seen"
         );
+        let widened = Receipt {
+            block_for: 1,
+            ..receipt
+        };
+        assert!(widened.to_string().contains("2 answers (1 required), "));
     }
 }

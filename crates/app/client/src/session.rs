@@ -1,235 +1,208 @@
-//! One connection to one node. A single `Session` stream multiplexes all requests.
+//! Sessions: read-your-writes and monotonic reads at any consistency level.
 //!
-//! A request waits in a queue until the stream takes it. It then gets an ID and waits for its response.
-//! If the connection breaks, queued requests were not sent, and requests with an ID may have been.
-//!
-//! # Invariants
-//!
-//! * **SN1** A call completes exactly once, with a response or a failure.
-//! * **SN2** No call is left waiting after the connection breaks.
-//! * **SN3** At most `in_flight_max` requests are queued or in flight.
+//! Each request carries a token that lists the replicas known to hold the session's data, and each
+//! response extends it. `SessionState` merges the responses, which may arrive in any order.
 
-use crate::error::{of_status, with_causes};
-use crate::settings::Settings;
-use crate::{Access, proto};
-use futures_util::Stream;
-use proto::quorate_client::QuorateClient;
+use crate::attempts::Attempts;
+use crate::executor::{Inner, Job};
+use crate::{Client, ClientError, proto};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_types::RequestError;
+use quorate_types::session::{SessionState, needs_whole_token};
 use quorate_types::sync::lock;
-use std::collections::HashMap;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::fmt;
+use std::ops::Deref;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tonic::Streaming;
-use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
+use tokio::time::Instant;
+use uuid::Uuid;
 
-/// The maximum size of a sent or received message, the same as on the server.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// The interval between keep-alive pings, and the timeout for each ping.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
-
-/// The reason that a call failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// The request did not reach the node.
-    NotSent(String),
-    /// The request may have reached the node.
-    Lost(String),
-    /// The node returned an error.
-    Refused(RequestError),
+/// A client whose reads include everything that it wrote or read before, even at `ONE`.
+///
+/// It dereferences to a [`Client`], all of whose requests run in the session. Clones belong to the same
+/// session and may be used concurrently: a read includes the requests that succeeded before it was
+/// sent. A session needs no connection and no state on the server, so create one for each user.
+///
+/// ```no_run
+/// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
+/// use quorate_client::{ConsistencyLevel, Query};
+///
+/// let session = client.session();
+/// let insert = Query::new("INSERT INTO shop.carts (user, item) VALUES ('ada', 'tea')");
+/// session.send(insert.consistency(ConsistencyLevel::One)).await?;
+/// let cookie = session.token().to_string();
+///
+/// // Later, possibly in another process:
+/// let session = client.resume_session(&cookie.parse()?);
+/// let select = Query::new("SELECT item FROM shop.carts WHERE user = 'ada'");
+/// let cart = session.send(select.consistency(ConsistencyLevel::One)).await?;
+/// assert!(!cart.rows.is_empty());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Session {
+    client: Client,
+    shared: Arc<SharedSession>,
 }
 
-/// An open connection.
+/// The state shared by all clones of a session.
 #[derive(Debug)]
-pub(crate) struct Session {
-    queue: mpsc::UnboundedSender<Queued>,
-    slots: Arc<Semaphore>,
-    broken: Arc<AtomicBool>,
+pub(crate) struct SharedSession {
+    state: Mutex<SessionState>,
+    /// A random ID for receipts. A resumed session gets a new one, because its counter starts again.
+    id: Uuid,
+    events: AtomicU64,
 }
 
-#[derive(Debug)]
-struct Queued {
-    request: Request,
-    pending: PendingCall,
+/// The position of a request in its session, for the offline checker. A request includes another one
+/// if its `sent` is greater than the other's `received`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SessionPosition {
+    pub(crate) id: Uuid,
+    pub(crate) sent: u64,
+    pub(crate) received: u64,
 }
 
-#[derive(Debug)]
-struct PendingCall {
-    reply: oneshot::Sender<Result<Response, String>>,
-    _slot: OwnedSemaphorePermit,
-}
-
-/// The requests that were sent and await a response.
-#[derive(Debug, Default)]
-struct InFlight {
-    last_id: u64,
-    pending: HashMap<u64, PendingCall>,
-    /// Set permanently when the connection breaks.
-    closed: bool,
-}
-
-type Shared = Arc<Mutex<InFlight>>;
-
-/// Opens a gRPC channel to `address`, or returns a description of the failure.
-pub(crate) async fn connect(address: &str, settings: &Settings) -> Result<Channel, String> {
-    let endpoint = settings
-        .access
-        .endpoint(address)
-        .map_err(|error| with_causes(&error))?
-        .connect_timeout(settings.connect_timeout)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(Some(4 << 20))
-        .initial_connection_window_size(Some(8 << 20));
-    let connecting = tokio::time::timeout(settings.connect_timeout, endpoint.connect());
-    match connecting.await {
-        Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(settings.access.explain(with_causes(&error))),
-        Err(_) => Err("timed out while connecting".to_owned()),
+impl SharedSession {
+    fn next_event(&self) -> u64 {
+        self.events.fetch_add(1, Ordering::AcqRel)
     }
 }
 
-/// The gRPC client for one connection.
-pub(crate) type Service = QuorateClient<InterceptedService<Channel, Access>>;
+impl Client {
+    /// Starts a session that shares this client's connections and defaults, including its consistency
+    /// level.
+    pub fn session(&self) -> Session {
+        Session::new(self, SessionState::default())
+    }
 
-/// Creates a gRPC client that sends the configured credentials with each call.
-pub(crate) fn service(channel: Channel, settings: &Settings) -> Service {
-    QuorateClient::with_interceptor(channel, settings.access.clone())
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    /// Continues a session from its token. If the token is malformed or belongs to another cluster, the
+    /// session's requests fail with `RequestError::Invalid`.
+    pub fn resume_session(&self, token: &SessionToken) -> Session {
+        Session::new(self, SessionState::resume(token.as_bytes()))
+    }
 }
 
 impl Session {
-    /// Connects and opens the stream. `on_break` runs once, when the connection has broken.
-    pub(crate) async fn open(
-        address: &str,
-        settings: &Settings,
-        on_break: impl FnOnce() + Send + 'static,
-    ) -> Result<Self, String> {
-        let channel = connect(address, settings).await?;
-        let (queue, queued) = mpsc::unbounded_channel();
-        let shared = Shared::default();
-        let outgoing = Outgoing {
-            queued,
-            shared: Arc::clone(&shared),
-        };
-        let mut service = service(channel, settings);
-        let opening = tokio::time::timeout(settings.connect_timeout, service.session(outgoing));
-        let responses = match opening.await {
-            Ok(Ok(responses)) => responses.into_inner(),
-            Ok(Err(status)) => return Err(of_status(&status)),
-            Err(_) => return Err("timed out while opening a session".to_owned()),
-        };
-        let broken = Arc::new(AtomicBool::new(false));
-        let session = Self {
-            queue,
-            slots: Arc::new(Semaphore::new(settings.in_flight_max)),
-            broken: Arc::clone(&broken),
-        };
-        tokio::spawn(async move {
-            let message = deliver(responses, &shared).await;
-            broken.store(true, Ordering::Release);
-            fail_all(&shared, &message);
-            on_break();
+    fn new(client: &Client, state: SessionState) -> Self {
+        let shared = Arc::new(SharedSession {
+            state: Mutex::new(state),
+            id: Uuid::new_v4(),
+            events: AtomicU64::new(0),
         });
-        Ok(session)
+        Self {
+            client: client.in_session(Arc::clone(&shared)),
+            shared,
+        }
     }
 
-    /// Returns whether the session accepts requests.
-    pub(crate) fn is_open(&self) -> bool {
-        !self.broken.load(Ordering::Acquire) && !self.queue.is_closed()
-    }
-
-    /// Sends a request and waits for its answer.
-    pub(crate) async fn call(&self, request: Request) -> Result<Response, Failure> {
-        let slots = Arc::clone(&self.slots);
-        let slot = slots
-            .acquire_owned()
-            .await
-            .map_err(|_| Failure::NotSent("the session is closed".to_owned()))?;
-        let (reply, answer) = oneshot::channel();
-        let pending = PendingCall { reply, _slot: slot };
-        self.queue
-            .send(Queued { request, pending })
-            .map_err(|_| Failure::NotSent("the connection broke".to_owned()))?;
-        match answer.await {
-            Ok(Ok(Response::Error(detail))) => Err(Failure::Refused(detail.into())),
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(message)) => Err(Failure::Lost(message)),
-            // Dropped while it was queued.
-            Err(_) => Err(Failure::NotSent("the connection broke".to_owned())),
+    /// Returns a token that covers the requests that have succeeded so far, for
+    /// [`Client::resume_session`].
+    pub fn token(&self) -> SessionToken {
+        SessionToken {
+            bytes: lock(&self.shared.state).export(),
         }
     }
 }
 
-/// The outgoing request stream. It takes requests from the queue and assigns each a new ID.
-struct Outgoing {
-    queued: mpsc::UnboundedReceiver<Queued>,
-    shared: Shared,
+impl Deref for Session {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
 }
 
-impl Stream for Outgoing {
-    type Item = proto::SessionRequest;
+/// The exported state of a [`Session`]. Its text form is URL-safe Base64. It grants no permissions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionToken {
+    bytes: Bytes,
+}
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+impl SessionToken {
+    /// Creates a token from its binary form. A node validates it when it is used.
+    pub fn from_bytes(bytes: &[u8]) -> Self {
+        Self {
+            bytes: Bytes::copy_from_slice(bytes),
+        }
+    }
+
+    /// Returns the binary form, which gRPC and the native protocol carry.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl fmt::Display for SessionToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&URL_SAFE_NO_PAD.encode(&self.bytes))
+    }
+}
+
+impl FromStr for SessionToken {
+    type Err = ClientError;
+
+    fn from_str(text: &str) -> Result<Self, ClientError> {
+        // Base64 encoders in other languages add padding by default.
+        match URL_SAFE_NO_PAD.decode(text.trim().trim_end_matches('=')) {
+            Ok(bytes) => Ok(Self {
+                bytes: bytes.into(),
+            }),
+            Err(_) => Err(ClientError::InvalidArgument(
+                "the session token is malformed: it is not URL-safe Base64".to_owned(),
+            )),
+        }
+    }
+}
+
+impl Inner {
+    /// Runs a job with the session's token, and adds the response's token to the session.
+    pub(crate) async fn run_in_session(
+        &self,
+        session: &SharedSession,
+        job: &mut Job<'_>,
+        attempts: &mut Attempts,
+    ) -> Result<(Response, Option<SessionPosition>), ClientError> {
+        let (started, sent) = (Instant::now(), session.next_event());
+        // A batch is routed by only one of its partitions.
+        let is_single = matches!(job.request, Request::Execute(_));
+        let mut partition = job.partition.filter(|_| is_single).map(|(_, token)| token);
         loop {
-            let Some(Queued { request, pending }) =
-                std::task::ready!(self.queued.poll_recv(context))
-            else {
-                return Poll::Ready(None);
-            };
-            if pending.reply.is_closed() {
-                // The caller has cancelled the request, so skip it.
-                continue;
+            let token = lock(&session.state).token_for(partition);
+            if let Some(options) = job.options() {
+                options.session_token = Some(token.clone());
             }
-            let mut in_flight = lock(&self.shared);
-            if in_flight.closed {
-                // The rest of the queue is dropped with this stream, unsent.
-                return Poll::Ready(None);
-            }
-            in_flight.last_id += 1;
-            let id = in_flight.last_id;
-            in_flight.pending.insert(id, pending);
-            return Poll::Ready(Some(proto::SessionRequest {
-                id,
-                request: Some(request),
-            }));
-        }
-    }
-}
-
-/// Dispatches responses to their callers until the stream ends. Returns the reason that it ended.
-async fn deliver(mut responses: Streaming<proto::SessionResponse>, shared: &Shared) -> String {
-    loop {
-        match responses.message().await {
-            Ok(Some(answer)) => {
-                let pending = lock(shared).pending.remove(&answer.id);
-                if let Some((pending, response)) = pending.zip(answer.response) {
-                    // Sending fails only if the caller has cancelled the request.
-                    let _ = pending.reply.send(Ok(response));
+            match self.run(job, attempts).await {
+                Err(ClientError::Request(error))
+                    if partition.is_some() && needs_whole_token(&error) =>
+                {
+                    partition = None;
+                    job.timeout = job.timeout.saturating_sub(started.elapsed());
                 }
+                Ok(Response::Execute(response)) if !response.session_token.is_empty() => {
+                    if let Err(error) = lock(&session.state).merge(&token, &response.session_token)
+                    {
+                        attempts.record_lost_response();
+                        let message = format!(
+                            "the request succeeded, but the driver cannot add it to the session: {error}"
+                        );
+                        return Err(RequestError::Protocol(message).into());
+                    }
+                    let position = SessionPosition {
+                        id: session.id,
+                        sent,
+                        received: session.next_event(),
+                    };
+                    return Ok((Response::Execute(response), Some(position)));
+                }
+                other => return Ok((other?, None)),
             }
-            Ok(None) => return "the node closed the session".to_owned(),
-            Err(status) => return of_status(&status),
         }
-    }
-}
-
-fn fail_all(shared: &Shared, message: &str) {
-    let pending = {
-        let mut in_flight = lock(shared);
-        in_flight.closed = true;
-        std::mem::take(&mut in_flight.pending)
-    };
-    for pending in pending.into_values() {
-        let _ = pending.reply.send(Err(message.to_owned()));
     }
 }

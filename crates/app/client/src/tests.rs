@@ -1,5 +1,7 @@
 //! Tests of the driver against scripted mock servers.
 
+mod outcomes;
+
 use crate::{
     Batch, Client, ClientError, ConsistencyLevel, Operation, PreparedStatement, Query,
     RequestError, RequestOptions, Values, WriteType, proto,

@@ -1,8 +1,8 @@
 //! Keeps the cluster view up to date through a subscription to one node, and fails over to another node
 //! when the subscription breaks.
 
+use crate::connection::{CallError, connect, service};
 use crate::executor::Inner;
-use crate::session::{Failure, connect, service};
 use crate::settings::Settings;
 use crate::{ClusterView, proto};
 use quorate_types::RequestError;
@@ -25,8 +25,10 @@ impl Subscription {
     pub(crate) async fn open(
         address: &str,
         settings: &Settings,
-    ) -> Result<(Self, ClusterView), Failure> {
-        let channel = connect(address, settings).await.map_err(Failure::NotSent)?;
+    ) -> Result<(Self, ClusterView), CallError> {
+        let channel = connect(address, settings)
+            .await
+            .map_err(CallError::NotSent)?;
         let mut service = service(channel, settings);
         let opening = async {
             let snapshots = service.watch(proto::WatchRequest {}).await?.into_inner();
@@ -39,11 +41,12 @@ impl Subscription {
         };
         match tokio::time::timeout(settings.connect_timeout, opening).await {
             Ok(Ok(opened)) => Ok(opened),
-            Ok(Err(status)) if status.code() == Code::Unauthenticated => Err(Failure::Refused(
+            Ok(Err(status)) if status.code() == Code::Unauthenticated => Err(CallError::Refused(
                 RequestError::Authentication(status.message().to_owned()),
+                None,
             )),
-            Ok(Err(status)) => Err(Failure::NotSent(settings.access.reason_of(&status))),
-            Err(_) => Err(Failure::NotSent(
+            Ok(Err(status)) => Err(CallError::NotSent(settings.access.reason_of(&status))),
+            Err(_) => Err(CallError::NotSent(
                 "timed out while waiting for the cluster's state".to_owned(),
             )),
         }

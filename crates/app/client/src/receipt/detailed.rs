@@ -1,0 +1,154 @@
+//! A receipt with the fields that [`Receipt`] cannot gain without breaking programs.
+
+use super::{Flag, Guarantee, GuaranteeKind, Outcome, Receipt, json};
+use crate::session::SessionPosition;
+use crate::{convert, proto};
+use quorate_types::{ConsistencyLevel, HostId};
+use std::ops::Deref;
+use std::{fmt, mem};
+
+/// The receipt of a successful or failed request, from [`Client::send`](crate::Client::send). It
+/// dereferences to a [`Receipt`], which lists the replicas and their responses.
+///
+/// Guarantees and flags that are newer than this driver are left out.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DetailedReceipt {
+    pub(crate) basic: Receipt,
+    outcome: Outcome,
+    guarantees: Vec<Guarantee>,
+    flags: Vec<Flag>,
+    minimum_consistency: Option<ConsistencyLevel>,
+    ticket: String,
+    /// The node's host ID and address.
+    pub(super) lagging_node: Option<(HostId, String)>,
+    /// A JSON object for the offline checker, or empty.
+    pub(super) history: String,
+    pub(super) session: Option<SessionPosition>,
+}
+
+impl DetailedReceipt {
+    /// Converts the receipt of one attempt. `outcome` covers all attempts.
+    pub(crate) fn from_proto(
+        mut receipt: proto::Receipt,
+        outcome: Outcome,
+        session: Option<SessionPosition>,
+    ) -> Self {
+        let guarantees = mem::take(&mut receipt.guarantees).into_iter();
+        let flags = mem::take(&mut receipt.flags).into_iter();
+        let lagging_node = receipt.lagging_node.take();
+        Self {
+            outcome,
+            guarantees: guarantees.filter_map(Guarantee::from_proto).collect(),
+            flags: flags.filter_map(|name| Flag::from_name(&name)).collect(),
+            minimum_consistency: receipt.minimum_consistency().level(),
+            ticket: mem::take(&mut receipt.ticket),
+            lagging_node: lagging_node.map(|node| (convert::host_id(&node.host_id), node.address)),
+            history: mem::take(&mut receipt.history),
+            session,
+            basic: convert::receipt(receipt),
+        }
+    }
+
+    /// Returns the outcome of the request, over all of its attempts.
+    pub const fn outcome(&self) -> Outcome {
+        self.outcome
+    }
+
+    /// Returns the guarantees. A kind appears once for each scope in which it holds. The list is empty
+    /// after an error, and if the node runs release 0.3.0 or earlier.
+    pub fn guarantees(&self) -> &[Guarantee] {
+        &self.guarantees
+    }
+
+    /// Returns whether a guarantee of this kind holds in at least one scope.
+    pub fn has(&self, kind: GuaranteeKind) -> bool {
+        self.get(kind).is_some()
+    }
+
+    /// Returns a guarantee of this kind, preferring the one whose scope is the cluster.
+    pub fn get(&self, kind: GuaranteeKind) -> Option<&Guarantee> {
+        let matching = self.guarantees.iter().filter(|one| one.kind() == kind);
+        matching.min_by_key(|one| one.datacenter().is_some())
+    }
+
+    /// Returns the flags that qualify the guarantees.
+    pub fn flags(&self) -> &[Flag] {
+        &self.flags
+    }
+
+    /// Returns the table's minimum consistency level, which applies in addition to the requested one.
+    pub const fn minimum_consistency(&self) -> Option<ConsistencyLevel> {
+        self.minimum_consistency
+    }
+
+    /// Returns the argument of `SETTLE` for an LWT with an indeterminate outcome.
+    pub fn ticket(&self) -> Option<&str> {
+        (!self.ticket.is_empty()).then_some(self.ticket.as_str())
+    }
+
+    /// For a bounded read, returns the node whose writes the replicas could not confirm to have received.
+    pub fn lagging_node(&self) -> Option<HostId> {
+        self.lagging_node.as_ref().map(|(host_id, _)| *host_id)
+    }
+
+    /// Returns the outcome, guarantees and flags in one line, such as
+    /// `ok: quorum_committed(cluster) [unsynced]`.
+    pub fn summary(&self) -> String {
+        let mut text = self.outcome.to_string();
+        if !self.guarantees.is_empty() {
+            text.extend([": ", list(&self.guarantees).as_str()]);
+        }
+        if !self.flags.is_empty() {
+            text.extend([" [", list(&self.flags).as_str(), "]"]);
+        }
+        text
+    }
+
+    /// Returns the receipt as one line of JSON, without a newline. `quorate admin verify --receipts`
+    /// checks a file of such lines. The native protocol returns the same JSON, except for `session`.
+    pub fn to_json(&self) -> String {
+        json::receipt(self)
+    }
+}
+
+impl Deref for DetailedReceipt {
+    type Target = Receipt;
+
+    fn deref(&self) -> &Receipt {
+        &self.basic
+    }
+}
+
+/// Formats the receipt as several lines, without a trailing newline.
+impl fmt::Display for DetailedReceipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "outcome      {}", self.outcome)?;
+        if self.outcome != Outcome::Ok && self.block_for == 0 && self.replicas.is_empty() {
+            // The request failed before any replicas were chosen.
+            write!(f, "guarantee    {}", self.guarantee)?;
+        } else {
+            write!(f, "{}", self.basic)?;
+        }
+        if !self.guarantees.is_empty() {
+            write!(f, "\nguarantees   {}", list(&self.guarantees))?;
+        }
+        if !self.flags.is_empty() {
+            write!(f, "\nflags        {}", list(&self.flags))?;
+        }
+        if let Some(level) = self.minimum_consistency {
+            write!(f, "\nminimum      {level}, required by the table")?;
+        }
+        if let Some((host_id, address)) = &self.lagging_node {
+            write!(f, "\nlagging node {address} ({host_id})")?;
+        }
+        if let Some(ticket) = self.ticket() {
+            write!(f, "\nticket       {ticket}")?;
+        }
+        Ok(())
+    }
+}
+
+fn list(items: &[impl fmt::Display]) -> String {
+    let texts: Vec<String> = items.iter().map(ToString::to_string).collect();
+    texts.join(", ")
+}
