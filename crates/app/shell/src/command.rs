@@ -2,12 +2,18 @@
 
 use crate::copy::CopyCommand;
 use crate::format::OutputFormat;
-use crate::words::words;
-use quorate_client::ConsistencyLevel;
+use crate::words::{Word, words};
+use quorate_client::{ConsistencyLevel, SessionToken};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// The staleness bounds that nodes accept.
+const STALENESS_RANGE: RangeInclusive<Duration> =
+    Duration::from_millis(1)..=Duration::from_hours(24);
 
 /// The keywords that begin a shell command. Completion also uses this list.
-pub(crate) const COMMAND_WORDS: [&str; 21] = [
+pub(crate) const COMMAND_WORDS: [&str; 23] = [
     "CAPTURE",
     "CLEAR",
     "CLS",
@@ -25,8 +31,10 @@ pub(crate) const COMMAND_WORDS: [&str; 21] = [
     "QUIT",
     "RECEIPT",
     "SERIAL",
+    "SESSION",
     "SHOW",
     "SOURCE",
+    "STALENESS",
     "TRACING",
     "?",
 ];
@@ -65,8 +73,11 @@ pub(crate) enum Command {
     },
     Paging(Paging),
     Receipt(Switch),
+    ReceiptLog(Capture),
+    Session(SessionCommand),
     Show(Show),
     Source(PathBuf),
+    Staleness(Staleness),
     Tracing(Switch),
 }
 
@@ -78,7 +89,7 @@ pub(crate) enum Switch {
     Off,
 }
 
-/// The argument of CAPTURE.
+/// The argument of CAPTURE and RECEIPT LOG.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Capture {
     Status,
@@ -92,6 +103,23 @@ pub(crate) enum Paging {
     Switch(Switch),
     /// Turns paging on, with this page size.
     Rows(u32),
+}
+
+/// The argument of SESSION.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum SessionCommand {
+    Switch(Switch),
+    /// Prints the token.
+    Token,
+    Resume(SessionToken),
+}
+
+/// The argument of STALENESS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Staleness {
+    Status,
+    Off,
+    Bound(Duration),
 }
 
 /// The argument of SHOW.
@@ -128,6 +156,14 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
         }
         ("TRACING", args) => Command::Tracing(switch("TRACING", args)?),
         ("EXPAND", args) => Command::Expand(switch("EXPAND", args)?),
+        ("SESSION", _) => Command::Session(session(rest)?),
+        ("STALENESS", args) => Command::Staleness(staleness(args)?),
+        ("RECEIPT", [word, args @ ..]) if is(word, "LOG") => Command::ReceiptLog(match args {
+            [] => Capture::Status,
+            [word] if is(word, "OFF") => Capture::Off,
+            [file] if !is(file, "ON") => Capture::Into(home(file)),
+            _ => return Err("expected RECEIPT LOG 'file' or RECEIPT LOG OFF".to_owned()),
+        }),
         ("RECEIPT", args) => Command::Receipt(switch("RECEIPT", args)?),
         ("PAGING", args) => Command::Paging(paging(args)?),
         ("FORMAT", []) => Command::Format(None),
@@ -204,6 +240,39 @@ fn paging(args: &[&str]) -> Result<Paging, String> {
         .map_err(|_| "expected PAGING ON, PAGING OFF or PAGING and a number of rows".to_owned())
 }
 
+fn session(args: &[Word]) -> Result<SessionCommand, String> {
+    Ok(match args {
+        [] => SessionCommand::Switch(Switch::Status),
+        // A token must be quoted, because it can contain `--`, which begins a comment.
+        [token] if token.quote.is_some() && !token.text.trim().is_empty() => {
+            let token = token.text.parse::<SessionToken>();
+            SessionCommand::Resume(token.map_err(|error| error.to_string())?)
+        }
+        [word] if is(&word.text, "ON") => SessionCommand::Switch(Switch::On),
+        [word] if is(&word.text, "OFF") => SessionCommand::Switch(Switch::Off),
+        [word] if is(&word.text, "TOKEN") => SessionCommand::Token,
+        _ => {
+            return Err(
+                "expected SESSION ON, SESSION OFF, SESSION TOKEN or SESSION 'token'".to_owned(),
+            );
+        }
+    })
+}
+
+fn staleness(args: &[&str]) -> Result<Staleness, String> {
+    let bound = match args {
+        [] => return Ok(Staleness::Status),
+        [word] if is(word, "OFF") => return Ok(Staleness::Off),
+        [bound] => quorate_value::Duration::parse_elapsed(bound),
+        _ => None,
+    };
+    let bound = bound.filter(|bound| STALENESS_RANGE.contains(bound));
+    bound.map(Staleness::Bound).ok_or_else(|| {
+        "expected STALENESS OFF or a duration between 1ms and 24h, such as STALENESS 200ms"
+            .to_owned()
+    })
+}
+
 fn show(args: &[&str]) -> Result<Show, String> {
     let expected =
         "expected SHOW VERSION, SHOW HOST, SHOW SESSION or SHOW REPLICAS token [keyspace]";
@@ -259,6 +328,21 @@ mod tests {
             ("tracing on", Command::Tracing(Switch::On)),
             ("EXPAND", Command::Expand(Switch::Status)),
             ("receipt OFF", Command::Receipt(Switch::Off)),
+            (
+                "receipt log 'a b'",
+                Command::ReceiptLog(Capture::Into("a b".into())),
+            ),
+            (
+                "staleness 1s200ms",
+                Command::Staleness(Staleness::Bound(Duration::from_millis(1_200))),
+            ),
+            ("session token", Command::Session(SessionCommand::Token)),
+            (
+                "SESSION '--8'",
+                Command::Session(SessionCommand::Resume(SessionToken::from_bytes(&[
+                    0xfb, 0xef,
+                ]))),
+            ),
             ("PAGING 20", Command::Paging(Paging::Rows(20))),
             ("PAGING off", Command::Paging(Paging::Switch(Switch::Off))),
             ("FORMAT json", Command::Format(Some(OutputFormat::Json))),
@@ -296,6 +380,23 @@ mod tests {
         ];
         for (text, expected) in cases {
             assert_eq!(parse_command(text), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_bounds_and_tokens_are_rejected() {
+        for bound in ["ON", "200", "0s", "-1s", "999us", "25h", "1mo", "1s 2s"] {
+            let error = parse_command(&format!("STALENESS {bound}")).unwrap_err();
+            assert!(error.contains("between 1ms and 24h"), "{bound}: {error}");
+        }
+        for (text, expected) in [
+            ("SESSION 'a b!'", "malformed"),
+            ("SESSION ''", "SESSION 'token'"),
+            ("SESSION AAAA", "SESSION 'token'"),
+            ("RECEIPT LOG ON", "RECEIPT LOG 'file'"),
+        ] {
+            let error = parse_command(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 

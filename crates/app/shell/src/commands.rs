@@ -44,6 +44,9 @@ impl Session {
                 let state = if is_on { "on" } else { "off" };
                 self.output.message(&format!("Receipts are {state}."))?;
             }
+            Command::ReceiptLog(target) => self.set_receipt_log(target)?,
+            Command::Session(command) => self.run_session_command(command).await?,
+            Command::Staleness(staleness) => self.set_staleness(staleness)?,
             Command::Paging(paging) => self.paging(paging)?,
             Command::Format(Some(format)) => {
                 self.set_format(format);
@@ -77,7 +80,13 @@ impl Session {
             let asked = asking.await.map_err(anyhow::Error::from).flatten();
             asked.map_err(|error| ShellError::command(format!("{error:#}")))?
         };
-        Ok(self.connection.log_in(&role, &password).await?)
+        self.connection.log_in(&role, &password).await?;
+        if let (Some(session), Some(client)) = (&mut self.driver_session, self.connection.current())
+        {
+            // The session would otherwise keep using the previous role's connections.
+            *session = client.resume_session(&session.token());
+        }
+        Ok(())
     }
 
     fn switch(

@@ -115,7 +115,7 @@ pub(crate) fn complete(
         return Completion::default();
     };
     if cursor.is_in_string {
-        let takes_file = ["SOURCE", "CAPTURE", "COPY"].map(|word| cursor.first_is(word));
+        let takes_file = ["SOURCE", "CAPTURE", "COPY", "RECEIPT"].map(|word| cursor.first_is(word));
         return Completion {
             start: position,
             candidates: Vec::new(),
@@ -300,11 +300,14 @@ impl Finder<'_> {
             "CONSISTENCY" => self.words(ConsistencyLevel::EVERY.map(ConsistencyLevel::name)),
             "SERIAL" if self.cursor.before.len() == 1 => self.words(["CONSISTENCY"]),
             "SERIAL" => self.words(["LOCAL_SERIAL", "SERIAL"]),
-            "TRACING" | "EXPAND" | "PAGING" | "RECEIPT" => self.words(["OFF", "ON"]),
+            "TRACING" | "EXPAND" | "PAGING" => self.words(["OFF", "ON"]),
+            "RECEIPT" if self.cursor.before.len() == 1 => self.words(["LOG", "OFF", "ON"]),
+            "SESSION" => self.words(["OFF", "ON", "TOKEN"]),
+            "SELECT" if self.cursor.last() == "USING" => self.words(["MAX_STALENESS"]),
             "FORMAT" => self.words(OutputFormat::EVERY.map(OutputFormat::name)),
             "SHOW" => self.words(["HOST", "REPLICAS", "SESSION", "VERSION"]),
             "HELP" => self.words(topics()),
-            "CAPTURE" => self.words(["OFF"]),
+            "CAPTURE" | "RECEIPT" | "STALENESS" => self.words(["OFF"]),
             "USE" => self.keyspaces(),
             "DESC" | "DESCRIBE" => self.describe(),
             "COPY" => self.copy(),
@@ -525,7 +528,7 @@ mod tests {
 
     #[test]
     fn line_start_completes_statements_and_commands() {
-        assert_eq!(at("SE|"), ["SELECT", "SERIAL", "SETTLE"]);
+        assert_eq!(at("SE|"), ["SELECT", "SERIAL", "SESSION", "SETTLE"]);
         assert_eq!(at("sel|"), ["select"]);
         assert_eq!(at("SELECT 1; de|"), ["delete", "desc", "describe"]);
         assert_eq!(at("TRACING ON\nUS|"), ["USE"]);
@@ -576,6 +579,9 @@ mod tests {
             ["LOCAL_ONE", "LOCAL_QUORUM", "LOCAL_SERIAL"]
         );
         assert_eq!(at("SERIAL |"), ["CONSISTENCY"]);
+        assert_eq!(at("RECEIPT |"), ["LOG", "OFF", "ON"]);
+        assert_eq!(at("SESSION T|"), ["TOKEN"]);
+        assert_eq!(at("SELECT * FROM carts USING |"), ["MAX_STALENESS"]);
         assert_eq!(at("tracing o|"), ["off", "on"]);
         assert_eq!(at("FORMAT j|"), ["json"]);
         assert_eq!(at("COPY carts (user) |"), ["FROM", "TO"]);

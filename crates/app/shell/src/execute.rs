@@ -6,7 +6,7 @@ use crate::format::{OutputFormat, escape_controls, printer};
 use crate::session::Session;
 use crate::trace::write_trace;
 use quorate_client::{
-    Client, ClientError, Query, QueryResult, Receipt, RequestError, RequestOptions,
+    Client, ClientError, DetailedReceipt, Outcome, Query, QueryResult, RequestError, RequestOptions,
 };
 use quorate_cql::{TokenKind, tokenize};
 use std::io::Write;
@@ -56,18 +56,47 @@ impl Session {
         let explains = explains_consistency(cql) && !self.format().is_machine_readable();
         let mut options = self.request_options();
         options.receipt |= explains;
-        let query = Query::new(cql).options(options.clone());
-        let mut result = client.query(query).await?;
-        let mut receipts: Vec<Receipt> = result.receipt.take().into_iter().collect();
-        if explains {
-            return self.print_explanation(&result, receipts);
+        let mut receipts = Vec::new();
+        let outcome = match self.fetch_page(&client, cql, &options, &mut receipts).await {
+            Ok(result) if explains => return self.print_explanation(&result, receipts),
+            Ok(result) => {
+                self.print_pages(&client, cql, options, result, &mut receipts)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        let printed = self.print_receipts(receipts, self.settings.receipt || explains);
+        outcome.and(printed)
+    }
+
+    /// Sends one request. Whether or not it succeeds, logs its receipt, and adds it to `receipts` if
+    /// `options` ask for one.
+    async fn fetch_page(
+        &mut self,
+        client: &Client,
+        cql: &str,
+        options: &RequestOptions,
+        receipts: &mut Vec<DetailedReceipt>,
+    ) -> Result<QueryResult, ShellError> {
+        let mut query = Query::new(cql).options(options.clone());
+        if let Some(bound) = self.settings.max_staleness {
+            query = query.max_staleness(bound);
         }
-        self.print_warnings(&result)?;
-        if !result.columns.is_empty() {
-            self.print_pages(&client, cql, options, result, &mut receipts)
-                .await?;
+        if self.receipt_log.is_some() {
+            query = query.with_receipt();
         }
-        self.print_receipts(receipts)
+        let outcome = client.send(query).await;
+        let receipt = match &outcome {
+            Ok(response) => response.receipt(),
+            Err(failure) => failure.receipt(),
+        };
+        if let Some(receipt) = receipt {
+            self.log_receipt(receipt)?;
+            if options.receipt || explains_consistency(cql) {
+                receipts.push(receipt.clone());
+            }
+        }
+        Ok(outcome.map_err(ClientError::from)?.into_result())
     }
 
     /// Executes DESCRIBE and prints it as cqlsh does, or as rows in a machine-readable format.
@@ -103,8 +132,12 @@ impl Session {
         cql: &str,
         mut options: RequestOptions,
         mut result: QueryResult,
-        receipts: &mut Vec<Receipt>,
+        receipts: &mut Vec<DetailedReceipt>,
     ) -> Result<(), ShellError> {
+        self.print_warnings(&result)?;
+        if result.columns.is_empty() {
+            return Ok(());
+        }
         let pauses = self.settings.paging && !self.format().is_machine_readable();
         let terminal = self.output.terminal().filter(|_| pauses);
         let screen = self.output.screen(terminal.is_some());
@@ -128,9 +161,7 @@ impl Session {
                 }
             }
             options.paging_state = Some(state);
-            let query = Query::new(cql).options(options.clone());
-            result = client.query(query).await?;
-            receipts.extend(result.receipt.take());
+            result = self.fetch_page(client, cql, &options, receipts).await?;
             self.print_warnings(&result)?;
         }
         Ok(printer.end(self.output.results(), is_count.then_some(rows))?)
@@ -149,7 +180,7 @@ impl Session {
     fn print_explanation(
         &mut self,
         result: &QueryResult,
-        receipts: Vec<Receipt>,
+        receipts: Vec<DetailedReceipt>,
     ) -> Result<(), ShellError> {
         self.print_warnings(result)?;
         let out = self.output.results();
@@ -166,17 +197,22 @@ impl Session {
         Ok(())
     }
 
-    fn print_receipts(&mut self, receipts: Vec<Receipt>) -> Result<(), ShellError> {
+    fn print_receipts(
+        &mut self,
+        receipts: Vec<DetailedReceipt>,
+        shows_receipts: bool,
+    ) -> Result<(), ShellError> {
         if receipts.is_empty() {
             return Ok(());
         }
         let mut text = Vec::new();
         for receipt in &receipts {
-            if self.settings.tracing {
+            let has_events = !(receipt.steps.is_empty() && receipt.replicas.is_empty());
+            if self.settings.tracing && (has_events || receipt.outcome() == Outcome::Ok) {
                 write_trace(&mut text, receipt, self.output.screen(false))?;
             }
-            if self.settings.receipt {
-                writeln!(text, "\n{receipt}\n")?;
+            if shows_receipts {
+                writeln!(text, "\n{}\n", escape_controls(&receipt.to_string()))?;
             }
         }
         self.last_receipts = receipts;

@@ -3,7 +3,7 @@
 use crate::format::width;
 
 /// The topics and their texts. Shell commands come first, then CQL.
-const TOPICS: [(&str, &str); 48] = [
+const TOPICS: [(&str, &str); 50] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
@@ -75,13 +75,22 @@ const TOPICS: [(&str, &str); 48] = [
     (
         "RECEIPT",
         "RECEIPT [ON | OFF]\n\
-         Prints a receipt after each statement: the replicas that responded and the consistency\n\
-         guarantee that the request achieved.",
+         Prints a receipt for each statement, even if it fails: its outcome (ok, failed or\n\
+         indeterminate), the replicas that responded and the guarantees that it delivered.\n\
+         RECEIPT LOG ['file' | OFF]\n\
+         Appends each receipt to a file as a line of JSON, for quorate admin verify --receipts.",
     ),
     (
         "SERIAL",
         "SERIAL CONSISTENCY [SERIAL | LOCAL_SERIAL]\n\
          Sets the serial consistency level of lightweight transactions (LWTs), or shows it.",
+    ),
+    (
+        "SESSION",
+        "SESSION [ON | OFF | TOKEN | 'token']\n\
+         Starts or ends a session, in which each read includes the earlier writes and reads, even at\n\
+         consistency level ONE. SESSION TOKEN prints its token, and SESSION 'token' continues that\n\
+         session, for example in another shell.",
     ),
     (
         "SHOW",
@@ -92,6 +101,13 @@ const TOPICS: [(&str, &str); 48] = [
     (
         "SOURCE",
         "SOURCE 'file'\nExecutes the statements in a file.",
+    ),
+    (
+        "STALENESS",
+        "STALENESS [duration | OFF]\n\
+         Sets a staleness bound from 1ms to 24h, such as 200ms. Each following SELECT includes all\n\
+         writes that were acknowledged longer ago than that, or fails. The consistency level still\n\
+         applies; at ONE, one replica is usually enough.",
     ),
     (
         "TRACING",
@@ -194,7 +210,7 @@ const TOPICS: [(&str, &str); 48] = [
     (
         "SELECT",
         "SELECT [JSON] [DISTINCT] column, … | * FROM table [WHERE …] [GROUP BY …] [ORDER BY … [DESC | ANN OF vector]]\n  \
-         [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING];",
+         [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING] [USING MAX_STALENESS duration];",
     ),
     (
         "SETTLE",
@@ -241,7 +257,7 @@ const TOPICS: [(&str, &str); 48] = [
 ];
 
 /// The number of leading topics that are shell commands.
-const COMMANDS: usize = 18;
+const COMMANDS: usize = 20;
 
 /// Returns the names of all topics.
 pub(crate) fn topics() -> impl Iterator<Item = &'static str> {

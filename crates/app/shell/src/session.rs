@@ -5,7 +5,8 @@ use crate::connection::Connection;
 use crate::errors::ShellError;
 use crate::format::OutputFormat;
 use crate::output::Output;
-use quorate_client::{Access, Client, ConsistencyLevel, Receipt, RequestOptions};
+use crate::receipt_log::ReceiptLog;
+use quorate_client::{Access, Client, ConsistencyLevel, DetailedReceipt, RequestOptions};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ pub(crate) struct Settings {
     /// `None` selects the server's default.
     pub(crate) consistency: Option<ConsistencyLevel>,
     pub(crate) serial_consistency: Option<ConsistencyLevel>,
+    pub(crate) max_staleness: Option<Duration>,
     pub(crate) tracing: bool,
     pub(crate) receipt: bool,
     pub(crate) expand: bool,
@@ -46,7 +48,11 @@ pub(crate) struct Session {
     pub(crate) output: Output,
     pub(crate) settings: Settings,
     /// The receipts of the last statement that had any, for SHOW SESSION.
-    pub(crate) last_receipts: Vec<Receipt>,
+    pub(crate) last_receipts: Vec<DetailedReceipt>,
+    /// The file of RECEIPT LOG.
+    pub(crate) receipt_log: Option<ReceiptLog>,
+    /// The read-your-writes session, after SESSION ON.
+    pub(crate) driver_session: Option<quorate_client::Session>,
     /// The ticket of the last statement whose outcome was unknown, and the statement, for SETTLE.
     pub(crate) last_unknown: Option<(String, String)>,
     /// Whether the script comes from standard input.
@@ -72,6 +78,7 @@ impl Session {
             settings: Settings {
                 consistency: args.consistency,
                 serial_consistency: None,
+                max_staleness: None,
                 tracing: false,
                 receipt: false,
                 expand: false,
@@ -81,6 +88,8 @@ impl Session {
                 request_timeout: args.request_timeout,
             },
             last_receipts: Vec::new(),
+            receipt_log: None,
+            driver_session: None,
             last_unknown: None,
             is_piped: false,
             continue_on_error: args.continue_on_error,
@@ -103,7 +112,13 @@ impl Session {
     /// output is not `Sync`.
     pub(crate) fn client(&self) -> impl Future<Output = Result<Client, ShellError>> + Send + use<> {
         let connection = Arc::clone(&self.connection);
-        async move { connection.client().await.map_err(ShellError::Connection) }
+        let in_session = self.driver_session.as_deref().cloned();
+        async move {
+            match in_session {
+                Some(client) => Ok(client),
+                None => connection.client().await.map_err(ShellError::Connection),
+            }
+        }
     }
 
     /// Returns the request options for the session's current settings.

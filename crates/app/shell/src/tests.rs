@@ -170,6 +170,32 @@ async fn shell_settings_apply_to_later_statements() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn receipt_log_gets_one_line_for_each_page_until_it_is_turned_off() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("receipts.jsonl");
+    let node = MockNode::start(answer_text);
+    let (mut session, sink) = node.session(&[]);
+    let script = format!(
+        "RECEIPT LOG '{}'\nSELECT two;\nRECEIPT LOG OFF\nany;",
+        path.display()
+    );
+    run(&mut session, &script).await.unwrap();
+    assert!(!sink.take().contains("what was promised"));
+    let log = std::fs::read_to_string(&path).unwrap();
+    assert_eq!(log.lines().count(), 2, "{log}");
+    for line in log.lines() {
+        let receipt: serde_json::Value = serde_json::from_str(line).unwrap();
+        assert_eq!(receipt["guarantee"], "what was promised");
+    }
+    std::fs::write(&path, "{").unwrap();
+    assert!(run(&mut session, &script).await.is_err());
+    assert!(sink.take().contains("last line is incomplete"));
+    let script = format!("RECEIPT LOG '{}'", folder.path().display());
+    assert!(run(&mut session, &script).await.is_err());
+    assert!(sink.take().contains("Could not open"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn source_runs_files_and_rejects_recursion() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.cql");
