@@ -2,6 +2,7 @@
 //! work unchanged.
 
 mod application;
+mod applications;
 mod canary;
 mod clients;
 mod cqlsh;

@@ -46,6 +46,7 @@ func main() {
 	composites(session)
 	paging(session)
 	batches(session)
+	receipts(session)
 	compression(host)
 	schemaEvents(session)
 	restart(session)

@@ -40,6 +40,7 @@ public final class Main {
             Mapped.run(session);
             paging(session);
             batches(session);
+            Receipts.run(session);
             Changes.compression(arguments[0]);
             Changes.schemaEvents(session);
             Changes.restart(session);

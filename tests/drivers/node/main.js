@@ -10,6 +10,7 @@
 const { load, restart, schemaEvents } = require('./change');
 const { HOSTS, PREPARED, connect, expect, until } = require('./common');
 const { composites } = require('./composites');
+const { receipts } = require('./receipts');
 const { scalarTypes } = require('./types');
 
 const ROUTED_KEYS = 30;
@@ -123,7 +124,8 @@ async function batches(client) {
 
 async function main(host) {
   const client = await contact(host);
-  for (const part of [schema, routing, scalarTypes, composites, paging, batches, schemaEvents, restart, load]) {
+  const parts = [schema, routing, scalarTypes, composites, paging, batches, receipts, schemaEvents, restart, load];
+  for (const part of parts) {
     await part(client);
   }
   await client.shutdown();

@@ -245,6 +245,10 @@ def receipts(nodes):
     written = nodes[1].execute(insert, receipt=True, timestamp=12_345).receipt
     expect(written.timestamp, 12_345, "the write's timestamp")
     expect(bool(receipt.guarantee and written.guarantee), True, "a guarantee in words")
+    expect("read_after_write" in [one.name for one in receipt.guarantees], True, "a named guarantee")
+    insert = "INSERT INTO wide.t (k) VALUES (1)"
+    error = refused(nodes[0], insert, consistency=quorate.CONSISTENCY_ALL, receipt=True).error
+    expect(error.receipt.outcome, "failed", "the outcome in an error's receipt")
     print(f"receipts: {receipt.guarantee}")
 
 

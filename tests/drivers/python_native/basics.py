@@ -15,6 +15,7 @@ from cassandra.query import BatchStatement, BatchType, SimpleStatement
 
 from common import connected, expect, keyspace, say, until
 from composites import composites
+from receipts import receipts
 from scalars import scalars
 
 ROWS = 10_000
@@ -252,6 +253,7 @@ def main():
         keyspaces(session, hosts, options)
         scalars(session)
         composites(session)
+        receipts(session)
     say("done")
 
 
