@@ -4,7 +4,8 @@ use crate::KEYSPACE;
 use anyhow::ensure;
 use quorate_client::RequestOptions;
 use quorate_client::proto::{Consistency, Options, Value};
-use quorate_tests::{Cluster, Setup, rows_of, with_cluster};
+use quorate_tests::{Cluster, Setup, rows_of, until, with_cluster};
+use std::time::Duration;
 
 const USERS: i32 = 100;
 const ITEMS: i32 = 3;
@@ -47,11 +48,17 @@ fn quorum_scan_repairs_only_the_rows_that_it_read() -> anyhow::Result<()> {
 
             cluster.start(3)?;
             cluster.wait_until_ready().await?;
-            assert_eq!(
-                sorted(cluster, 3, EVERYTHING).await?.len(),
-                0,
-                "node 3 has missed everything"
-            );
+            // Node 3 prefers other replicas until its peers stop gossiping that it has missed writes.
+            until(
+                "node 3 has missed everything",
+                Duration::from_secs(30),
+                async || {
+                    let rows = sorted(cluster, 3, EVERYTHING).await?.len();
+                    ensure!(rows == 0, "node 3 returns {rows} rows");
+                    Ok(())
+                },
+            )
+            .await?;
 
             // Without node 1, every quorum consists of the up-to-date node 2 and the empty node 3.
             cluster.kill(1)?;

@@ -21,73 +21,31 @@
 //! * **CR3** Every effect names a replica of the plan.
 //! * **CR4** With blocking read repair, rows are answered only when replicas satisfying the level
 //!   are known to hold them: a later read at the level never sees less.
+//! * **CR5** A read with a [`Requirement`] ends each phase only with replies that meet it. The error budget may waive
+//!   a staleness bound, but never a session's dependencies.
 
-use crate::{Answer, BlockFor, Coverage, DigestVerdict, ReplicaReceipt, Replicas, Tally};
-use quorate_cluster::{Access, Replica, ReplicaSet, ReplicationStrategy};
+mod failure;
+mod plan;
+mod repair;
+mod report;
+mod requirement;
+mod widening;
+
+pub use plan::ReadPlan;
+pub use requirement::{Dependencies, Dependency, Evidence, ReplicaStatus, Requirement};
+
+use crate::{BlockFor, DigestVerdict, Replicas, Tally};
+use quorate_cluster::Replica;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, RowDigest};
-use quorate_types::{ConsistencyLevel, FailureReason, HostId, RequestError};
+use quorate_types::{FailureReason, HostId, RequestError};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
+use widening::Widening;
 
-/// The replicas to contact for a read.
-#[derive(Debug, Clone)]
-pub struct ReadPlan {
-    /// The responses required.
-    pub block_for: BlockFor,
-    /// The replicas contacted at the start, nearest first.
-    pub contacts: Replicas,
-    /// Other live replicas, contacted when a contact fails or is slow.
-    pub spare: Replicas,
-    /// Replicas that are down. They are not contacted, but the receipt lists them.
-    pub down: Replicas,
-}
-
-impl ReadPlan {
-    /// Plans a read (step R3). `distance` orders the replicas: smaller is asked first.
-    ///
-    /// # Errors
-    /// [`RequestError::Unavailable`] when too few are alive.
-    pub fn new(
-        level: ConsistencyLevel,
-        strategy: &ReplicationStrategy,
-        replicas: &ReplicaSet,
-        local_datacenter: &Arc<str>,
-        is_up: impl Fn(HostId) -> bool,
-        distance: impl Fn(&Replica) -> u64,
-    ) -> Result<Self, RequestError> {
-        let block_for = BlockFor::read(level, strategy, replicas, local_datacenter)?;
-        let readable = |replica: &&Arc<Replica>| replicas.asks(replica.host_id, Access::Read);
-        // A sort would compute each distance several times, and it may change between two calls.
-        let mut by_distance = SmallVec::<[(u64, &Arc<Replica>); 6]>::new();
-        let mut down = Replicas::new();
-        for replica in replicas.all().filter(readable) {
-            if is_up(replica.host_id) {
-                by_distance.push((distance(replica), replica));
-            } else {
-                down.push(Arc::clone(replica));
-            }
-        }
-        by_distance.sort_by_key(|(distance, _)| *distance);
-        let alive: Replicas = by_distance
-            .iter()
-            .map(|(_, replica)| Arc::clone(replica))
-            .collect();
-        block_for.check_available(alive.iter().map(AsRef::as_ref))?;
-        let (contacts, spare) = block_for.choose(alive);
-        assert!(
-            contacts.len() as u32 >= block_for.total(),
-            "CR2: an available level has its contacts"
-        );
-        Ok(Self {
-            block_for,
-            contacts,
-            spare,
-            down,
-        })
-    }
-}
+/// The ids of some replicas.
+pub type Hosts = SmallVec<[HostId; 4]>;
 
 /// An event for the read state machine.
 #[derive(Debug, Clone)]
@@ -106,6 +64,10 @@ pub enum Input {
     Repaired(HostId),
     /// The request's deadline has passed.
     DeadlinePassed,
+    /// The target latency of an adaptive read has passed.
+    TargetPassed,
+    /// Whether the error budget lets an adaptive read miss its bound. See [`Read::wants_waiver`].
+    Waiver(bool),
 }
 
 /// An action that the caller of the read state machine must perform.
@@ -137,6 +99,20 @@ struct Contact {
     reply: Reply,
     took: Duration,
     repaired: bool,
+    contribution: Contribution,
+    /// The read repairs that it has not acknowledged. A repair may remain from an earlier round.
+    repairs_pending: u8,
+}
+
+/// The relation between a replica's data and the result of the read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Contribution {
+    /// The result was computed without this replica.
+    Unused,
+    /// The result includes the replica's data, and more.
+    Part,
+    /// The replica holds the whole result.
+    Whole,
 }
 
 #[derive(Debug)]
@@ -163,6 +139,8 @@ struct Fallback {
     round: u8,
     /// The position at which key collection stopped, if it did not reach the end.
     collected_to: Option<Position>,
+    /// The replicas whose keys were collected.
+    key_sources: Option<Hosts>,
 }
 
 /// The state machine of one read (step R4).
@@ -171,6 +149,8 @@ pub struct Read {
     command: ReadCommand,
     /// Set once the command differs from the original.
     fallback: Option<Box<Fallback>>,
+    /// Set for a bounded or session read.
+    widening: Option<Box<Widening>>,
     block_for: BlockFor,
     read_repair: bool,
     contacts: Vec<Contact>,
@@ -226,6 +206,7 @@ impl Read {
         Self {
             command,
             fallback: None,
+            widening: None,
             block_for: plan.block_for,
             read_repair,
             contacts,
@@ -257,6 +238,8 @@ impl Read {
             }
             Input::SpeculationDue => self.speculate(&mut effects),
             Input::Repaired(host) => self.repaired(host, &mut effects),
+            Input::TargetPassed => self.target_passed(&mut effects),
+            Input::Waiver(is_granted) => self.waive(is_granted, &mut effects),
             Input::DeadlinePassed => {
                 let error = self.timeout();
                 self.finish(Err(error), &mut effects);
@@ -338,18 +321,37 @@ impl Read {
     fn compare(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(false);
         self.received = tally.received();
+        if !tally.is_satisfied() || !self.check_requirement(effects) {
+            return;
+        }
         let Some(data) = self.first_data() else {
             return;
         };
-        if !tally.is_satisfied() {
-            return;
-        }
-        if self.digests_agree(data) {
+        if !self.lacks_candidates() && self.digests_agree(data) {
             let rows = data.clone();
+            self.mark_replies_used();
             self.finish(Ok(rows), effects);
         } else {
             self.start_reconciling(effects);
         }
+    }
+
+    /// Records that the result is computed from the replies so far. They count as equal until a merge shows otherwise.
+    fn mark_replies_used(&mut self) {
+        let mut used = 0;
+        for contact in &mut self.contacts {
+            contact.contribution = if contact.has_replied() {
+                used += 1;
+                Contribution::Whole
+            } else {
+                Contribution::Unused
+            };
+        }
+        self.verdict = if used > 1 {
+            DigestVerdict::Agreed
+        } else {
+            DigestVerdict::SingleReplica
+        };
     }
 
     /// Returns whether every reply so far matches `data`. A single reply agrees with itself.
@@ -383,6 +385,7 @@ impl Read {
                 first: self.command.clone(),
                 round: 1,
                 collected_to: None,
+                key_sources: None,
             }));
             if uses_index {
                 self.phase = Phase::CollectingKeys;
@@ -399,14 +402,15 @@ impl Read {
     fn collect_keys(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(true);
         self.received = tally.received();
-        if !tally.is_satisfied() {
+        if !tally.is_satisfied() || !self.check_requirement(effects) {
             return;
         }
-        let (_, keys) = self.take_data();
+        let (hosts, keys) = self.take_data();
         let (command, collected_to) = self.command.of_candidates(&keys);
         (self.command, self.phase) = (command, Phase::Reconciling);
         if let Some(fallback) = &mut self.fallback {
             (fallback.round, fallback.collected_to) = (2, collected_to);
+            fallback.key_sources = Some(hosts.into());
         }
         self.ask_again(true, effects);
     }
@@ -417,7 +421,9 @@ impl Read {
         for contact in &mut self.contacts {
             let is_asked = match contact.reply {
                 Reply::Digest(_) => true,
-                Reply::Data(_) | Reply::Pending => is_new,
+                Reply::Data(_) => is_new,
+                // The outstanding reply may be a digest, and the requirement may come to depend on this contact.
+                Reply::Pending => is_new || self.widening.is_some(),
                 Reply::Failed(_) => false,
             };
             if is_asked {
@@ -442,9 +448,10 @@ impl Read {
     fn reconcile(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(true);
         self.received = tally.received();
-        if !tally.is_satisfied() {
+        if !tally.is_satisfied() || !self.check_requirement(effects) {
             return;
         }
+        self.mark_replies_used();
         let (hosts, replies) = self.take_data();
         if let [_] = replies.as_slice() {
             let only = replies.into_iter().next().unwrap_or_default();
@@ -458,230 +465,6 @@ impl Read {
                     RequestError::Server(format!("a replica sent a corrupt row: {corruption}"));
                 self.finish(Err(error), effects);
             }
-        }
-    }
-
-    fn repair(
-        &mut self,
-        hosts: &[HostId],
-        merged: DataReply,
-        repairs: Vec<Vec<(bytes::Bytes, Vec<quorate_data::Entry>)>>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let lacking: Vec<_> = hosts
-            .iter()
-            .zip(repairs)
-            .filter(|(_, repair)| !repair.is_empty())
-            .collect();
-        if lacking.is_empty() {
-            self.verdict = DigestVerdict::Agreed;
-            return self.finish(Ok(merged), effects);
-        }
-        self.verdict = DigestVerdict::Differed;
-        if !self.read_repair || cfg!(feature = "injected-skip-read-repair") {
-            return self.finish(Ok(merged), effects);
-        }
-        let mut holders = Box::new(Tally::new(&self.block_for));
-        for contact in &self.contacts {
-            let host = contact.replica.host_id;
-            let lacks = lacking.iter().any(|(lacking, _)| **lacking == host);
-            if hosts.contains(&host) && !lacks {
-                holders.count(&contact.replica);
-            }
-        }
-        let mut entries = 0;
-        for (host, repair) in lacking {
-            entries += repair
-                .iter()
-                .map(|(_, entries)| entries.len() as u32)
-                .sum::<u32>();
-            effects.push(Effect::Repair(*host, self.repair_mutations(repair)));
-        }
-        self.verdict = DigestVerdict::Repaired { entries };
-        self.phase = Phase::Repairing { merged, holders };
-        self.answer_when_held(effects);
-    }
-
-    fn repair_mutations(
-        &self,
-        repair: Vec<(bytes::Bytes, Vec<quorate_data::Entry>)>,
-    ) -> Vec<Mutation> {
-        repair
-            .into_iter()
-            .map(|(key, entries)| Mutation {
-                table: self.command.table,
-                epoch: self.command.epoch,
-                key,
-                entries,
-            })
-            .collect()
-    }
-
-    fn repaired(&mut self, host: HostId, effects: &mut Vec<Effect>) {
-        let Some(contact) = self.contact(host) else {
-            return;
-        };
-        contact.repaired = true;
-        let replica = Arc::clone(&contact.replica);
-        if let Phase::Repairing { holders, .. } = &mut self.phase {
-            holders.count(&replica);
-            self.answer_when_held(effects);
-        }
-    }
-
-    /// Answers the client once enough replicas hold the merged rows (**CR4**).
-    fn answer_when_held(&mut self, effects: &mut Vec<Effect>) {
-        if let Phase::Repairing { merged, holders } = &mut self.phase
-            && holders.is_satisfied()
-        {
-            let rows = std::mem::take(merged);
-            self.finish(Ok(rows), effects);
-        }
-    }
-
-    fn failed(
-        &mut self,
-        elapsed: Duration,
-        host: HostId,
-        reason: FailureReason,
-        effects: &mut Vec<Effect>,
-    ) {
-        if matches!(self.phase, Phase::Repairing { .. }) {
-            return self.repair_failed(elapsed, host, reason, effects);
-        }
-        let Some(contact) = self.contact(host) else {
-            return;
-        };
-        if !matches!(contact.reply, Reply::Pending) {
-            return;
-        }
-        contact.reply = Reply::Failed(reason);
-        contact.took = elapsed;
-        self.replace_lost(effects);
-        if self.cannot_succeed() {
-            let error = self.failure();
-            self.finish(Err(error), effects);
-        }
-    }
-
-    /// Handles the failure of a replica during read repair: reads again from the other contacts and a spare
-    /// replica, instead of waiting for the deadline.
-    fn repair_failed(
-        &mut self,
-        elapsed: Duration,
-        host: HostId,
-        reason: FailureReason,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.phase = Phase::Reconciling;
-        for contact in &mut self.contacts {
-            if contact.replica.host_id == host {
-                contact.reply = Reply::Failed(reason);
-                contact.took = elapsed;
-            } else if !matches!(contact.reply, Reply::Failed(_)) {
-                contact.reply = Reply::Pending;
-                effects.push(Effect::AskData(contact.replica.host_id));
-            }
-        }
-        self.replace_lost(effects);
-        if self.cannot_succeed() {
-            let error = self.failure();
-            self.finish(Err(error), effects);
-        }
-    }
-
-    /// Contacts one spare replica, and more until the level can be satisfied or none is left.
-    fn replace_lost(&mut self, effects: &mut Vec<Effect>) {
-        self.speculate(effects);
-        for _ in 0..self.spare.len() {
-            if self.cannot_succeed() {
-                self.speculate(effects);
-            }
-        }
-    }
-
-    /// Asks the next spare replica: for a digest when data is there or on its way, else for data.
-    fn speculate(&mut self, effects: &mut Vec<Effect>) {
-        if self.spare.is_empty() || matches!(self.phase, Phase::Repairing { .. } | Phase::Done) {
-            return;
-        }
-        let replica = self.spare.remove(0);
-        let host = replica.host_id;
-        let comparing = matches!(self.phase, Phase::Comparing);
-        let digest_is_enough = comparing && self.first_data().is_some();
-        self.contacts.push(Contact::new(replica));
-        effects.push(if digest_is_enough {
-            Effect::AskDigest(host)
-        } else {
-            Effect::AskData(host)
-        });
-    }
-
-    /// Returns whether the level is out of reach even if all outstanding replies arrive.
-    fn cannot_succeed(&self) -> bool {
-        let mut best = self.tally(self.needs_data());
-        for contact in &self.contacts {
-            if matches!(contact.reply, Reply::Pending) {
-                best.count(&contact.replica);
-            }
-        }
-        !best.is_satisfied()
-    }
-
-    fn data_present(&self) -> bool {
-        matches!(self.phase, Phase::Repairing { .. }) || self.first_data().is_some()
-    }
-
-    fn failure(&self) -> RequestError {
-        let failures: Vec<(String, FailureReason)> = self
-            .contacts
-            .iter()
-            .filter_map(|contact| match contact.reply {
-                Reply::Failed(reason) => Some((contact.replica.address.to_string(), reason)),
-                Reply::Data(_) | Reply::Digest(_) | Reply::Pending => None,
-            })
-            .collect();
-        if failures
-            .iter()
-            .all(|(_, reason)| *reason == FailureReason::Timeout)
-        {
-            return self.timeout();
-        }
-        let (received, block_for) = self.numbers();
-        RequestError::ReadFailure {
-            level: self.block_for.level(),
-            received,
-            block_for,
-            data_present: self.data_present(),
-            failures,
-        }
-    }
-
-    /// Returns the timeout error for the current state.
-    pub fn timeout(&self) -> RequestError {
-        let (received, block_for) = self.numbers();
-        let data_present = self.data_present();
-        // With data present, enough replies would have completed the read, so always report fewer than were
-        // required.
-        let received = if data_present {
-            received.min(block_for - 1)
-        } else {
-            received
-        };
-        RequestError::ReadTimeout {
-            level: self.block_for.level(),
-            received,
-            block_for,
-            data_present,
-        }
-    }
-
-    /// Returns the replies received and required, for the replica set that falls short.
-    fn numbers(&self) -> (u32, u32) {
-        match self.phase {
-            Phase::Comparing => self.tally(false).numbers(),
-            Phase::CollectingKeys | Phase::Reconciling => self.tally(true).numbers(),
-            Phase::Repairing { .. } | Phase::Done => (self.received, self.block_for.total()),
         }
     }
 
@@ -743,41 +526,6 @@ impl Read {
     pub fn first_command(&self) -> &ReadCommand {
         self.fallback.as_ref().map_or(&self.command, |it| &it.first)
     }
-
-    /// Returns the share of the replicas that have responded.
-    pub fn coverage(&self) -> Coverage {
-        let replicas = self.contacts.len() + self.spare.len() + self.down.len();
-        Coverage::of(self.received as usize, replicas)
-    }
-
-    /// Returns each replica's part in the read, for the receipt.
-    pub fn replica_receipts(&self) -> Vec<ReplicaReceipt> {
-        let asked = self.contacts.iter().map(|contact| ReplicaReceipt {
-            replica: Replica::clone(&contact.replica),
-            alive: true,
-            asked: true,
-            answer: match contact.reply {
-                Reply::Pending => None,
-                _ if contact.repaired => Some(Answer::Repaired),
-                Reply::Data(_) => Some(Answer::Data),
-                Reply::Digest(_) => Some(Answer::Digest),
-                Reply::Failed(reason) => Some(Answer::Failed(reason)),
-            },
-            took: contact.took,
-        });
-        let not_asked = |alive: bool| {
-            move |replica: &Arc<Replica>| ReplicaReceipt {
-                replica: Replica::clone(replica),
-                alive,
-                asked: false,
-                answer: None,
-                took: Duration::ZERO,
-            }
-        };
-        let spare = self.spare.iter().map(not_asked(true));
-        let down = self.down.iter().map(not_asked(false));
-        asked.chain(spare).chain(down).collect()
-    }
 }
 
 impl Contact {
@@ -787,7 +535,13 @@ impl Contact {
             reply: Reply::Pending,
             took: Duration::ZERO,
             repaired: false,
+            contribution: Contribution::Unused,
+            repairs_pending: 0,
         }
+    }
+
+    const fn has_replied(&self) -> bool {
+        matches!(self.reply, Reply::Data(_) | Reply::Digest(_))
     }
 }
 

@@ -7,7 +7,7 @@
 //! The caller interprets the rows. This module counts live rows only when the limit may have been reached and
 //! pieces remain.
 
-use quorate_cluster::{Keyspace, Metadata, Replica, ReplicaSet};
+use quorate_cluster::{Metadata, Replica, ReplicaSet, TableSchema};
 use quorate_data::read::{Chosen, LiveCells};
 use quorate_data::{
     DataReply, EntryKind, PartitionData, Position, ReadCommand, ReadTarget, RowDigest,
@@ -44,12 +44,12 @@ impl RingRead {
     /// Starts a read of `range`, skipping everything before the command's paging position.
     pub fn new(
         metadata: &Metadata,
-        keyspace: &Keyspace,
+        table: &TableSchema,
         range: TokenRange,
         command: ReadCommand,
     ) -> Self {
         Self {
-            pieces: ring_pieces(metadata, keyspace, range, command.after.as_ref()),
+            pieces: ring_pieces(metadata, table, range, command.after.as_ref()),
             range,
             in_flight: VecDeque::new(),
             is_first_exact: false,
@@ -243,12 +243,12 @@ fn merge_filter_results(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>)
 /// Returns the unread pieces of `range` in ring order, merging adjacent pieces that have the same replicas.
 pub fn ring_pieces(
     metadata: &Metadata,
-    keyspace: &Keyspace,
+    table: &TableSchema,
     range: TokenRange,
     after: Option<&Position>,
 ) -> VecDeque<(TokenRange, ReplicaSet)> {
     let mut pieces: VecDeque<(TokenRange, ReplicaSet)> = VecDeque::new();
-    for (owned, replicas) in metadata.replica_ranges(keyspace) {
+    for (owned, replicas) in metadata.ranges_of(table) {
         let Some(piece) = owned.intersection(range) else {
             continue;
         };

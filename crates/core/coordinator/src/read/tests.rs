@@ -1,14 +1,17 @@
 //! Scripted read tests. Notation: `a=7` a sends data 7, `a#7` a sends a digest of 7, `a!` a fails, `a~` a
 //! acknowledges its repair, `?` the speculative retry is due, `@` the deadline passes.
 
+mod freshness;
+
 use super::*;
 use bytes::Bytes;
+use quorate_cluster::{ReplicaSet, ReplicationStrategy};
 use quorate_data::key::row_suffix;
 use quorate_data::read::{Chosen, ReadOutput, ReplicaFilter};
 use quorate_data::{
     Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadTarget, Row, Slice,
 };
-use quorate_types::{Epoch, NowInSeconds, TableId};
+use quorate_types::{ConsistencyLevel, Epoch, NowInSeconds, TableId};
 use uuid::Uuid;
 
 fn host(name: char) -> HostId {

@@ -1,14 +1,14 @@
 //! Vector search. `quorate_coordinator::NearestRead` makes the decisions, and this module queries the nodes and reads
 //! the rows.
 
-use super::{ReadAttemptError, ReadRequest, Reader, StaleRead};
+use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader, StaleRead};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{Either, join_all, select};
 use futures_util::{StreamExt, stream};
 use quorate_cluster::{Keyspace, ReplicaSet};
-use quorate_coordinator::{NearestRead, NearestStep, Receipt, ring_pieces};
-use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_coordinator::{Answer, Guarantees, NearestRead, NearestStep, Receipt, ring_pieces};
+use quorate_data::{ReadCommand, ReadTarget};
 use quorate_query::Filters;
 use quorate_request::{Reservation, Share};
 use quorate_types::sync::{IgnorePoison, lock};
@@ -31,7 +31,7 @@ struct Search<'a, W: World> {
     /// The number of replicas per range that the consistency level requires.
     block_for: u32,
     /// The state machine, the receipt, and the memory reserved for the rows.
-    found: Mutex<(NearestRead, Option<Receipt>, Reservation)>,
+    found: Mutex<(NearestRead, Option<Box<Receipt>>, Reservation)>,
 }
 
 impl<W: World> Reader<W> {
@@ -41,15 +41,22 @@ impl<W: World> Reader<W> {
         request: &ReadRequest,
         keyspace: &Keyspace,
         command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), ReadAttemptError> {
+    ) -> Result<ReadAnswer, ReadAttemptError> {
         let tokens = command.target.tokens();
-        let pieces = Vec::from(ring_pieces(&request.metadata, keyspace, tokens, None));
+        let pieces = Vec::from(ring_pieces(&request.metadata, &request.table, tokens, None));
         let mut block_for = 0;
         for (_, replicas) in &pieces {
-            let plan = self.plan_read(request, keyspace, replicas, self.liveness_check())?;
+            let plan = self.plan_read(
+                request,
+                request.level,
+                keyspace,
+                replicas,
+                self.liveness_check(),
+                None,
+            )?;
             block_for = block_for.max(plan.contacts.len() as u32);
         }
-        let read = NearestRead::new(&command, block_for > 1);
+        let read = NearestRead::new(&command, block_for > 1 || request.freshness.is_required());
         let (read, nearest) = read.zip(request.nearest.as_ref()).ok_or_else(|| {
             RequestError::Server("internal error: the ANN query has no search vector".to_owned())
         })?;
@@ -67,7 +74,12 @@ impl<W: World> Reader<W> {
         match search.run().await {
             Ok(()) => {
                 let found = search.found.into_inner();
-                let (read, receipt, _) = found.ignore_poison();
+                let (read, mut receipt, _) = found.ignore_poison();
+                if let Some(receipt) = &mut receipt {
+                    // The index may miss a row that every replica holds.
+                    receipt.flags.approximate = true;
+                    receipt.guarantees = Guarantees::eventual();
+                }
                 Ok((read.finish(), receipt))
             }
             Err(ReadAttemptError::StalePlan(mut outdated)) => {
@@ -80,12 +92,13 @@ impl<W: World> Reader<W> {
 }
 
 impl<W: World> Search<'_, W> {
-    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>, Reservation)> {
+    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Box<Receipt>>, Reservation)> {
         lock(&self.found)
     }
 
     async fn run(&self) -> Result<(), ReadAttemptError> {
         let mut failures = BTreeMap::new();
+        let fresh = self.fresh_replicas().await?;
         loop {
             let step = self.found().0.next_step();
             let reads: Vec<(&ReplicaSet, ReadCommand)> = match step {
@@ -97,7 +110,7 @@ impl<W: World> Search<'_, W> {
                 }
                 NearestStep::Done => return Ok(()),
                 NearestStep::Ask(command) => {
-                    self.ask_all(&command, &mut failures).await?;
+                    self.ask_all(&command, &fresh, &mut failures).await?;
                     continue;
                 }
                 NearestStep::Read(keys) => {
@@ -128,23 +141,56 @@ impl<W: World> Search<'_, W> {
         }
     }
 
-    /// Queries, once each, the nodes that the ranges need for the consistency level. Other nodes replace
-    /// those that fail.
+    /// Returns replicas that meet the request's bound and session in every range. An empty read of each range finds them.
+    async fn fresh_replicas(&self) -> Result<BTreeSet<HostId>, ReadAttemptError> {
+        let mut hosts = BTreeSet::new();
+        if !self.request.freshness.is_required() {
+            return Ok(hosts);
+        }
+        let request = self.request.with_receipt();
+        let mut reads = Vec::with_capacity(self.pieces.len());
+        for (piece, replicas) in &self.pieces {
+            let nothing = self.command.of_points(*piece, []);
+            reads.push(
+                self.reader
+                    .read_part(&request, self.keyspace, replicas, nothing),
+            );
+        }
+        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
+        while let Some(read) = reads.next().await {
+            let replicas = read?.1.into_iter().flat_map(|receipt| receipt.replicas);
+            let replied =
+                replicas.filter(|one| !matches!(one.answer, None | Some(Answer::Failed(_))));
+            hosts.extend(replied.map(|one| one.replica.host_id));
+        }
+        Ok(hosts)
+    }
+
+    /// Queries, once each, the `fresh` nodes and those that the ranges need for the consistency level. Other nodes
+    /// replace the latter if they fail.
     async fn ask_all(
         &self,
         command: &ReadCommand,
+        fresh: &BTreeSet<HostId>,
         failures: &mut BTreeMap<HostId, FailureReason>,
     ) -> Result<(), ReadAttemptError> {
         let mut answered = BTreeSet::new();
         loop {
-            let mut hosts = BTreeSet::new();
+            if fresh.iter().any(|host| failures.contains_key(host)) {
+                return Err(self.failure(failures).into());
+            }
+            let mut hosts = fresh.clone();
             for (_, replicas) in &self.pieces {
                 let is_up = self.reader.liveness_check();
                 let is_there = |host| is_up(host) && !failures.contains_key(&host);
-                match self
-                    .reader
-                    .plan_read(self.request, self.keyspace, replicas, is_there)
-                {
+                match self.reader.plan_read(
+                    self.request,
+                    self.request.level,
+                    self.keyspace,
+                    replicas,
+                    is_there,
+                    None,
+                ) {
                     Ok(plan) => hosts.extend(plan.contacts.iter().map(|one| one.host_id)),
                     Err(unavailable) if failures.is_empty() => return Err(unavailable.into()),
                     Err(_) => return Err(self.failure(failures).into()),
@@ -154,6 +200,7 @@ impl<W: World> Search<'_, W> {
             if hosts.is_empty() {
                 return Ok(());
             }
+            let failed_before = failures.len();
             let asked = join_all(hosts.iter().map(|host| self.ask(*host, command.clone())));
             let left = self.request.deadline.remaining(self.reader.now());
             let time_is_up = pin!(self.reader.world().sleep(left));
@@ -172,6 +219,10 @@ impl<W: World> Search<'_, W> {
                     }
                     Err(failure) => drop(failures.insert(host, failure.reason)),
                 }
+            }
+            // Another plan could choose other replicas merely because their load has changed.
+            if failures.len() == failed_before {
+                return Ok(());
             }
         }
     }

@@ -11,7 +11,8 @@
 use super::{ViewService, every_replica};
 use crate::World;
 use crate::coordinator::batch_log::batch_tombstone;
-use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::read_path::{Freshness, ReadRequest};
+use crate::coordinator::recorder::Recorder;
 use crate::coordinator::view_entries::ENTRIES_AT_ONCE;
 use crate::services::views::read::dropped;
 use bytes::Bytes;
@@ -269,6 +270,8 @@ impl<W: World> ViewService<W> {
             deadline: Deadline(started.after(self.config().range_timeout)),
             wants_receipt: false,
             nearest: None,
+            recorder: Recorder::default(),
+            freshness: Freshness::default(),
         }
     }
 }

@@ -32,7 +32,7 @@ impl<W: World> ViewService<W> {
         request: &ReadRequest,
         mut command: ReadCommand,
         new_reservation: NewReservation<'_>,
-    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+    ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
         let mut of_view = self.when_built(request).await?;
         let metadata = Arc::clone(&of_view.metadata);
         let mapping = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
@@ -107,7 +107,7 @@ impl<W: World> ViewService<W> {
         command: &ReadCommand,
         view_entries: DataReply,
         new_reservation: NewReservation<'_>,
-    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+    ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
         let follow = |view_entry: ViewEntry| async move {
             let (followed, part) = self
                 .look_up_base_row(mapping, of_base, &view_entry, command.now)
@@ -154,7 +154,7 @@ impl<W: World> ViewService<W> {
         of_base: &ReadRequest,
         view_entry: &ViewEntry,
         now: NowInSeconds,
-    ) -> Result<(ViewLookup, Option<Receipt>), RequestError> {
+    ) -> Result<(ViewLookup, Option<Box<Receipt>>), RequestError> {
         let (base, RowKey { key, clustering }) = (mapping.base(), &view_entry.target);
         let target = ReadTarget::Partition(key.clone());
         let command = ReadCommand {

@@ -2,14 +2,15 @@
 
 use super::{Executor, Request};
 use crate::World;
-use crate::coordinator::read_path::{NearestRequest, ReadRequest};
+use crate::context::history::Observation;
+use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest};
 use crate::statements::size_estimates::size_estimates;
 use crate::statements::system_tables::read_system_table;
 use crate::statements::traces;
 use futures_util::future::join_all;
 use quorate_coordinator::{Receipt, one_partition_only};
-use quorate_data::ReadCommand;
 use quorate_data::memory::MemoryTable;
+use quorate_data::{DataReply, ReadCommand};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{Outcome, Reservation, Response, Share};
 use quorate_types::RequestError;
@@ -30,14 +31,14 @@ impl<W: World> Executor<W> {
     ) -> Result<Response, RequestError> {
         let mut execution = self.bind_select(request, plan, values, names)?;
         let timeout = self.select_timeout(plan);
-        let read = read_request(request, plan, &execution, timeout);
+        let mut read = read_request(request, plan, &execution, timeout);
         let login = request.options.login.as_ref();
         let mut system_table =
             self.system_tables()
                 .system_table(plan.table(), &request.metadata, login, Vec::new());
-        let mut receipt: Option<Receipt> = None;
-        let nothing = || empty_reservation(request);
-        let mut held = nothing();
+        read.freshness = freshness(request, &read, &execution, system_table.is_some())?;
+        let mut receipt: Option<Box<Receipt>> = None;
+        let mut held = empty_reservation(request);
         if let Some(choice) = execution.open_choice() {
             Box::pin(self.reader().choose_index(plan.table(), choice)).await;
         }
@@ -69,17 +70,9 @@ impl<W: World> Executor<W> {
                 held.resize(execution.bytes())?;
                 continue;
             }
-            let read_one = async |command| {
-                let (reply, part) = if read.table.view.is_some() {
-                    Box::pin(self.views().read_view(&read, command, &nothing)).await?
-                } else {
-                    self.reader().read(&read, command).await?
-                };
-                let mut held = nothing();
-                held.resize(reply.bytes())?;
-                Ok::<_, RequestError>((reply, part, held))
-            };
-            let reads = if commands.len() == 1 {
+            let is_single = commands.len() == 1;
+            let read_one = |command| self.read_one(request, &read, command, is_single);
+            let reads = if is_single {
                 vec![read_one(commands.swap_remove(0)).await]
             } else {
                 Box::pin(join_all(commands.into_iter().map(read_one))).await
@@ -95,7 +88,8 @@ impl<W: World> Executor<W> {
             let mut replies = Vec::with_capacity(reads.len());
             let mut arrived = SmallVec::<[Reservation; 1]>::new();
             for outcome in reads {
-                let (reply, part, held) = outcome?;
+                let (reply, part, held) =
+                    outcome.inspect_err(|_| self.reader().count_bounded_page(&read, false))?;
                 replies.push(reply);
                 arrived.push(held);
                 receipt = Receipt::sum(receipt, part);
@@ -112,12 +106,49 @@ impl<W: World> Executor<W> {
                 break;
             }
         }
+        self.reader().count_bounded_page(&read, true);
         let rows = if execution.calls_functions() {
             Box::pin(self.finish_calling(execution)).await?
         } else {
             execution.finish()?
         };
         Ok(response(rows, receipt, held))
+    }
+
+    /// Runs one read of a page, and reserves memory for its reply. `is_single` is whether no others run with it.
+    async fn read_one(
+        &self,
+        request: &Request<'_>,
+        read: &ReadRequest,
+        command: ReadCommand,
+        is_single: bool,
+    ) -> Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError> {
+        let nothing = || empty_reservation(request);
+        let (reply, receipt) = if read.table.view.is_some() {
+            Box::pin(self.views().read_view(read, command, &nothing)).await?
+        } else if is_single
+            && let Some(observation) =
+                self.observe_read(&read.table, &command, read.started, read.wants_receipt)
+        {
+            Box::pin(self.read_observed(read, command, &observation)).await?
+        } else {
+            self.reader().read(read, command).await?
+        };
+        let mut held = nothing();
+        held.resize(reply.bytes())?;
+        Ok((reply, receipt, held))
+    }
+
+    /// Reads one row, and records its version in the receipt or the sampled history.
+    async fn read_observed(
+        &self,
+        read: &ReadRequest,
+        command: ReadCommand,
+        observation: &Observation,
+    ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
+        let (reply, mut receipt) = self.reader().read(&read.with_receipt(), command).await?;
+        self.finish_observation(observation, Some(&reply), &mut receipt);
+        Ok((reply, receipt))
     }
 
     /// Binds the values and the paging options of a request to its plan.
@@ -195,10 +226,33 @@ fn read_request(
         started: request.started,
         deadline: request.deadline(timeout),
         wants_receipt: request.wants_receipt,
+        recorder: request.recorder.clone(),
+        freshness: Freshness::default(),
         nearest: execution.nearest_filters().map(|filters| NearestRequest {
             filters,
             share: request.options.share.clone(),
         }),
+    }
+}
+
+/// Returns the staleness bound and the session of a page. A system table ignores those of the request.
+#[inline]
+fn freshness(
+    request: &Request<'_>,
+    read: &ReadRequest,
+    execution: &SelectExecution,
+    is_system_table: bool,
+) -> Result<Freshness, RequestError> {
+    match (is_system_table, execution.max_staleness()) {
+        (false, bound) => Freshness::of_select(
+            read,
+            bound.or(request.options.max_staleness),
+            &request.session,
+        ),
+        (true, None) => Ok(Freshness::default()),
+        (true, Some(_)) => Err(RequestError::Invalid(
+            "MAX_STALENESS cannot be used on a system table, which has no replicas".to_owned(),
+        )),
     }
 }
 
@@ -220,13 +274,14 @@ fn page_time_max(execution: &SelectExecution, timeout: Duration) -> Duration {
 }
 
 #[inline]
-fn response(mut rows: ResultSet, receipt: Option<Receipt>, held: Reservation) -> Response {
+fn response(mut rows: ResultSet, receipt: Option<Box<Receipt>>, held: Reservation) -> Response {
     Response {
         warnings: std::mem::take(&mut rows.warnings),
         outcome: Outcome::Rows(rows),
         receipt,
         columns: None,
         tracing_id: None,
+        session_token: None,
         held,
     }
 }

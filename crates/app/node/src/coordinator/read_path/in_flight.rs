@@ -1,0 +1,410 @@
+//! One read of one replica set: executes the effects of its state machine, and passes the replies to it.
+
+use super::{Freshness, ReadAnswer, ReadAttemptError, ReadRequest, Reader, StaleRead, receipt};
+use crate::context::in_progress::{AttemptError, InProgress};
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::sampling;
+use crate::{Condition, World};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{OptionFuture, try_join_all};
+use quorate_cluster::ReplicaSet;
+use quorate_coordinator::read::{Effect, Input, Read};
+use quorate_data::{DataReply, Mutation, ReadCommand};
+use quorate_internode::{PeerReply, PeerRequest, RequestOwner};
+use quorate_lag::ReplicaLag;
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, FailureReason, HostId, Monotonic};
+use smallvec::SmallVec;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+/// A read in progress. The caller that waits for it owns it, and the replica connections advance it through
+/// callbacks.
+pub(super) struct InFlightRead<W: World> {
+    reader: Reader<W>,
+    started: Monotonic,
+    deadline: Deadline,
+    freshness: Freshness,
+    progress: Mutex<Progress>,
+}
+
+pub(super) struct Progress {
+    pub(super) machine: Read,
+    /// The encoded command, once it has been sent to a peer.
+    encoded: Option<Bytes>,
+    /// The round of the state machine to which `encoded` belongs.
+    round: u8,
+    /// The target of the speculative retry.
+    speculated: Option<HostId>,
+    /// The result, until the caller takes it.
+    answer: Option<Result<DataReply, AttemptError>>,
+    /// The waker of the caller.
+    waker: Option<Waker>,
+}
+
+impl Progress {
+    fn has_reply_of(&self, host: HostId) -> bool {
+        let mut replies = self.machine.reply_times();
+        replies.any(|(replica, took)| replica == host && took.is_some())
+    }
+
+    /// Returns the request that asks a peer for rows or a digest.
+    fn request(&mut self, digest_only: bool) -> PeerRequest {
+        let command = self.encoded();
+        if self.machine.requirement().is_some() {
+            PeerRequest::ReadWithLag {
+                command,
+                digest_only,
+            }
+        } else if digest_only {
+            PeerRequest::ReadDigest(command)
+        } else {
+            PeerRequest::Read(command)
+        }
+    }
+
+    fn encoded(&mut self) -> Bytes {
+        let command = self.machine.command();
+        if self.round != self.machine.round() {
+            (self.round, self.encoded) = (self.machine.round(), None);
+        }
+        self.encoded.get_or_insert_with(|| command.encode()).clone()
+    }
+}
+
+impl<W: World> InFlightRead<W> {
+    /// Starts a read. Also returns the local read, if the plan includes one.
+    pub(super) fn begin(
+        reader: &Reader<W>,
+        request: &ReadRequest,
+        machine: Read,
+        effects: Vec<Effect>,
+    ) -> (Arc<Self>, Option<LocalRead>) {
+        let running = Arc::new(Self {
+            reader: reader.clone(),
+            started: request.started,
+            deadline: request.deadline,
+            freshness: request.freshness.clone(),
+            progress: Mutex::new(Progress {
+                machine,
+                encoded: None,
+                round: 0,
+                speculated: None,
+                answer: None,
+                waker: None,
+            }),
+        });
+        let weak: Weak<Self> = Arc::downgrade(&running);
+        reader.add_in_progress(weak);
+        let local = running.execute_effects(running.lock(), effects);
+        (running, local)
+    }
+
+    /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
+    /// unanswered.
+    pub(super) fn lock(&self) -> MutexGuard<'_, Progress> {
+        lock(&self.progress)
+    }
+
+    /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.
+    pub(super) async fn answered(
+        self: &Arc<Self>,
+        local: Option<LocalRead>,
+        timeout: Option<Duration>,
+    ) -> Result<DataReply, AttemptError> {
+        let slow = timeout.map(|timeout| self.reader.world().sleep(timeout));
+        let local = local.map(|local| local.execute(&self.reader));
+        let mut local = pin!(OptionFuture::from(local).fuse());
+        let mut slow = pin!(OptionFuture::from(slow).fuse());
+        poll_fn(|context| {
+            if let Poll::Ready(Some(input)) = local.as_mut().poll(context) {
+                self.on_input(input);
+            }
+            if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
+                self.on_input(Input::SpeculationDue);
+            }
+            let mut progress = self.lock();
+            if let Some(answer) = progress.answer.take() {
+                return Poll::Ready(answer);
+            }
+            progress.waker = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
+    // R8 Return the rows and the receipt.
+    #[inline]
+    pub(super) fn conclude(
+        &self,
+        request: &ReadRequest,
+        replicas: &ReplicaSet,
+        planned_after: Duration,
+        answer: Result<DataReply, AttemptError>,
+    ) -> Result<ReadAnswer, ReadAttemptError> {
+        let describe = || {
+            let answered_after = self.reader.now().since(request.started);
+            receipt::describe(
+                request,
+                replicas,
+                &self.lock().machine,
+                planned_after,
+                answered_after,
+            )
+        };
+        match answer {
+            Ok(reply) if !request.wants_receipt => Ok((reply, None)),
+            Ok(reply) => {
+                let mut receipt = Box::new(describe());
+                receipt.guarantees = receipt::guarantees(request, replicas, &self.lock().machine);
+                Ok((reply, Some(receipt)))
+            }
+            Err(AttemptError::Failed(error)) => {
+                request.recorder.failed(describe);
+                Err(error.into())
+            }
+            Err(AttemptError::StalePlan(host, timeout_error)) => {
+                request.recorder.failed(describe);
+                let command = self.lock().machine.first_command().clone();
+                Err(ReadAttemptError::StalePlan(Box::new(StaleRead {
+                    host,
+                    timeout_error,
+                    command,
+                })))
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn on_input(self: &Arc<Self>, input: Input) {
+        self.on_reply(input, None);
+    }
+
+    /// Passes an input to the state machine, together with the lag that its sender reported.
+    fn on_reply(self: &Arc<Self>, input: Input, lag: Option<(HostId, ReplicaLag)>) {
+        let elapsed = self.reader.now().since(self.started);
+        let status = lag.map(|(host, lag)| (host, self.reader.status_of(host, lag)));
+        let mut progress = self.lock();
+        if let Some((host, status)) = status {
+            progress.machine.report(host, status);
+        }
+        let is_slow = matches!(input, Input::SpeculationDue);
+        let mut effects = progress.machine.on(elapsed, input);
+        if is_slow && let [Effect::AskData(host) | Effect::AskDigest(host)] = effects[..] {
+            progress.speculated = Some(host);
+        }
+        if progress.machine.wants_waiver() {
+            let waiver = Input::Waiver(self.freshness.waive(&self.reader));
+            effects.extend(progress.machine.on(elapsed, waiver));
+        }
+        if let Some(local) = self.execute_effects(progress, effects) {
+            let running = Arc::clone(self);
+            self.reader.world().spawn(async move {
+                if running.freshness.is_required() {
+                    running.read_local_with_lag(local).await;
+                } else {
+                    running.on_input(local.execute(&running.reader).await);
+                }
+            });
+        }
+    }
+
+    /// Reads the local replica, and passes its rows and its lag to the state machine.
+    pub(super) async fn read_local_with_lag(self: &Arc<Self>, local: LocalRead) {
+        let (reader, host) = (&self.reader, self.reader.me());
+        let digested = local.is_digest.then(|| local.command.clone());
+        let read = reader.replica().read_with_lag(local.command).await;
+        let lag = read.as_ref().ok().map(|(_, lag)| (host, *lag));
+        let input = LocalRead::input(host, read.map(|(reply, _)| reply), digested.as_ref());
+        self.on_reply(input, lag);
+    }
+
+    // R5 Send the commands.
+    /// Executes the effects of the state machine, except the local read, which is returned.
+    fn execute_effects(
+        self: &Arc<Self>,
+        mut progress: MutexGuard<'_, Progress>,
+        effects: Vec<Effect>,
+    ) -> Option<LocalRead> {
+        let me = self.reader.me();
+        let mut local = None;
+        let mut asked = SmallVec::<[(HostId, PeerRequest); 3]>::new();
+        let mut repairs = Vec::new();
+        let mut waker = None;
+        for effect in effects {
+            let is_digest = matches!(effect, Effect::AskDigest(_));
+            match effect {
+                Effect::AskData(host) | Effect::AskDigest(host) if host == me => {
+                    let command = progress.machine.command().clone();
+                    local = Some(LocalRead { command, is_digest });
+                }
+                Effect::AskData(host) | Effect::AskDigest(host) => {
+                    asked.push((host, progress.request(is_digest)));
+                }
+                Effect::Repair(host, mutations) => repairs.push((host, mutations)),
+                Effect::Answer(outcome) => {
+                    if outcome.is_ok() {
+                        let machine = &progress.machine;
+                        let metrics = self.reader.metrics();
+                        metrics.read(machine.coverage(), machine.verdict());
+                        sampling::record_read(&self.reader, self.started, machine);
+                    }
+                    if let Some(host) = progress.speculated {
+                        self.reader
+                            .metrics()
+                            .speculated(outcome.is_ok() && progress.has_reply_of(host));
+                    }
+                    progress.answer = Some(outcome.map_err(AttemptError::Failed));
+                    waker = progress.waker.take();
+                }
+                Effect::PlanAgain(host) => {
+                    let timeout_error = progress.machine.timeout();
+                    progress.answer = Some(Err(AttemptError::StalePlan(host, timeout_error)));
+                    waker = progress.waker.take();
+                }
+            }
+        }
+        // Unlock first, because a callback may run immediately.
+        drop(progress);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+        for (host, request) in asked {
+            self.ask(host, request);
+        }
+        for (host, mutations) in repairs {
+            let running = Arc::clone(self);
+            self.reader.world().spawn(async move {
+                if running.reader.has_condition(host, Condition::DiskStalled) {
+                    // The repair would wait until the timeout, whereas the other replicas may be able to answer.
+                    return running.on_input(Input::Failed(host, FailureReason::Timeout));
+                }
+                let repaired = running.repair(host, mutations).await;
+                running.on_input(match repaired {
+                    Ok(()) => Input::Repaired(host),
+                    Err(failure) => failed(host, &failure),
+                });
+            });
+        }
+        local
+    }
+
+    fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
+        let (asked, running) = (self.reader.now(), Arc::downgrade(self));
+        let owner: RequestOwner = running.clone();
+        let reader = self.reader.clone();
+        reader.latencies().sent(asked, host);
+        let on_reply = move |answered: Result<PeerReply, PeerFailure>| {
+            let (now, running) = (reader.now(), running.upgrade());
+            let took = now.since(asked);
+            match &answered {
+                Ok(_) if running.is_some() => reader.latencies().record(now, host, took),
+                // A quick failure must not make the replica look fast.
+                Err(failure) if failure.reason != FailureReason::Timeout => {
+                    reader.latencies().record_unused(now, host, None);
+                }
+                _ => reader.latencies().record_unused(now, host, Some(took)),
+            }
+            if answered.is_ok() {
+                reader.metrics().record_peer_latency(host, took);
+            }
+            // The read has finished without this replica.
+            let Some(running) = running else {
+                return;
+            };
+            let (answered, lag) = match answered {
+                Ok(PeerReply::WithLag(both)) => {
+                    let (lag, reply) = *both;
+                    (Ok(reply), Some((host, lag)))
+                }
+                answered => (answered, None),
+            };
+            let input = match answered {
+                Ok(PeerReply::Data(bytes)) => match DataReply::decode(bytes) {
+                    Ok(reply) => Input::Data(host, reply),
+                    Err(corruption) => {
+                        tracing::error!(%host, %corruption, "a replica sent corrupt rows; its reply counts as a failure");
+                        Input::Failed(host, FailureReason::Unknown)
+                    }
+                },
+                Ok(PeerReply::Digest(digest)) => Input::Digest(host, digest),
+                Ok(_) => Input::Failed(host, FailureReason::Unknown),
+                Err(failure) => failed(host, &failure),
+            };
+            running.on_reply(input, lag);
+        };
+        self.reader
+            .ask_peer_then(host, request, self.deadline, Some(owner), on_reply);
+    }
+
+    /// Sends a replica the data that it lacks, even if the caller no longer waits. Read repairs are not
+    /// hinted, because the next read repairs again.
+    async fn repair(&self, host: HostId, mutations: Vec<Mutation>) -> Result<(), PeerFailure> {
+        let reader = &self.reader;
+        let read_at = self.lock().machine.command().now;
+        let send = |mutation| {
+            reader
+                .replica()
+                .send_repair(host, mutation, read_at, self.deadline)
+        };
+        let sends = mutations.into_iter().map(send);
+        try_join_all(sends).await.map(drop)
+    }
+}
+
+fn failed(host: HostId, failure: &PeerFailure) -> Input {
+    if failure.is_stale {
+        Input::Stale(host)
+    } else {
+        Input::Failed(host, failure.reason)
+    }
+}
+
+/// A read of the local replica.
+pub(super) struct LocalRead {
+    command: ReadCommand,
+    is_digest: bool,
+}
+
+impl LocalRead {
+    async fn execute<W: World>(self, reader: &Reader<W>) -> Input {
+        let digested = self.is_digest.then(|| self.command.clone());
+        let read = reader.replica().read_locally(self.command).await;
+        Self::input(reader.me(), read, digested.as_ref())
+    }
+
+    /// Converts the result of the read. `digested` is its command, if only a digest is wanted.
+    #[inline]
+    fn input(
+        host: HostId,
+        read: Result<DataReply, PeerFailure>,
+        digested: Option<&ReadCommand>,
+    ) -> Input {
+        match (read, digested) {
+            (Ok(reply), Some(command)) => Input::Digest(host, reply.digest(command)),
+            (Ok(reply), None) => Input::Data(host, reply),
+            (Err(failure), _) => {
+                if !failure.is_stale {
+                    tracing::warn!(
+                        error = failure.message,
+                        "a read failed on the local replica"
+                    );
+                }
+                failed(host, &failure)
+            }
+        }
+    }
+}
+
+impl<W: World> InProgress for InFlightRead<W> {
+    fn check_deadline(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
+        if self.deadline.0 <= now {
+            self.on_input(Input::DeadlinePassed);
+        }
+        false
+    }
+}

@@ -1,0 +1,160 @@
+//! Replaces failed and slow replicas, and builds the error of a read that cannot succeed.
+
+use super::{Contact, Effect, Phase, Read, Reply};
+use quorate_types::{FailureReason, HostId, RequestError};
+use std::time::Duration;
+
+impl Read {
+    pub(super) fn failed(
+        &mut self,
+        elapsed: Duration,
+        host: HostId,
+        reason: FailureReason,
+        effects: &mut Vec<Effect>,
+    ) {
+        if matches!(self.phase, Phase::Repairing { .. }) {
+            return self.repair_failed(elapsed, host, reason, effects);
+        }
+        let Some(contact) = self.contact(host) else {
+            return;
+        };
+        if !matches!(contact.reply, Reply::Pending) {
+            return;
+        }
+        contact.reply = Reply::Failed(reason);
+        contact.took = elapsed;
+        self.replace_lost(effects);
+        if self.cannot_succeed() {
+            let error = self.failure();
+            self.finish(Err(error), effects);
+        } else if self.widening.is_some() {
+            self.recheck_requirement(effects);
+        }
+    }
+
+    /// Handles the failure of a replica during read repair: reads again from the other contacts and a spare
+    /// replica, instead of waiting for the deadline.
+    fn repair_failed(
+        &mut self,
+        elapsed: Duration,
+        host: HostId,
+        reason: FailureReason,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.phase = Phase::Reconciling;
+        for contact in &mut self.contacts {
+            if contact.replica.host_id == host {
+                contact.reply = Reply::Failed(reason);
+                contact.took = elapsed;
+            } else if !matches!(contact.reply, Reply::Failed(_)) {
+                contact.reply = Reply::Pending;
+                effects.push(Effect::AskData(contact.replica.host_id));
+            }
+        }
+        self.replace_lost(effects);
+        if self.cannot_succeed() {
+            let error = self.failure();
+            self.finish(Err(error), effects);
+        }
+    }
+
+    /// Contacts one spare replica, and more until the level can be satisfied or none is left.
+    fn replace_lost(&mut self, effects: &mut Vec<Effect>) {
+        self.speculate(effects);
+        for _ in 0..self.spare.len() {
+            if self.cannot_succeed() {
+                self.speculate(effects);
+            }
+        }
+    }
+
+    /// Asks the next spare replica: for a digest when data is there or on its way, else for data.
+    pub(super) fn speculate(&mut self, effects: &mut Vec<Effect>) {
+        if self.spare.is_empty() || matches!(self.phase, Phase::Repairing { .. } | Phase::Done) {
+            return;
+        }
+        let replica = self.spare.remove(0);
+        let host = replica.host_id;
+        let comparing = matches!(self.phase, Phase::Comparing);
+        let digest_is_enough = comparing && self.first_data().is_some();
+        self.contacts.push(Contact::new(replica));
+        effects.push(if digest_is_enough {
+            Effect::AskDigest(host)
+        } else {
+            Effect::AskData(host)
+        });
+    }
+
+    /// Returns whether the level is out of reach even if all outstanding replies arrive.
+    fn cannot_succeed(&self) -> bool {
+        let mut best = self.tally(self.needs_data());
+        for contact in &self.contacts {
+            if matches!(contact.reply, Reply::Pending) {
+                best.count(&contact.replica);
+            }
+        }
+        !best.is_satisfied()
+    }
+
+    fn data_present(&self) -> bool {
+        matches!(self.phase, Phase::Repairing { .. }) || self.first_data().is_some()
+    }
+
+    pub(super) fn failure(&self) -> RequestError {
+        let failures: Vec<(String, FailureReason)> = self
+            .contacts
+            .iter()
+            .filter_map(|contact| match contact.reply {
+                Reply::Failed(reason) => Some((contact.replica.address.to_string(), reason)),
+                Reply::Data(_) | Reply::Digest(_) | Reply::Pending => None,
+            })
+            .collect();
+        if failures
+            .iter()
+            .all(|(_, reason)| *reason == FailureReason::Timeout)
+        {
+            return self.timeout();
+        }
+        let (received, block_for) = self.numbers();
+        RequestError::ReadFailure {
+            level: self.block_for.level(),
+            received,
+            block_for,
+            data_present: self.data_present(),
+            failures,
+        }
+    }
+
+    /// Returns the timeout error for the current state.
+    pub fn timeout(&self) -> RequestError {
+        let (received, block_for) = self.numbers();
+        let data_present = self.data_present();
+        // With data present, enough replies would have completed the read, so always report fewer than were
+        // required.
+        let received = if data_present {
+            received.min(block_for - 1)
+        } else {
+            received
+        };
+        RequestError::ReadTimeout {
+            level: self.block_for.level(),
+            received,
+            block_for,
+            data_present,
+        }
+    }
+
+    /// Returns the replies received and required, for the replica set that falls short.
+    fn numbers(&self) -> (u32, u32) {
+        let (received, required) = match self.phase {
+            Phase::Comparing => self.tally(false).numbers(),
+            Phase::CollectingKeys | Phase::Reconciling => self.tally(true).numbers(),
+            Phase::Repairing { .. } | Phase::Done => (self.received, self.block_for.total()),
+        };
+        if self.widening.is_some() {
+            // The replies may satisfy the level but not the requirement.
+            return (received, required.max(received + 1));
+        }
+        (received, required)
+    }
+}
