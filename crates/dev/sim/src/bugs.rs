@@ -3,9 +3,10 @@
 //! `--inject` selects a bug at the start of a run. The engine's bugs can also be enabled by the cargo feature
 //! of the same name. The features named like [`InjectedBug::SkipReadRepair`] and
 //! [`InjectedBug::CountReplicaTwice`] change the coordinator itself, whereas the variants here only imitate
-//! those bugs.
+//! those bugs. The variants with the name of a [`ProtocolBug`] switch a rule off in the nodes themselves.
 
 use clap::ValueEnum;
+use quorate_types::ProtocolBug;
 
 /// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -104,9 +105,77 @@ pub enum InjectedBug {
     DateWritesEarly,
     /// The archive leaves out mutations.
     ArchiveNoWrites,
+    /// A replica acknowledges a write without storing it.
+    DropAcknowledgedWrite,
+    /// A receipt counts the replicas of all datacenters towards the quorum of one datacenter.
+    CountAllDatacenters,
+    /// A receipt ignores the pending layout of a movement.
+    IgnoreOneLayout,
+    /// A write that was sent to a replica is reported as `failed`.
+    FailedAfterSend,
+    /// A write stops being pending when its client is answered.
+    PendingEndsAtAnswer,
+    /// A coordinator confirms a barrier although it holds hints for the replica.
+    BarrierIgnoresHints,
+    /// A delivery watermark is the time of the barrier's reply instead of its request.
+    WatermarkAtReply,
+    /// An unclean restart opens no gap.
+    RestartUnnoticed,
+    /// A replica uses a barrier reply before it has the reply's epoch.
+    BarrierIgnoresEpoch,
+    /// A repair that began before a gap closes it.
+    OldRepairClosesGap,
+    /// A replica takes its lag after it has read the rows.
+    LagAfterRows,
+    /// A bounded read relies on a new minimum write level before the range has been repaired.
+    TrustMinimumEarly,
+    /// An adaptive read may always miss its bound.
+    EndlessBudget,
+    /// A read replaces the session's replica sets instead of adding to them.
+    ReplaceSessionSets,
+    /// A session relies on a replica that may have lost its unsynced commit log.
+    TrustUnsyncedHolder,
+    /// Staleness samples leave out the replicas that got a hint.
+    SamplesOmitHinted,
+    /// Verification reports a range with a gap as delivered.
+    GapReportedDelivered,
+    /// A write counts as superseded by a write with the same timestamp, such as its own retry.
+    RetrySupersedesItself,
+    /// Post-streaming repair, LWT reads, backups and TRUNCATE use majorities instead of the table's quorum sizes.
+    MajoritiesForQuorums,
 }
 
 impl InjectedBug {
+    /// Returns the switch that injects this bug into the nodes' own code, if there is one.
+    pub(crate) const fn in_protocol(self) -> Option<ProtocolBug> {
+        Some(match self {
+            Self::CountAllDatacenters => ProtocolBug::CountAllDatacenters,
+            Self::IgnoreOneLayout => ProtocolBug::IgnoreOneLayout,
+            Self::FailedAfterSend => ProtocolBug::FailedAfterSend,
+            Self::PendingEndsAtAnswer => ProtocolBug::PendingEndsAtAnswer,
+            Self::BarrierIgnoresHints => ProtocolBug::BarrierIgnoresHints,
+            Self::WatermarkAtReply => ProtocolBug::WatermarkAtReply,
+            Self::RestartUnnoticed => ProtocolBug::RestartUnnoticed,
+            Self::BarrierIgnoresEpoch => ProtocolBug::BarrierIgnoresEpoch,
+            Self::OldRepairClosesGap => ProtocolBug::OldRepairClosesGap,
+            Self::LagAfterRows => ProtocolBug::LagAfterRows,
+            Self::TrustMinimumEarly => ProtocolBug::TrustMinimumEarly,
+            Self::EndlessBudget => ProtocolBug::EndlessBudget,
+            Self::ReplaceSessionSets => ProtocolBug::ReplaceSessionSets,
+            Self::TrustUnsyncedHolder => ProtocolBug::TrustUnsyncedHolder,
+            Self::SamplesOmitHinted => ProtocolBug::SamplesOmitHinted,
+            Self::GapReportedDelivered => ProtocolBug::GapReportedDelivered,
+            Self::RetrySupersedesItself => ProtocolBug::RetrySupersedesItself,
+            Self::MajoritiesForQuorums => ProtocolBug::MajoritiesForQuorums,
+            _ => return None,
+        })
+    }
+
+    /// Returns whether the bug tests the receipt checker.
+    pub(crate) const fn concerns_receipts(self) -> bool {
+        self.in_protocol().is_some() || matches!(self, Self::DropAcknowledgedWrite)
+    }
+
     /// Returns whether the bug keeps nodes from finding out that they have lost writes.
     pub(crate) const fn hides_losses(bug: Option<Self>) -> bool {
         matches!(bug, Some(Self::IgnoreLostWrites | Self::KeepShardId))

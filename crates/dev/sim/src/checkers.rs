@@ -19,6 +19,7 @@ pub mod no_resurrected_delete;
 pub mod no_stale_quorum_read;
 pub mod no_wrong_match;
 pub mod only_replicas_hold;
+pub mod receipts;
 pub mod replicas_equal_after_healing;
 pub mod restores_are_complete;
 pub mod stored_hints_arrive;

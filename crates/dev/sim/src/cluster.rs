@@ -5,6 +5,7 @@ pub(crate) mod convergence;
 mod losses;
 
 use crate::bugs::InjectedBug;
+use crate::checkers::receipts::ReceiptChecker;
 use crate::checkers::stored_hints_arrive::HintRecord;
 use crate::disk::Disk;
 use crate::disk_profile::DiskProfile;
@@ -47,6 +48,7 @@ struct Inner {
     plan: Plan,
     injected: Option<InjectedBug>,
     history: Arc<Mutex<History>>,
+    receipts: Arc<Mutex<ReceiptChecker>>,
     stored_hints: Arc<Mutex<Vec<HintRecord>>>,
     machines: Mutex<Vec<Machine>>,
 }
@@ -95,6 +97,11 @@ fn host_id(index: NodeIndex, disk: u128) -> HostId {
     ))
 }
 
+/// Returns the index of the node with this host ID.
+pub(crate) const fn index_of(host: HostId) -> NodeIndex {
+    (host.0.as_u128() as u32 - 1) as NodeIndex
+}
+
 fn address(index: NodeIndex, incarnation: u64) -> Endpoint {
     Endpoint {
         host: format!("10.0.{incarnation}.{}", index + 1),
@@ -133,6 +140,7 @@ impl Cluster {
         });
         let machines = Mutex::new(machines.collect());
         Self(Arc::new(Inner {
+            receipts: Arc::new(Mutex::new(ReceiptChecker::new(&plan))),
             store: SimStore::new(executor.clone(), plan.seed, injected),
             executor,
             network,
@@ -167,6 +175,23 @@ impl Cluster {
     /// Returns the history recorded so far.
     pub fn history(&self) -> &Mutex<History> {
         &self.0.history
+    }
+
+    /// Returns the receipt checker.
+    pub(crate) fn receipts(&self) -> &Mutex<ReceiptChecker> {
+        &self.0.receipts
+    }
+
+    /// Makes the receipt checker follow those of `tables` that exist. Each has the index by which cells name it.
+    pub(crate) fn check_receipts_of(&self, keyspace: &str, tables: &[(usize, &str)]) {
+        let Some(metadata) = self.newest_metadata() else {
+            return;
+        };
+        for (index, name) in tables {
+            if let Ok(schema) = metadata.table(keyspace, name) {
+                lock(self.receipts()).copies.watch(*index, schema);
+            }
+        }
     }
 
     /// Returns every hint that was ever stored.
@@ -253,6 +278,9 @@ impl Cluster {
             let ended = Arc::new(Notify::new());
             let number = index as u64 * 1_000 + machine.incarnations;
             let disk = machine.disk.clone();
+            lock(self.receipts())
+                .copies
+                .attach(index, machine.host, disk.clone());
             if self.0.injected == Some(InjectedBug::KeepShardId) {
                 let id = Bytes::copy_from_slice(machine.host.0.as_bytes());
                 lock(&disk).blobs.insert("counter-shard".to_owned(), id);
@@ -271,6 +299,8 @@ impl Cluster {
                     stored_hints: self.0.stored_hints.clone(),
                     host: machine.host,
                     history: self.0.history.clone(),
+                    receipts: self.0.receipts.clone(),
+                    has_periodic_sync: plan.periodic_sync,
                 },
                 &metadata.as_ref().map(engine_tables).unwrap_or_default(),
                 metadata.as_ref().map(engine_snapshots).unwrap_or_default(),
@@ -412,6 +442,7 @@ impl Cluster {
             let metadata = node.metadata();
             if epoch != Some(metadata.epoch) {
                 epoch = Some(metadata.epoch);
+                lock(self.receipts()).note_metadata(&metadata);
                 let at = self.0.executor.now_micros();
                 self.0
                     .executor
@@ -454,6 +485,10 @@ impl Cluster {
             repair_interval: plan.repair_interval,
             // Longer than any read takes, including the write of its read repair on a slow disk.
             purge_delay: plan.request_timeout * 2 + Duration::from_secs(4),
+            barrier_interval: plan.barrier_interval,
+            barrier_interval_min: plan.barrier_interval_min,
+            log_syncs_before_ack: !plan.periodic_sync,
+            history_sample_rate: if plan.tuned.is_some() { 2 } else { 0 },
             ..NodeConfig::default()
         }
     }

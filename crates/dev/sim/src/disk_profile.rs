@@ -25,6 +25,8 @@ pub struct DiskProfile {
     pub is_at_reserve: bool,
     /// Whether syncs never complete.
     pub is_stalled: bool,
+    /// The time between reading rows and returning them.
+    pub reply_delay: Duration,
 }
 
 impl DiskProfile {
@@ -38,6 +40,7 @@ impl DiskProfile {
         is_full: false,
         is_at_reserve: false,
         is_stalled: false,
+        reply_delay: Duration::ZERO,
     };
 
     pub(crate) fn sync_latency(self, rng: &mut Rng) -> Duration {

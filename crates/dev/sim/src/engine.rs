@@ -6,10 +6,12 @@
 //! them on the disk. **E1** holds as in the real storage engine.
 
 mod log_hold;
+mod periodic_sync;
 mod snapshots;
 mod write_queues;
 
 use crate::bugs::InjectedBug;
+use crate::checkers::receipts::ReceiptChecker;
 use crate::checkers::stored_hints_arrive::HintRecord;
 use crate::checkers::watermarks_hold::RangeSnapshot;
 use crate::disk::Disk;
@@ -19,6 +21,7 @@ use crate::history::History;
 use crate::rng::Rng;
 use crate::world::WallClock;
 use bytes::Bytes;
+use periodic_sync::PeriodicSync;
 use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, ReadError};
@@ -51,6 +54,7 @@ pub(crate) struct Inner {
     stored_hints: Arc<Mutex<Vec<HintRecord>>>,
     host: HostId,
     history: Arc<Mutex<History>>,
+    receipts: Arc<Mutex<ReceiptChecker>>,
     state: Mutex<State>,
     clock: Arc<WallClock>,
 }
@@ -69,6 +73,7 @@ struct State {
     unsynced_view: Option<BTreeMap<TableId, MemoryTable>>,
     /// With [`InjectedBug::SkipRestoreRepair`], the imported tables.
     hidden_from_repair: BTreeSet<TableId>,
+    periodic_sync: Option<PeriodicSync>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -96,6 +101,8 @@ pub(crate) struct EngineParts {
     pub(crate) host: HostId,
     /// The history in which stored writes are recorded.
     pub(crate) history: Arc<Mutex<History>>,
+    pub(crate) receipts: Arc<Mutex<ReceiptChecker>>,
+    pub(crate) has_periodic_sync: bool,
 }
 
 impl SimEngine {
@@ -130,6 +137,10 @@ impl SimEngine {
             let is_injected = parts.injected == Some(InjectedBug::AckBeforeSync);
             is_injected.then(|| disk.tables.clone())
         };
+        let mut periodic_sync = parts.has_periodic_sync.then(PeriodicSync::default);
+        if let Some(log) = &mut periodic_sync {
+            log.set_tables(tables);
+        }
         Self(Arc::new(Inner {
             executor: parts.executor,
             group: parts.group,
@@ -140,6 +151,7 @@ impl SimEngine {
             host: parts.host,
             clock: parts.clock,
             history: parts.history,
+            receipts: parts.receipts,
             state: Mutex::new(State {
                 writes: 0,
                 written: BTreeMap::new(),
@@ -150,6 +162,7 @@ impl SimEngine {
                 counters: BTreeMap::new(),
                 unsynced_view,
                 hidden_from_repair: BTreeSet::new(),
+                periodic_sync,
             }),
         }))
     }
@@ -160,6 +173,15 @@ impl SimEngine {
         let mut state = lock(&self.0.state);
         let state = &mut *state;
         state.closed = true;
+        let now = self.0.executor.now_micros();
+        if state
+            .periodic_sync
+            .as_mut()
+            .is_some_and(|log| log.lose_power(&mut lock(&self.0.disk), now))
+        {
+            lock(&self.0.receipts).note_loss(self.0.host, now);
+            drop(state.queues.take_syncing());
+        }
         for jobs in state.queues.take_syncing() {
             let survivors = state.rng.index(jobs.len() + 1);
             let mut disk = lock(&self.0.disk);
@@ -358,7 +380,12 @@ impl Engine for SimEngine {
     async fn discard(&self, table: TableId) -> Result<(), EngineError> {
         lock(&self.0.history).note_loss(self.0.executor.now_micros());
         lock(&self.0.stored_hints).retain(|(target, _)| *target != self.0.host);
-        self.submit(QueueKind::Log, Effect::Discard(table)).await
+        let note_loss =
+            || lock(&self.0.receipts).note_loss(self.0.host, self.0.executor.now_micros());
+        note_loss();
+        let discarded = self.submit(QueueKind::Log, Effect::Discard(table)).await;
+        note_loss();
+        discarded
     }
 
     fn lost_writes(&self) -> Option<String> {
@@ -380,7 +407,12 @@ impl Engine for SimEngine {
         let sleep = engine.0.executor.sleep(engine.read_latency());
         async move {
             sleep.await;
-            engine.answer(&command)
+            let reply = engine.answer(&command);
+            let delay = lock(&engine.0.profile).reply_delay;
+            if !delay.is_zero() {
+                engine.0.executor.sleep(delay).await;
+            }
+            reply
         }
     }
 
@@ -396,6 +428,9 @@ impl Engine for SimEngine {
             }
         }
         let mut state = lock(&self.0.state);
+        if let Some(log) = &mut state.periodic_sync {
+            log.set_tables(&tables);
+        }
         let mut disk = lock(&self.0.disk);
         let disk = &mut *disk;
         let views = [Some(&mut disk.tables), state.unsynced_view.as_mut()];
@@ -552,13 +587,16 @@ impl Engine for SimEngine {
         async move {
             stored.await?;
             if target != engine.0.host {
+                if let Ok(hinted) = Mutation::decode(record.1.mutation.clone()) {
+                    lock(&engine.0.receipts).copies.note_hint(target, &hinted);
+                }
                 lock(&engine.0.stored_hints).push(record);
             } else if let Ok(diverted) = Mutation::decode(record.1.mutation) {
-                lock(&engine.0.history).note_stored(
-                    &diverted,
-                    target,
-                    engine.0.executor.now_micros(),
-                );
+                let now = engine.0.executor.now_micros();
+                lock(&engine.0.history).note_stored(&diverted, target, now);
+                let copies = &mut lock(&engine.0.receipts).copies;
+                copies.note_stored(target, &diverted, now);
+                copies.note_hint(target, &diverted);
             }
             Ok(())
         }

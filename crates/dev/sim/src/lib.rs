@@ -30,12 +30,14 @@ mod workload;
 pub mod world;
 
 use bugs::InjectedBug;
+use checkers::receipts::Coverage;
 use checkers::{Violation, check_history};
 use cluster::Cluster;
 use executor::Executor;
 use history::History;
 use network::Network;
 use plan::{Disaster, Plan};
+use quorate_types::ProtocolBug;
 use quorate_types::sync::lock;
 use rng::Rng;
 use scenarios::Scenario;
@@ -72,6 +74,8 @@ pub struct Report {
     pub read_repairs: u64,
     /// The numbers of attempted and of successful restores.
     pub restores: (u64, u64),
+    /// The numbers of claims that the receipt checker examined.
+    pub coverage: Coverage,
     /// The violated guarantees.
     pub violations: Vec<Violation>,
 }
@@ -117,6 +121,11 @@ impl fmt::Display for Report {
 /// Creates a simulated cluster in which no node has started yet.
 fn create(mut plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Cluster {
     let seed = plan.seed;
+    ProtocolBug::inject(injected.and_then(InjectedBug::in_protocol));
+    if injected.is_some_and(|bug| !bug.concerns_receipts()) {
+        // The tuned workload would only slow down the search for this bug.
+        plan.tuned = None;
+    }
     // This bug needs an undetected loss, so only the counter checker may detect it.
     let is_loss_fenced = injected != Some(InjectedBug::KeepShardId);
     if !is_loss_fenced {
@@ -142,7 +151,7 @@ fn create(mut plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>
     Cluster::new(executor, network, plan, injected, history)
 }
 
-/// Runs a scripted scenario, and returns the number of lost or resurrected rows.
+/// Runs a scripted scenario, and returns the number of lost or resurrected rows, or of false claims.
 ///
 /// # Errors
 /// If the scenario could not be completed.
@@ -150,8 +159,9 @@ pub fn run_scenario(
     scenario: Scenario,
     seed: u64,
     injected: Option<InjectedBug>,
+    sink: Option<TraceSink>,
 ) -> Result<usize, String> {
-    let cluster = create(scenario.plan(seed), injected, None);
+    let cluster = create(scenario.plan(seed), injected, sink);
     let played = cluster
         .executor()
         .run(scenario.run(cluster.clone()), TIME_MAX);
@@ -171,6 +181,11 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
     let history = lock(cluster.history());
     let mut violations = check_history(&history);
     violations.extend(cluster.network().violations());
+    let mut receipts = lock(cluster.receipts());
+    // Each of the other bugs must be found by the checker that it is meant to test.
+    if injected.is_none_or(InjectedBug::concerns_receipts) {
+        violations.extend(receipts.finish());
+    }
     let failure = |what: String| Violation {
         guarantee: "liveness",
         what,
@@ -197,6 +212,7 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
         hints,
         read_repairs: history.read_repairs,
         restores: history.restored.jobs,
+        coverage: std::mem::take(&mut receipts.coverage),
         violations,
     }
 }

@@ -2,9 +2,11 @@
 
 use clap::Parser;
 use quorate_sim::bugs::InjectedBug;
+use quorate_sim::checkers::receipts::Coverage;
 use quorate_sim::plan::Plan;
+use quorate_sim::scenarios::Scenario;
 use quorate_sim::trace::TraceSink;
-use quorate_sim::{replay_command, run_seed};
+use quorate_sim::{replay_command, run_scenario, run_seed};
 use std::io::Write;
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -12,6 +14,7 @@ use std::{io, panic};
 
 /// Runs deterministic cluster simulations and checks their guarantees.
 #[derive(Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 struct Args {
     /// The seed to run.
     #[arg(long, conflicts_with = "seeds")]
@@ -22,6 +25,15 @@ struct Args {
     /// Skips the seeds that take no backups.
     #[arg(long)]
     only_backups: bool,
+    /// Skips the seeds that have no bounded reads and no sessions.
+    #[arg(long)]
+    only_tuned: bool,
+    /// Runs a scripted scenario instead of the random workload.
+    #[arg(long)]
+    scenario: Option<Scenario>,
+    /// Prints how often each claim of a receipt was checked.
+    #[arg(long)]
+    coverage: bool,
     /// Prints every event.
     #[arg(long)]
     trace: bool,
@@ -64,19 +76,34 @@ fn main() -> io::Result<ExitCode> {
     };
     let injected = args.inject.or_else(InjectedBug::of_features);
     let mut failed = 0_u64;
-    let seeds = (from..to).filter(|seed| !args.only_backups || Plan::draw(*seed).backups);
+    let seeds = (from..to).filter(|seed| {
+        let plan = Plan::draw(*seed);
+        (!args.only_backups || plan.backups) && (!args.only_tuned || plan.tuned.is_some())
+    });
+    let mut coverage = Coverage::default();
     for seed in seeds.clone() {
         let trace = args.trace;
+        if let Some(scenario) = args.scenario {
+            let wrong = run_scenario(scenario, seed, injected, trace.then(print_lines));
+            failed += u64::from(wrong != Ok(0));
+            let result = wrong.map_or_else(|why| why, |count| format!("{count} wrong results"));
+            writeln!(io::stdout(), "seed {seed}: {result}")?;
+            continue;
+        }
         let ran = panic::catch_unwind(move || run_seed(seed, injected, trace.then(print_lines)));
         let mut out = io::stdout().lock();
         if let Ok(report) = ran {
             failed += u64::from(!report.violations.is_empty());
+            coverage.merge(&report.coverage);
             writeln!(out, "{report}")?;
         } else {
             failed += 1;
             writeln!(out, "seed {seed}: a task panicked")?;
             writeln!(out, "  {}", replay_command(seed, injected))?;
         }
+    }
+    if args.coverage {
+        write!(io::stdout(), "{coverage}")?;
     }
     if failed > 0 {
         writeln!(io::stdout(), "{failed} of {} seeds failed", seeds.count())?;

@@ -5,6 +5,7 @@
 //! process or over a cut link times out. Requests are delivered at most once; only gossip, which has no
 //! reply, may be duplicated.
 
+mod description;
 mod profile;
 mod tampering;
 
@@ -14,8 +15,8 @@ use crate::checkers::{Violation, full_scan};
 use crate::executor::{Executor, Group};
 use crate::plan::NodeIndex;
 use crate::rng::Rng;
-use crate::trace::hash_bytes;
 use crate::world::{SimWorld, WALL_BEGIN_MICROS};
+use description::{describe, describe_reply};
 use futures_util::future::{Either, pending, select};
 use quorate_data::partition;
 use quorate_internode::{
@@ -60,6 +61,8 @@ struct State {
     /// Selects the requests to delay. `late` holds the delayed ones.
     is_late: fn(NodeIndex, &PeerRequest) -> bool,
     late: Vec<(Endpoint, Envelope)>,
+    /// Selects the requests to drop, by their sender and receiver.
+    is_dropped: fn(NodeIndex, NodeIndex, &PeerRequest) -> bool,
     /// The channel that is notified of the next metadata proposal.
     proposal_watcher: Option<oneshot::Sender<NodeIndex>>,
 }
@@ -126,6 +129,7 @@ impl Network {
                 cuts: BTreeMap::new(),
                 is_late: |_, _| false,
                 late: Vec::new(),
+                is_dropped: |_, _, _| false,
                 proposal_watcher: None,
             }),
             watermark_checker: Mutex::default(),
@@ -188,6 +192,11 @@ impl Network {
     /// Delays all further requests that `is_late` selects, until `release` is called.
     pub(crate) fn hold_back(&self, is_late: fn(NodeIndex, &PeerRequest) -> bool) {
         lock(&self.0.state).is_late = is_late;
+    }
+
+    /// Drops all further requests that `is_dropped` selects, by their sender and receiver.
+    pub(crate) fn drop_if(&self, is_dropped: fn(NodeIndex, NodeIndex, &PeerRequest) -> bool) {
+        lock(&self.0.state).is_dropped = is_dropped;
     }
 
     /// Releases the delayed requests and returns their number.
@@ -374,7 +383,7 @@ impl Network {
         let is_cut = |from, to| state.cuts.contains_key(&(from, to));
         let delivery = if index == from {
             Delivery::Arrives(Duration::from_micros(10), listener, None)
-        } else if is_cut(from, index) {
+        } else if is_cut(from, index) || (state.is_dropped)(from, index, request) {
             Delivery::Lost
         } else if state.rng.chance(state.profile.loss_chance) {
             if state.rng.chance(0.3) {
@@ -384,7 +393,10 @@ impl Network {
             }
         } else {
             let misled = self.0.injected == Some(InjectedBug::CountReplicaTwice)
-                && matches!(request, PeerRequest::Mutate(_))
+                && matches!(
+                    request,
+                    PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_)
+                )
                 && state.rng.chance(0.05);
             let own = state.listeners.values().find(|other| other.index == from);
             if let Some(own) = own.filter(|_| misled) {
@@ -584,63 +596,5 @@ fn introduction(from: &Sender, to: &Destination) -> Introduction {
         cluster_name: CLUSTER_NAME.to_owned(),
         host: to.host,
         cluster: to.cluster,
-    }
-}
-
-/// Returns the kind of a request and a hash of its content, for the trace.
-fn describe(request: &PeerRequest) -> (&'static str, u64) {
-    let of = |bytes: &[u8]| hash_bytes(0, bytes) & 0xffff_ffff;
-    match request {
-        PeerRequest::Mutate(bytes) => ("mutate", of(bytes)),
-        PeerRequest::Hint { mutation, .. } => ("hint", of(mutation)),
-        PeerRequest::Repair { mutation, .. } => ("repair", of(mutation)),
-        PeerRequest::Range { command, .. } => (range_command_kind(command), 0),
-        PeerRequest::Compare(bytes) => ("compare", of(bytes)),
-        PeerRequest::Read(bytes) => ("read", of(bytes)),
-        PeerRequest::ReadDigest(bytes) => ("digest", of(bytes)),
-        PeerRequest::Gossip { .. } => ("gossip", 0),
-        PeerRequest::Metadata(request) => (metadata_kind(request), 0),
-        PeerRequest::BackupStatus(..) => ("backup status", 0),
-        PeerRequest::MetadataSnapshot => ("snapshot", 0),
-        PeerRequest::Increment { mutation, .. } => ("increment", of(mutation)),
-        PeerRequest::PromiseIncrement { mutation, .. } => ("promise", of(mutation)),
-        PeerRequest::Lwt(bytes) => ("register", of(bytes)),
-    }
-}
-
-const fn range_command_kind(command: &RangeCommand) -> &'static str {
-    match command {
-        RangeCommand::GetState => "look at range",
-        RangeCommand::Flush => "keep range",
-        RangeCommand::SetWatermark(_) => "note proof",
-    }
-}
-
-const fn metadata_kind(request: &Request) -> &'static str {
-    match request {
-        Request::Prepare { .. } => "prepare",
-        Request::Propose { .. } => "propose",
-        Request::Learn { .. } => "learn",
-        Request::Fetch { .. } => "fetch",
-    }
-}
-
-fn describe_reply(reply: &PeerReply) -> String {
-    match reply {
-        PeerReply::Done => "done".to_owned(),
-        PeerReply::Counted => "counted".to_owned(),
-        PeerReply::NotCounted => "not counted".to_owned(),
-        PeerReply::Stale => "stale".to_owned(),
-        PeerReply::Compared(digest, _) => format!("compared {:08x}", digest.0 & 0xffff_ffff),
-        PeerReply::Data(bytes) => format!("data {:08x}", hash_bytes(0, bytes) & 0xffff_ffff),
-        PeerReply::Digest(digest) => format!("digest {:08x}", digest.0 & 0xffff_ffff),
-        PeerReply::Lwt(bytes) => {
-            format!("register {:08x}", hash_bytes(0, bytes) & 0xffff_ffff)
-        }
-        PeerReply::Range(state) => format!("range {state:?}"),
-        PeerReply::Metadata(_) => "metadata".to_owned(),
-        PeerReply::BackupStatus(_) => "backup status".to_owned(),
-        PeerReply::MetadataSnapshot(state) => format!("snapshot {}", state.is_some()),
-        PeerReply::Failed { reason, .. } => format!("failed {}", reason.name()),
     }
 }

@@ -23,9 +23,10 @@ use crate::statements::Statements;
 use crate::workload::backups::Operator;
 use crate::workload::schema::{CLIENT_TIMEOUT, change_schema, statement};
 use crate::workload::topology::{change_topology, disrupt_movements};
+use crate::workload::tuned::{self, TunedClient};
 use crate::workload::{
-    Client, counters, execute, full_selections, indexes, lwt, read_finally, summary, truncation,
-    views,
+    Client, counters, delivery, execute, full_selections, indexes, lwt, read_finally, summary,
+    truncation, views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
@@ -79,6 +80,7 @@ async fn run_phases(
     futures_util::future::join(work_under_faults(cluster, copy, stopped.clone()), operating).await;
     converge(cluster, operator.as_mut()).await?;
     violations.extend(check_hints(cluster));
+    delivery::check_all_lags(cluster);
     final_reads(cluster).await?;
     violations.extend(compare_replicas(cluster, "ks"));
     if let Some(operator) = &mut operator {
@@ -114,7 +116,12 @@ fn check_hints(cluster: &Cluster) -> Vec<Violation> {
             let mutation = EncodedMutation::decode(hint.mutation.clone());
             mutation.map_or(true, |mutation| {
                 let replicas = metadata.replicas_in(mutation.table, mutation.token());
-                replicas.is_none_or(|set| set.is_natural(*target))
+                // With periodic sync, a target may have lost a hint that it had acknowledged.
+                let may_be_lost = cluster.plan().periodic_sync
+                    && metadata
+                        .table_by_id(mutation.table)
+                        .is_some_and(|table| table.keyspace == tuned::KEYSPACE);
+                !may_be_lost && replicas.is_none_or(|set| set.is_natural(*target))
             })
         });
     }
@@ -185,9 +192,31 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
         execute_on_all_nodes(cluster, views::CREATE).await?;
     }
     truncate_all(cluster).await;
+    check_receipts(cluster);
+    if let Some(plan) = &cluster.plan().tuned {
+        let consistency = tuned::operator::random_consistency(plan, &mut rng);
+        tuned::operator::create(cluster, plan, &consistency).await?;
+    }
     let formed = cluster.node(0).map(|node| node.current_metadata());
     lock(cluster.history()).formed = formed;
     Ok(())
+}
+
+/// Makes the receipt checker follow the tables of `ks`.
+fn check_receipts(cluster: &Cluster) {
+    let plain = cluster
+        .plan()
+        .tables
+        .iter()
+        .map(|table| table.name.as_str());
+    let mut tables: Vec<(usize, &str)> = plain.chain(["ledger"]).enumerate().collect();
+    tables.extend([
+        (counters::TABLE, "counts"),
+        (lwt::TABLE, "decided"),
+        (truncation::TABLE, "emptied"),
+        (views::TABLE, "viewed"),
+    ]);
+    cluster.check_receipts_of("ks", &tables);
 }
 
 /// Truncates every table before the workload. No later event may repeat this truncation, even for writes
@@ -216,9 +245,26 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>, stopped: A
     let executor = cluster.executor();
     let clients = 0..cluster.plan().clients as u64;
     let working = clients.map(|number| Client::new(cluster.clone(), number, stopped.clone()));
-    let working: Vec<_> = working
+    let mut working: Vec<_> = working
         .map(|client| joined(cluster, client.work()))
         .collect();
+    if let Some(plan) = &cluster.plan().tuned {
+        for (number, uses_sessions) in [(100, false), (101, true), (102, true)] {
+            let client = Client::new(cluster.clone(), number, stopped.clone());
+            working.push(joined(
+                cluster,
+                TunedClient::new(client, plan.clone()).work(uses_sessions),
+            ));
+        }
+        working.push(joined(
+            cluster,
+            tuned::operator::operate(cluster.clone(), plan.clone(), stopped.clone()),
+        ));
+    }
+    executor.spawn(
+        Group::WORLD,
+        delivery::watch_lags(cluster.clone(), stopped.clone()),
+    );
     if cluster.plan().schema_changes {
         executor.spawn(
             Group::WORLD,
@@ -341,8 +387,11 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
             .map_err(|why| format!("without faults, {why}"))?;
     }
     new_table_works(cluster).await?;
+    let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
+    tuned::operator::check_recovery(cluster).await?;
+    hints_delivered.await;
+    // This comes last, because scheduled repairs of the empty tables would take most of the time of a run.
     many_tables_at_once(cluster).await?;
-    cluster.executor().sleep(HINT_DELIVERY_WAIT).await;
     until(cluster, CONVERGENCE_TIMEOUT, what, check_quiescent).await?;
     cluster.executor().note(format_args!("all is quiet"));
     Ok(())

@@ -1,10 +1,13 @@
 //! The parameters of a run: cluster size, tables, request mix, and the kinds and rates of faults. They are
 //! all drawn from the seed at the start, so that runs differ widely.
 
+mod tuned;
+
 use crate::disk_profile::DiskProfile;
 use crate::rng::Rng;
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
+pub use tuned::TunedPlan;
 
 /// The index of a node in the simulation.
 pub type NodeIndex = usize;
@@ -191,6 +194,14 @@ pub struct Plan {
     pub seeds: usize,
     /// The disaster of this run, if any.
     pub disaster: Option<Disaster>,
+    /// The time between barriers while no read has a staleness bound.
+    pub barrier_interval: Duration,
+    /// The shortest time between barriers.
+    pub barrier_interval_min: Duration,
+    /// Whether the commit log is synced periodically, so that a crash loses writes to the tuned keyspace.
+    pub periodic_sync: bool,
+    /// The workload with staleness bounds, sessions and table options, if the run has it.
+    pub tuned: Option<TunedPlan>,
 }
 
 impl Plan {
@@ -285,8 +296,13 @@ impl Plan {
             // A node with an empty disk needs another seed to learn that a cluster exists.
             seeds: rng.between(if loses_disk { 2 } else { 1 }, 3) as usize,
             disaster,
+            // No request of such a run depends on barriers, so they can be rare.
+            barrier_interval: Duration::from_secs(3),
+            barrier_interval_min: Duration::from_secs(1),
+            periodic_sync: false,
+            tuned: None,
         };
-        plan.with_drawn_retention()
+        plan.with_drawn_retention().with_drawn_tuning()
     }
 
     /// Shortens the retention of tombstones and hints for a long absence, and for some other seeds.
@@ -394,6 +410,7 @@ fn disk_profile(rng: &mut Rng) -> DiskProfile {
         is_full: false,
         is_at_reserve: false,
         is_stalled: false,
+        reply_delay: Duration::ZERO,
     }
 }
 

@@ -2,6 +2,7 @@
 //! ranges move or a tombstone is purged, and arrives afterwards. Each scenario tests one rule of movements,
 //! repair watermarks or indexes, and loses or resurrects rows if that rule is disabled.
 
+mod consistency;
 mod machine_faults;
 mod restores;
 
@@ -37,7 +38,7 @@ const DELETE: &str = "DELETE FROM ks.t WHERE k = ?";
 const SELECT: &str = "SELECT k FROM ks.t WHERE k = ?";
 
 /// A scripted scenario.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Scenario {
     /// Writes that were planned before a movement arrive after its end.
     WriteOutlastsMovement,
@@ -83,6 +84,35 @@ pub enum Scenario {
     BackupOfStaleReplica,
     /// A snapshot is taken while a replica lacks deletions, and is restored after a node has joined.
     SnapshotOfStaleReplica,
+    // The scenarios from here on are in `consistency.rs`.
+    /// A write is acknowledged at ONE, and its other messages do not arrive.
+    WriteOutlastsAnswer,
+    /// Replicas that are up do not receive their hints.
+    HintIsUndelivered,
+    /// A replica is paused while the replies to its barriers arrive, and misses a write meanwhile.
+    BarrierReplyIsLate,
+    /// A coordinator crashes before it has delivered a write or stored a hint.
+    CoordinatorForgetsWrite,
+    /// A replica misses the write of a new node, and the metadata that names this node.
+    CoordinatorIsUnknown,
+    /// A replica misses a second write before the repair of the first has ended.
+    GapOpensDuringRepair,
+    /// A replica catches up after it has read its rows, and before it replies.
+    WriteArrivesDuringRead,
+    /// A table gets a minimum write level after a write at ONE, whose only replica then crashes.
+    WritePrecedesMinimum,
+    /// Adaptive reads continue while a replica is down.
+    BudgetRunsOut,
+    /// A session writes one row, reads another from all replicas, and then reads the first.
+    SessionReadsSlices,
+    /// One of two replicas loses the unsynced write of a session, and coordinates its next read.
+    HolderLosesPower,
+    /// Writes with W = 1 are followed by serial reads, and by a change to R = 1.
+    WriteQuorumIsOne,
+    /// A write reaches a quorum of the old size, but not of the new one.
+    WriteDuringQuorumChange,
+    /// The receipts of a quorum write and a later quorum read are checked offline.
+    HistoryIsCheckedOffline,
 }
 
 impl Scenario {
@@ -111,6 +141,24 @@ impl Scenario {
             InjectedBug::SkipRestoreRepair | InjectedBug::PurgeInStaging => {
                 Self::SnapshotOfStaleReplica
             }
+            InjectedBug::PendingEndsAtAnswer => Self::WriteOutlastsAnswer,
+            InjectedBug::BarrierIgnoresHints | InjectedBug::SamplesOmitHinted => {
+                Self::HintIsUndelivered
+            }
+            InjectedBug::WatermarkAtReply => Self::BarrierReplyIsLate,
+            InjectedBug::RestartUnnoticed | InjectedBug::GapReportedDelivered => {
+                Self::CoordinatorForgetsWrite
+            }
+            InjectedBug::BarrierIgnoresEpoch => Self::CoordinatorIsUnknown,
+            InjectedBug::OldRepairClosesGap => Self::GapOpensDuringRepair,
+            InjectedBug::LagAfterRows => Self::WriteArrivesDuringRead,
+            InjectedBug::TrustMinimumEarly => Self::WritePrecedesMinimum,
+            InjectedBug::EndlessBudget => Self::BudgetRunsOut,
+            InjectedBug::ReplaceSessionSets => Self::SessionReadsSlices,
+            InjectedBug::TrustUnsyncedHolder => Self::HolderLosesPower,
+            InjectedBug::MajoritiesForQuorums => Self::WriteQuorumIsOne,
+            InjectedBug::IgnoreOneLayout => Self::WriteDuringQuorumChange,
+            InjectedBug::DropAcknowledgedWrite => Self::HistoryIsCheckedOffline,
             _ => return None,
         })
     }
@@ -118,7 +166,7 @@ impl Scenario {
     /// Returns a plan with no other faults, and no background repair that would hide the scenario's effect.
     pub(crate) fn plan(self, seed: u64) -> Plan {
         let has_hints = matches!(self, Self::HintOutlastsDeletion | Self::ViewReplicaIsAway);
-        Plan {
+        let plan = Plan {
             nodes: NODES + 1,
             late: Some(1),
             datacenters: if matches!(
@@ -137,7 +185,15 @@ impl Scenario {
             hint_window: if has_hints { GRACE } else { Duration::ZERO },
             disk: crate::disk_profile::DiskProfile::HEALTHY,
             disaster: None,
+            barrier_interval: REQUEST_TIMEOUT,
+            periodic_sync: false,
+            tuned: None,
             ..Plan::draw(seed)
+        };
+        if self >= Self::WriteOutlastsAnswer {
+            self.with_tuning(plan)
+        } else {
+            plan
         }
     }
 
@@ -168,6 +224,20 @@ impl Scenario {
             Self::SnapshotOfStaleReplica => runner.snapshot_of_stale_replica().await,
             Self::DiskStalls => runner.disk_stalls().await,
             Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
+            Self::WriteOutlastsAnswer => runner.write_outlasts_answer().await,
+            Self::HintIsUndelivered => runner.hint_is_undelivered().await,
+            Self::BarrierReplyIsLate => runner.barrier_reply_is_late().await,
+            Self::CoordinatorForgetsWrite => runner.coordinator_forgets_write().await,
+            Self::CoordinatorIsUnknown => runner.coordinator_is_unknown().await,
+            Self::GapOpensDuringRepair => runner.gap_opens_during_repair().await,
+            Self::WriteArrivesDuringRead => runner.write_arrives_during_read().await,
+            Self::WritePrecedesMinimum => runner.write_precedes_minimum().await,
+            Self::BudgetRunsOut => runner.budget_runs_out().await,
+            Self::SessionReadsSlices => runner.session_reads_slices().await,
+            Self::HolderLosesPower => runner.holder_loses_power().await,
+            Self::WriteQuorumIsOne => runner.write_quorum_is_one().await,
+            Self::WriteDuringQuorumChange => runner.write_during_quorum_change().await,
+            Self::HistoryIsCheckedOffline => runner.history_is_checked_offline().await,
         }
     }
 }
@@ -363,8 +433,14 @@ impl ScenarioRunner {
     }
 
     async fn repair(&self, by: NodeIndex) -> Result<(), String> {
+        self.repair_table(by, "ks", "t").await
+    }
+
+    async fn repair_table(&self, by: NodeIndex, keyspace: &str, table: &str) -> Result<(), String> {
         let repaired = self.0.request(by, CLIENT_TIMEOUT, |node| {
-            node.repair(&node.tables("ks", "t")).1.collect::<Vec<_>>()
+            node.repair(&node.tables(keyspace, table))
+                .1
+                .collect::<Vec<_>>()
         });
         match repaired.await.unwrap_or_default().last() {
             Some(sum) if sum.failed == 0 => Ok(()),

@@ -25,14 +25,32 @@ pub(crate) struct Selection {
     pub(crate) values: Vec<BoundValue>,
     /// The cells that the statement reads.
     pub(crate) cells: Vec<Register>,
-    /// The index of the table.
-    pub(crate) table: usize,
+    /// Whether the rows have a clustering key.
+    pub(crate) is_clustered: bool,
+    /// Whether the result may leave out rows that have values in these cells.
+    pub(crate) is_filtered: bool,
+}
+
+impl Selection {
+    /// Returns a query without bind markers and filters.
+    pub(crate) const fn new(text: String, cells: Vec<Register>, is_clustered: bool) -> Self {
+        Self {
+            text,
+            values: Vec::new(),
+            cells,
+            is_clustered,
+            is_filtered: false,
+        }
+    }
 }
 
 /// A generator of statements for a plan's tables.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Statements<'a> {
     plan: &'a Plan,
+    keyspace: &'static str,
+    /// The index by which cells name the plan's first table.
+    first_table: usize,
 }
 
 /// The position of a row in a table.
@@ -71,7 +89,20 @@ fn integers(values: &[i64]) -> Vec<BoundValue> {
 impl<'a> Statements<'a> {
     /// Returns a generator for the tables of `plan`.
     pub(crate) const fn new(plan: &'a Plan) -> Self {
-        Self { plan }
+        Self {
+            plan,
+            keyspace: "ks",
+            first_table: 0,
+        }
+    }
+
+    /// Returns a generator of writes and reads for tables of the same shape in another keyspace.
+    pub(crate) const fn in_keyspace(self, keyspace: &'static str, first_table: usize) -> Self {
+        Self {
+            keyspace,
+            first_table,
+            ..self
+        }
     }
 
     /// Returns the CREATE statement of the ledger, a table whose rows are written once and deleted at most
@@ -113,13 +144,9 @@ impl<'a> Statements<'a> {
     }
 
     /// Returns a scan of the ledger, which may contain `cells`.
-    pub(crate) fn select_ledger(self, cells: Vec<Register>) -> Selection {
-        Selection {
-            text: "SELECT pk, v, writetime(v), w, writetime(w) FROM ks.ledger".to_owned(),
-            values: Vec::new(),
-            cells,
-            table: self.ledger(),
-        }
+    pub(crate) fn select_ledger(cells: Vec<Register>) -> Selection {
+        let text = "SELECT pk, v, writetime(v), w, writetime(w) FROM ks.ledger";
+        Selection::new(text.to_owned(), cells, false)
     }
 
     /// Returns the table index of the ledger.
@@ -153,7 +180,7 @@ impl<'a> Statements<'a> {
         let row = rng.below(self.plan.rows as u64) as i64;
         Some(RowAddress {
             table,
-            number,
+            number: self.first_table + number,
             partition: rng.below(self.plan.partitions as u64) as i64,
             row: if table.clustered { row } else { 0 },
         })
@@ -173,7 +200,7 @@ impl<'a> Statements<'a> {
             .filter_map(|column| COLUMNS.get(*column).copied())
             .collect();
         let new_values = written.iter().map(|(_, value)| BoundValue::Integer(*value));
-        let name = &address.table.name;
+        let name = format!("{}.{}", self.keyspace, address.table.name);
         let (text, values) = if rng.chance(0.5) {
             let (key, marks) = if address.table.clustered {
                 ("pk, ck", "?, ?")
@@ -185,7 +212,7 @@ impl<'a> Statements<'a> {
             let more = ", ?".repeat(names.len());
             let columns = names.join(", ");
             (
-                format!("INSERT INTO ks.{name} ({key}, {columns}) VALUES ({marks}{more})"),
+                format!("INSERT INTO {name} ({key}, {columns}) VALUES ({marks}{more})"),
                 values,
             )
         } else {
@@ -194,7 +221,7 @@ impl<'a> Statements<'a> {
             values.extend(key);
             let sets: Vec<String> = names.iter().map(|name| format!("{name} = ?")).collect();
             (
-                format!("UPDATE ks.{name} SET {} WHERE {condition}", sets.join(", ")),
+                format!("UPDATE {name} SET {} WHERE {condition}", sets.join(", ")),
                 values,
             )
         };
@@ -209,30 +236,30 @@ impl<'a> Statements<'a> {
     /// Returns a DELETE of a cell, a row, a range of rows or a partition.
     pub(crate) fn delete(self, rng: &mut Rng) -> Option<Modification> {
         let address = self.random_row(rng)?;
-        let name = &address.table.name;
+        let name = format!("{}.{}", self.keyspace, address.table.name);
         let (condition, key) = address.condition();
         let kind = rng.below(if address.table.clustered { 4 } else { 2 });
         let (text, values, cells) = match kind {
             0 => {
                 let column = rng.index(COLUMNS.len());
                 let column_name = COLUMNS.get(column)?;
-                let text = format!("DELETE {column_name} FROM ks.{name} WHERE {condition}");
+                let text = format!("DELETE {column_name} FROM {name} WHERE {condition}");
                 (text, key, vec![address.cell(column)])
             }
             1 => {
-                let text = format!("DELETE FROM ks.{name} WHERE {condition}");
+                let text = format!("DELETE FROM {name} WHERE {condition}");
                 (text, key, Self::cells_of(address, address.row, address.row))
             }
             2 => {
                 let last = self.plan.rows - 1;
                 let from = rng.between(0, last as u64) as i64;
                 let to = rng.between(from as u64, last as u64) as i64;
-                let text = format!("DELETE FROM ks.{name} WHERE pk = ? AND ck >= ? AND ck <= ?");
+                let text = format!("DELETE FROM {name} WHERE pk = ? AND ck >= ? AND ck <= ?");
                 let values = integers(&[address.partition, from, to]);
                 (text, values, Self::cells_of(address, from, to))
             }
             _ => {
-                let text = format!("DELETE FROM ks.{name} WHERE pk = ?");
+                let text = format!("DELETE FROM {name} WHERE pk = ?");
                 let cells = Self::cells_of(address, 0, self.plan.rows - 1);
                 (text, integers(&[address.partition]), cells)
             }
@@ -273,7 +300,7 @@ impl<'a> Statements<'a> {
                 let cells = Self::cells_of(address, from, to);
                 ("pk = ? AND ck >= ? AND ck <= ?", values, cells)
             }
-            1 => return self.select_all(address.number),
+            1 => return self.select_all(address.number - self.first_table),
             2 => {
                 let cells = Self::cells_of(address, 0, last);
                 ("pk = ?", integers(&[address.partition]), cells)
@@ -284,7 +311,10 @@ impl<'a> Statements<'a> {
                 Self::cells_of(address, address.row, address.row),
             ),
         };
-        let text = format!("{} WHERE {condition}", select_from(address.table));
+        let text = format!(
+            "{} WHERE {condition}",
+            select_from(self.keyspace, address.table)
+        );
         let order = address.table.clustered && rng.chance(0.2);
         let order = if order && condition.starts_with("pk") {
             if rng.chance(0.5) {
@@ -296,10 +326,8 @@ impl<'a> Statements<'a> {
             ""
         };
         Some(Selection {
-            text: text + order,
             values,
-            cells,
-            table: address.number,
+            ..Selection::new(text + order, cells, address.table.clustered)
         })
     }
 
@@ -309,25 +337,24 @@ impl<'a> Statements<'a> {
         let cells = (0..self.plan.partitions).flat_map(|partition| {
             let address = RowAddress {
                 table,
-                number,
+                number: self.first_table + number,
                 partition,
                 row: 0,
             };
             Self::cells_of(address, 0, self.plan.rows - 1)
         });
-        Some(Selection {
-            text: select_from(table),
-            values: Vec::new(),
-            cells: cells.collect(),
-            table: number,
-        })
+        Some(Selection::new(
+            select_from(self.keyspace, table),
+            cells.collect(),
+            table.clustered,
+        ))
     }
 }
 
-fn select_from(table: &TablePlan) -> String {
+fn select_from(keyspace: &str, table: &TablePlan) -> String {
     let row = if table.clustered { "ck, " } else { "" };
     format!(
-        "SELECT pk, {row}v, writetime(v), w, writetime(w) FROM ks.{}",
+        "SELECT pk, {row}v, writetime(v), w, writetime(w) FROM {keyspace}.{}",
         table.name
     )
 }

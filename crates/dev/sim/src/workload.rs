@@ -2,12 +2,15 @@
 //! with their results in the history.
 
 pub(crate) mod backups;
+pub(crate) mod call;
 pub(crate) mod counters;
+pub(crate) mod delivery;
 pub(crate) mod indexes;
 pub(crate) mod lwt;
 pub(crate) mod schema;
 pub(crate) mod topology;
 pub(crate) mod truncation;
+pub(crate) mod tuned;
 pub(crate) mod views;
 
 use crate::cluster::{Cluster, NoAnswer};
@@ -17,10 +20,11 @@ use crate::rng::Rng;
 use crate::statements::{Modification, Selection, Statements};
 use crate::world::{CLOCK_ERROR_MAX, SimWorld, WALL_BEGIN_MICROS};
 use bytes::Bytes;
+use call::Call;
 use quorate_coordinator::DigestVerdict;
 use quorate_node::Node;
 use quorate_query::{BatchKind, BoundValue, ResultSet};
-use quorate_request::{Batch, Execute, Frontend, Options, Outcome, Response, Statement};
+use quorate_request::{Execute, Frontend, Options, Outcome, Response, Statement};
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, RequestError, WriteTimestamp};
 use std::sync::{Arc, Mutex};
@@ -29,7 +33,7 @@ use std::time::Duration;
 /// The client's timeout for a request.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
 
-type Answer = Result<Result<Response, RequestError>, NoAnswer>;
+pub(crate) type Answer = Result<Result<Response, RequestError>, NoAnswer>;
 
 /// One client.
 pub(crate) struct Client {
@@ -122,22 +126,17 @@ impl Client {
             cells: cells.collect(),
             text: text.clone(),
         };
+        let mut call = Call::write(modifications, write.stamp, options);
+        if self.rng.chance(0.5) {
+            call.batch = BatchKind::Logged;
+        }
         let index = {
             let mut history = lock(cluster.history());
             history.writes.push(write);
             history.writes.len() - 1
         };
         let node = self.random_node();
-        let answer = if is_batch {
-            let logged = self.rng.chance(0.5);
-            self.ask_batch(node, logged, modifications, options).await
-        } else {
-            let one = modifications.into_iter().next();
-            let Some(Modification { text, values, .. }) = one else {
-                return;
-            };
-            self.ask(node, text, values, options).await
-        };
+        let (answer, _) = self.ask(node, call).await;
         self.record(index, &answer, count > 1);
         let client = self.number;
         cluster.executor().note(format_args!(
@@ -271,35 +270,28 @@ impl Client {
                 ..Options::default()
             };
             let node = self.random_node();
-            let answer = self
-                .ask(
-                    node,
-                    selection.text.clone(),
-                    selection.values.clone(),
-                    options,
-                )
-                .await;
+            let (answer, _) = self.ask(node, Call::read(selection.clone(), options)).await;
             lock(self.cluster.history()).read_repairs += u64::from(has_repaired(&answer));
             let page = rows_of(answer)?;
             rows.extend(page.rows);
             match page.paging_state {
                 Some(state) => paging_state = Some(state),
-                None => return show(&selection, self.cluster.plan(), &rows),
+                None => return show(&selection, &rows),
             }
         }
     }
 
-    async fn ask(
-        &mut self,
-        node: NodeIndex,
-        text: String,
-        values: Vec<BoundValue>,
-        options: Options,
-    ) -> Answer {
-        let prepared = self.rng.chance(0.5);
-        let timeout = self.timeout();
-        let asked = |node| execute(node, prepared, text, values, options);
-        self.cluster.request(node, timeout, asked).await
+    /// Sends a request, usually with a receipt. Returns the result of [`Call::send`].
+    async fn ask(&mut self, node: NodeIndex, mut call: Call) -> (Answer, bool) {
+        call.options.receipt |= self.rng.chance(0.75);
+        self.vary(call).send(&self.cluster, node).await
+    }
+
+    /// Chooses whether a request is prepared, and its timeout.
+    fn vary(&mut self, mut call: Call) -> Call {
+        call.is_prepared = self.rng.chance(0.5);
+        call.timeout = self.timeout();
+        call
     }
 
     /// Returns the client's timeout. It is sometimes very short, to simulate a disconnect during the request.
@@ -309,31 +301,6 @@ impl Client {
         } else {
             CLIENT_TIMEOUT
         }
-    }
-
-    async fn ask_batch(
-        &mut self,
-        node: NodeIndex,
-        logged: bool,
-        modifications: Vec<Modification>,
-        options: Options,
-    ) -> Answer {
-        let statements = modifications
-            .into_iter()
-            .map(|one| (Statement::Text(one.text), one.values))
-            .collect();
-        let batch = Batch {
-            kind: if logged {
-                BatchKind::Logged
-            } else {
-                BatchKind::Unlogged
-            },
-            statements,
-            options,
-        };
-        let timeout = self.timeout();
-        let asked = |node: Node<SimWorld>| async move { node.batch(batch).await };
-        self.cluster.request(node, timeout, asked).await
     }
 }
 
@@ -365,7 +332,7 @@ pub(crate) fn full_selections(cluster: &Cluster) -> Vec<Selection> {
     let history = lock(cluster.history());
     let cells = history.writes.iter().flat_map(|write| &write.cells);
     let put = cells.filter(|(cell, value)| cell.table == statements.ledger() && value.is_some());
-    let ledger = statements.select_ledger(put.map(|(cell, _)| *cell).collect());
+    let ledger = Statements::select_ledger(put.map(|(cell, _)| *cell).collect());
     let tables = (0..statements.ledger()).filter_map(|table| statements.select_all(table));
     tables.chain([ledger]).collect()
 }
@@ -385,7 +352,7 @@ pub(crate) async fn read_finally(
     let (text, values) = (selection.text.clone(), selection.values.clone());
     let asked = |node| execute(node, false, text, values, options);
     let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await)?;
-    let cells = show(&selection, cluster.plan(), &page.rows)?;
+    let cells = show(&selection, &page.rows)?;
     let shown: Vec<_> = cells
         .iter()
         .map(|(_, seen)| seen.map(|seen| seen.value))
@@ -476,13 +443,9 @@ fn rows_of(answer: Answer) -> Result<ResultSet, String> {
 /// Returns the value that `rows` contain for each requested cell.
 fn show(
     selection: &Selection,
-    plan: &Plan,
     rows: &[Vec<Option<Bytes>>],
 ) -> Result<Vec<(crate::history::Register, Option<Seen>)>, String> {
-    let clustered = plan
-        .tables
-        .get(selection.table)
-        .is_some_and(|table| table.clustered);
+    let clustered = selection.is_clustered;
     let first_column = if clustered { 2 } else { 1 };
     let mut cells: Vec<_> = selection.cells.iter().map(|cell| (*cell, None)).collect();
     for row in rows {

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use quorate_sim::bugs::InjectedBug;
+use quorate_sim::checkers::receipts::Coverage;
 use quorate_sim::plan::Plan;
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::{Report, run_scenario, run_seed};
@@ -24,16 +25,51 @@ const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
 const STACK_BYTES: usize = 16 << 20;
 
+/// The claims that the receipt checker must examine in the seeds of the fast tier.
+const CLAIMS: &[&str] = &[
+    "write failed",
+    "write indeterminate",
+    "read failed",
+    "linearizable",
+    "quorum_committed",
+    "quorum_committed in a datacenter",
+    "quorum_committed during a movement",
+    "quorum_committed with read_quorum",
+    "read_after_write beside a stale replica",
+    "read_after_write in a datacenter beside a stale replica",
+    "monotonic_quorum_reads",
+    "bounded_staleness from one replica",
+    "bounded_staleness beside a stale replica",
+    "read_your_writes from one replica",
+    "read_your_writes beside a stale replica",
+    "monotonic_reads beside a stale replica",
+    "eventual",
+    "atomic_batch",
+    "superseded",
+    "min_write_level",
+    "counter read",
+    "replica lag",
+    "verified as delivered",
+    "return to one replica",
+    "offline verdict ok",
+    "sampled verdict ok",
+];
+
 /// Returns the value of `QUORATE_SEED`, or 0 if it is not set.
 fn first_seed() -> u64 {
     env::var("QUORATE_SEED").map_or(0, |seed| seed.parse().expect("QUORATE_SEED is a number"))
 }
 
-/// Runs seeds on several threads and returns the failure reports. With `stop_at_first`, stops after a
-/// failure.
-fn run_seeds(seeds: Range<u64>, injected: Option<InjectedBug>, stop_at_first: bool) -> Vec<String> {
+/// Runs seeds on several threads. Returns the descriptions of the failures, and the reports of the other runs. With
+/// `stop_at_first`, stops after a failure.
+fn run_seeds(
+    seeds: Range<u64>,
+    injected: Option<InjectedBug>,
+    stop_at_first: bool,
+) -> (Vec<String>, Vec<Report>) {
     let next = AtomicU64::new(seeds.start);
     let failures = Mutex::new(Vec::new());
+    let passed = Mutex::new(Vec::new());
     thread::scope(|scope| {
         for _ in 0..THREADS {
             let worker = thread::Builder::new().stack_size(STACK_BYTES);
@@ -46,7 +82,7 @@ fn run_seeds(seeds: Range<u64>, injected: Option<InjectedBug>, stop_at_first: bo
                     }
                     let ran = panic::catch_unwind(|| run_seed(seed, injected, None));
                     match ran {
-                        Ok(report) if report.violations.is_empty() => {}
+                        Ok(report) if report.violations.is_empty() => lock(&passed).push(report),
                         Ok(report) => locked_failures().push(report.to_string()),
                         Err(_) => locked_failures().push(format!(
                             "seed {seed}: a task panicked\n  cargo run -p quorate-sim -- --seed {seed}"
@@ -59,12 +95,20 @@ fn run_seeds(seeds: Range<u64>, injected: Option<InjectedBug>, stop_at_first: bo
                 .expect("a thread can be started");
         }
     });
-    failures.into_inner().ignore_poison()
+    (
+        failures.into_inner().ignore_poison(),
+        passed.into_inner().ignore_poison(),
+    )
 }
 
 #[test]
 fn every_guarantee_holds_under_every_seed() {
-    check_guarantees(0..SEEDS);
+    let mut reports = check_guarantees(0..SEEDS);
+    if first_seed() == 0 {
+        assert_every_claim_is_checked(&reports);
+        reports.retain(|report| report.seed < 20);
+        assert_errors_hints_and_read_repair_occur(&reports);
+    }
 }
 
 #[test]
@@ -79,14 +123,15 @@ fn a_node_that_was_full_does_not_block_a_removal() {
     assert_seeds_pass(10_338..10_339, None);
 }
 
-fn assert_seeds_pass(seeds: Range<u64>, injected: Option<InjectedBug>) {
-    let failures = run_seeds(seeds, injected, false);
+fn assert_seeds_pass(seeds: Range<u64>, injected: Option<InjectedBug>) -> Vec<Report> {
+    let (failures, reports) = run_seeds(seeds, injected, false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    reports
 }
 
-fn check_guarantees(offsets: Range<u64>) {
+fn check_guarantees(offsets: Range<u64>) -> Vec<Report> {
     let seeds = first_seed() + offsets.start..first_seed() + offsets.end;
-    assert_seeds_pass(seeds, InjectedBug::of_features());
+    assert_seeds_pass(seeds, InjectedBug::of_features())
 }
 
 fn check_seeds(seeds: &[u64]) {
@@ -117,9 +162,7 @@ fn same_seed_produces_the_same_trace() {
     assert_ne!(run(3).trace_hash, run(4).trace_hash);
 }
 
-#[test]
-fn runs_exercise_errors_hints_and_read_repair() {
-    let reports: Vec<Report> = (0..20).map(|seed| run_seed(seed, None, None)).collect();
+fn assert_errors_hints_and_read_repair_occur(reports: &[Report]) {
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
     assert!(
         sum(|report| report.writes.1) > 1_000,
@@ -133,6 +176,21 @@ fn runs_exercise_errors_hints_and_read_repair() {
     assert!(sum(|report| report.errors) > 100, "errors");
     assert!(sum(|report| report.hints) > 100, "hints");
     assert!(sum(|report| report.read_repairs) > 10, "read repairs");
+}
+
+fn assert_every_claim_is_checked(reports: &[Report]) {
+    let mut coverage = Coverage::default();
+    for report in reports {
+        coverage.merge(&report.coverage);
+    }
+    let missing: Vec<_> = CLAIMS
+        .iter()
+        .filter(|claim| coverage.get(claim) == 0)
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "{missing:?} were never checked:\n{coverage}"
+    );
 }
 
 /// Some faults justify a failed restore, but the checkers see only the restores that succeed.
@@ -172,7 +230,7 @@ fn injected_bugs_are_caught() {
     let every = InjectedBug::value_variants().iter().copied();
     for injected in every.filter(|bug| Scenario::against(*bug).is_none()) {
         let likely = catching_seed(injected);
-        let is_caught_by = |seeds| !run_seeds(seeds, Some(injected), true).is_empty();
+        let is_caught_by = |seeds| !run_seeds(seeds, Some(injected), true).0.is_empty();
         assert!(
             is_caught_by(likely..likely + 1) || is_caught_by(0..SEARCHED_SEEDS),
             "{injected:?} was not noticed"
@@ -184,8 +242,8 @@ fn injected_bugs_are_caught() {
 fn no_scenario_loses_or_resurrects_a_row() {
     let mut failures = Vec::new();
     for scenario in Scenario::value_variants() {
-        let played =
-            (0..SCENARIO_SEEDS).map(|seed| (scenario, seed, run_scenario(*scenario, seed, None)));
+        let played = (0..SCENARIO_SEEDS)
+            .map(|seed| (scenario, seed, run_scenario(*scenario, seed, None, None)));
         failures.extend(played.filter(|(.., wrong)| *wrong != Ok(0)));
     }
     assert!(failures.is_empty(), "{failures:?}");
@@ -196,8 +254,8 @@ fn each_scenario_detects_its_injected_bug() {
     let mut unnoticed = Vec::new();
     for bug in InjectedBug::value_variants() {
         if let Some(scenario) = Scenario::against(*bug) {
-            let played =
-                (0..SCENARIO_SEEDS).map(|seed| (bug, run_scenario(scenario, seed, Some(*bug))));
+            let played = (0..SCENARIO_SEEDS)
+                .map(|seed| (bug, run_scenario(scenario, seed, Some(*bug), None)));
             unnoticed.extend(played.filter(|(_, wrong)| !matches!(wrong, Ok(1..))));
         }
     }

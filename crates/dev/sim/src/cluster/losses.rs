@@ -4,6 +4,7 @@ use super::{Cluster, host_id};
 use crate::cluster::convergence::{check_converged, until};
 use crate::disk::Disk;
 use crate::plan::NodeIndex;
+use crate::workload::tuned::KEYSPACE;
 use quorate_cluster::{Metadata, NodeState};
 use quorate_request::Frontend;
 use quorate_types::sync::lock;
@@ -46,6 +47,7 @@ impl Cluster {
         self.crash(index);
         let host = self.host(index);
         self.network().note_loss((host, index));
+        lock(self.receipts()).note_loss(host, self.executor().now_micros());
         let restored = Arc::new(Mutex::new(disk));
         if let Some(lost) = self.with(index, |machine| mem::replace(&mut machine.disk, restored)) {
             let lost = lock(&lost);
@@ -81,6 +83,8 @@ impl Cluster {
             self.network().cut(clone, index);
         }
         lock(&self.0.history).note_loss(self.executor().now_micros());
+        let ends = self.executor().now_micros() + time.as_micros() as u64;
+        lock(self.receipts()).note_loss(host, ends);
         self.start(clone, false);
         self.executor().sleep(time).await;
         self.die(clone);
@@ -93,9 +97,9 @@ impl Cluster {
         let Some((metadata, disk)) = self.newest_metadata().zip(self.disk(index)) else {
             return;
         };
-        let tables = metadata
-            .keyspace("ks")
+        let tables = ["ks", KEYSPACE]
             .into_iter()
+            .filter_map(|name| metadata.keyspace(name).ok())
             .flat_map(|keyspace| keyspace.tables.values());
         // Other tables may be dropped.
         let tables: Vec<_> = tables
@@ -150,6 +154,10 @@ impl Cluster {
         self.crash(index);
         self.executor().note(format_args!("n{index} is dead"));
         self.with(index, |machine| machine.is_dead = true);
+        // The host ID of a clone lives on in its original.
+        if index < self.plan().nodes {
+            lock(self.receipts()).note_loss(self.host(index), u64::MAX);
+        }
         if let Some(lost) = self.disk(index) {
             let lost = lock(&lost);
             lock(&self.0.stored_hints).retain(|(target, hint)| !lost.keeps_hint(*target, hint));
@@ -175,6 +183,7 @@ impl Cluster {
 
     /// Gives a stopped node an empty disk.
     pub fn lose_disk(&self, index: NodeIndex) {
+        lock(self.receipts()).note_loss(self.host(index), u64::MAX);
         let lost = self.with(index, |machine| {
             machine.host = host_id(index, 1);
             mem::take(&mut machine.disk)
@@ -199,6 +208,7 @@ impl Cluster {
         lock(&self.0.history).note_loss(now);
         // The lost writes may include hints that were delivered to it.
         let host = self.host(index);
+        lock(self.receipts()).note_loss(host, now);
         self.network().note_loss((host, index));
         lock(&self.0.stored_hints).retain(|(target, _)| *target != host);
     }

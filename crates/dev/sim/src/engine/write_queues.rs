@@ -109,6 +109,7 @@ impl Effect {
     pub(super) fn needs_disk_space(&self) -> bool {
         match self {
             Self::Write(_) | Self::Ingest(..) | Self::StoreHint { .. } => true,
+            Self::Blob(name, bytes) if name == "lag" => !bytes.is_empty(),
             Self::Blob(name, _) => name != "generation" && name != "lineage",
             Self::Truncate(_)
             | Self::Clear(..)
@@ -225,6 +226,9 @@ impl SimEngine {
         for job in jobs {
             if let Effect::Write(mutation) = &job.effect {
                 history.note_stored(mutation, self.0.host, now);
+                lock(&self.0.receipts)
+                    .copies
+                    .note_stored(self.0.host, mutation, now);
             }
         }
     }
@@ -259,9 +263,13 @@ impl SimEngine {
         }
         let answers: Vec<_> = {
             let mut disk = lock(&self.0.disk);
-            let carried_out = jobs
-                .into_iter()
-                .map(|job| (job.done, job.effect.apply_effect(&mut disk)));
+            let carried_out = jobs.into_iter().map(|job| {
+                if let (Some(log), QueueKind::Log) = (&mut lock(&self.0.state).periodic_sync, kind)
+                {
+                    log.before(&job.effect, &disk, self.0.executor.now_micros());
+                }
+                (job.done, job.effect.apply_effect(&mut disk))
+            });
             carried_out.collect()
         };
         self.start_sync(kind);

@@ -60,6 +60,12 @@ pub(super) fn tamper(
                 *bytes = command.encode();
             }
         }
+        (InjectedBug::DropAcknowledgedWrite, PeerRequest::MutateChecked(bytes)) => {
+            if let Ok(mut mutation) = Mutation::decode(bytes.clone()) {
+                mutation.entries.clear();
+                *bytes = mutation.encode();
+            }
+        }
         (InjectedBug::ServeOldWrites, PeerRequest::Mutate(bytes)) => {
             if let Ok(mutation) = EncodedMutation::decode(bytes.clone()) {
                 *bytes = mutation.planned_under(epoch).bytes().clone();

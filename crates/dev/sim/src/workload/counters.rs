@@ -1,6 +1,8 @@
 //! The counter workload: clients increment and read counters.
 
+use super::call::Call;
 use super::{CLIENT_TIMEOUT, Client, execute, outcome_of, rows_of, summary};
+use crate::checkers::receipts::Action;
 use crate::cluster::Cluster;
 use crate::history::{Read, Register, Seen, Stamp, Write, WriteOutcome, integer};
 use crate::plan::NodeIndex;
@@ -11,6 +13,8 @@ use quorate_types::sync::lock;
 use std::time::Duration;
 use uuid::{Timestamp, Uuid};
 
+/// The index by which the receipt checker names the table.
+pub(crate) const TABLE: usize = usize::MAX;
 /// The CREATE statement of the counter table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.counts (pk int PRIMARY KEY, n counter)";
@@ -22,7 +26,7 @@ const SELECT: &str = "SELECT pk, n FROM ks.counts";
 
 pub(super) const fn cell_address(counter: i64) -> Register {
     Register {
-        table: usize::MAX,
+        table: TABLE,
         partition: counter,
         row: 0,
         column: 0,
@@ -80,7 +84,12 @@ impl Client {
                 ..Options::default()
             };
             let node = self.random_node();
-            let answer = self.ask(node, text.clone(), Vec::new(), options).await;
+            let call = Call::new(
+                Action::Increment(cell_address(counter), delta),
+                text.clone(),
+                options,
+            );
+            let (answer, _) = self.ask(node, call).await;
             let (client, result) = (self.number, summary(&answer));
             let executor = self.cluster.executor();
             let again = operation.filter(|operation| operation.is_repeated);

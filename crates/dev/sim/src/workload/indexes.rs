@@ -41,6 +41,7 @@ impl Client {
         });
         let tests = tests.collect::<Vec<_>>().join(" AND ");
         selection.text = format!("{} WHERE {tests}", selection.text);
+        selection.is_filtered = true;
         let level = self.rng.pick(&plan.read_levels).copied();
         let level = level.unwrap_or(ConsistencyLevel::Quorum);
         let page_size = self.rng.chance(0.3).then(|| self.rng.between(1, 3) as u32);

@@ -1,7 +1,9 @@
 //! The LWT workload: conditional inserts, updates and deletes, and serial reads. A client resolves an unknown
 //! outcome by retrying or with `SETTLE`.
 
+use super::call::Call;
 use super::{Answer, CLIENT_TIMEOUT, Client, execute, is_refusal, summary};
+use crate::checkers::receipts::Action;
 use crate::cluster::{Cluster, NoAnswer};
 use crate::history::{Decision, LwtOperation, Partition, ROWS, Verdict, integer};
 use crate::plan::NodeIndex;
@@ -10,6 +12,8 @@ use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, RequestError};
 use std::time::Duration;
 
+/// The index by which the receipt checker names the table.
+pub(crate) const TABLE: usize = 20;
 /// The CREATE statement of the LWT table.
 pub(crate) const CREATE: &str = "CREATE TABLE IF NOT EXISTS ks.decided \
      (pk int, ck int, s bigint static, v bigint, PRIMARY KEY (pk, ck))";
@@ -44,6 +48,13 @@ fn values_of(answer: &Answer) -> Result<(Option<bool>, Vec<i64>), String> {
 }
 
 impl LwtOperation {
+    const fn action(self, partition: i64) -> Action {
+        match self {
+            Self::Read => Action::Read(None),
+            _ => Action::change(TABLE, partition),
+        }
+    }
+
     /// Returns the operation as CQL.
     fn text(self, partition: i64) -> String {
         let replace = |row: i64, old: i64, value: i64| {
@@ -119,8 +130,8 @@ impl Client {
         let mut ticket = None;
         for _ in 0..ATTEMPTS {
             let node = self.random_node();
-            let answer = self.ask(node, text.clone(), Vec::new(), options.clone());
-            let answer = answer.await;
+            let call = Call::new(operation.action(partition), text.clone(), options.clone());
+            let (answer, has_failed) = self.ask(node, call).await;
             let (client, result) = (self.number, summary(&answer));
             if let Ok(Err(RequestError::ConditionalUnknown { ticket: given, .. })) = &answer {
                 ticket = Some(given.clone());
@@ -129,6 +140,9 @@ impl Client {
                 .operation
                 .is_some_and(|operation| operation.is_repeated);
             let mut verdict = verdict_of(&answer, operation);
+            if has_failed {
+                verdict = Verdict::Never;
+            }
             if is_again && verdict == Verdict::Never && !is_final(&answer) {
                 // A rejected retry does not determine the outcome of earlier attempts.
                 verdict = Verdict::Unknown;

@@ -1,6 +1,8 @@
 //! The truncation workload: clients use a table that is truncated repeatedly.
 
+use super::call::Call;
 use super::{CLIENT_TIMEOUT, Client, execute, outcome_of, rows_of, summary};
+use crate::checkers::receipts::Action;
 use crate::cluster::Cluster;
 use crate::history::{FilledRow, Read, Register, Seen, WriteOutcome, integer};
 use crate::plan::NodeIndex;
@@ -12,6 +14,8 @@ use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// The index by which the receipt checker names the table.
+pub(crate) const TABLE: usize = 21;
 /// The CREATE statement of the table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.emptied (pk int, c bigint, PRIMARY KEY (pk, c))";
@@ -57,7 +61,8 @@ impl Client {
             consistency: Some(ConsistencyLevel::Quorum),
             ..Options::default()
         };
-        let answer = self.ask(node, text.clone(), Vec::new(), options).await;
+        let call = Call::new(Action::change(TABLE, partition), text.clone(), options);
+        let (answer, _) = self.ask(node, call).await;
         let (client, now) = (self.number, self.now());
         let executor = self.cluster.executor();
         executor.note(format_args!(

@@ -1,7 +1,9 @@
 //! The view workload: clients move rows between the partitions of a materialized view, which is created while
 //! they run.
 
+use super::call::Call;
 use super::{CLIENT_TIMEOUT, Client, execute, outcome_of, rows_of, summary};
+use crate::checkers::receipts::Action;
 use crate::cluster::Cluster;
 use crate::history::{Move, ViewRead, WriteOutcome, integer};
 use crate::plan::NodeIndex;
@@ -12,6 +14,8 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;
 use std::time::Duration;
 
+/// The index by which the receipt checker names the table.
+pub(crate) const TABLE: usize = 22;
 /// The CREATE statement of the base table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.viewed (pk bigint PRIMARY KEY, g int, mark bigint)";
@@ -61,8 +65,12 @@ impl Client {
             });
             moves.len() - 1
         };
-        let options = at(ConsistencyLevel::Quorum);
-        let answer = self.ask(node, text.clone(), Vec::new(), options).await;
+        let options = Options {
+            serial_consistency: text.contains(" IF ").then_some(ConsistencyLevel::Serial),
+            ..at(ConsistencyLevel::Quorum)
+        };
+        let call = Call::new(Action::change(TABLE, row), text.clone(), options);
+        let (answer, _) = self.ask(node, call).await;
         let (client, result) = (self.number, summary(&answer));
         let executor = self.cluster.executor();
         executor.note(format_args!("c{client} n{node} {text}: {result}"));

@@ -26,7 +26,7 @@ impl RestoredKeyspace<'_> {
     pub(super) async fn record_tables(&self) -> Result<(), String> {
         for selection in full_selections(self.cluster) {
             let text = selection.text.replace(" ks.", &format!(" {}.", self.name));
-            let cells = show(&selection, self.cluster.plan(), &self.query(&text).await?)?;
+            let cells = show(&selection, &self.query(&text).await?)?;
             lock(self.cluster.history())
                 .restored
                 .reads
