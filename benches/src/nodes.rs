@@ -5,7 +5,8 @@ use crate::cpu;
 use anyhow::{Context, bail, ensure};
 use quorate_client::Client;
 use quorate_harness::{
-    CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Limits, NATIVE_PORT, Network, Process, until,
+    CLIENT_PORT, Delay, DelayProxy, HTTP_PORT, INTERNODE_PORT, Limits, NATIVE_PORT, Network,
+    Process, until,
 };
 use std::io::Write;
 use std::net::TcpStream;
@@ -46,6 +47,7 @@ pub fn binary() -> anyhow::Result<PathBuf> {
 pub struct Cluster {
     // Declared before the directory, so that the processes end before it is removed.
     nodes: Vec<Process>,
+    proxies: Vec<DelayProxy>,
     /// The command prefix for starting a node; empty to run the binary directly.
     launcher: Vec<String>,
     binary: PathBuf,
@@ -80,6 +82,7 @@ impl Cluster {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut cluster = Self {
             nodes: Vec::new(),
+            proxies: Vec::new(),
             launcher: launcher.to_vec(),
             binary: binary()?,
             network,
@@ -105,6 +108,22 @@ impl Cluster {
     /// # Errors
     /// When it cannot be started.
     pub fn add(&mut self) -> anyhow::Result<u8> {
+        self.add_with(&[])
+    }
+
+    /// Starts one more node behind a [`DelayProxy`], and returns the handle of its delay.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn add_behind_proxy(&mut self) -> anyhow::Result<Delay> {
+        let proxy = DelayProxy::start(&self.network, u8::try_from(self.nodes.len() + 1)?)?;
+        self.add_with(&proxy.settings())?;
+        let delay = proxy.delay();
+        self.proxies.push(proxy);
+        Ok(delay)
+    }
+
+    fn add_with(&mut self, overrides: &[String]) -> anyhow::Result<u8> {
         let number = u8::try_from(self.nodes.len() + 1)?;
         let folder = self.directory.path().join(format!("node{number}"));
         let own = [
@@ -118,7 +137,7 @@ impl Cluster {
             // The nodes share this machine's cores.
             format!("worker_threads={}", self.threads_each),
         ];
-        let settings = own.into_iter().chain(self.settings.clone()).collect();
+        let settings = [own.as_slice(), self.settings.as_slice(), overrides].concat();
         let mut node = Process::new(self.host(number), folder, settings, Limits::default());
         node.program = Some(self.binary.clone());
         // Not `Process::start`: a benchmark may add a node from a thread that exits before the node does.

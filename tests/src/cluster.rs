@@ -6,8 +6,10 @@
 use crate::{CertificateDefect, Direct, SUPERUSER, SUPERUSER_PASSWORD, Security, until};
 use anyhow::{Context, anyhow, ensure};
 use quorate_client::{Access, Client, ConsistencyLevel};
-use quorate_harness::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Limits, Network, Process, program};
-use std::collections::BTreeSet;
+use quorate_harness::{
+    CLIENT_PORT, Delay, DelayProxy, HTTP_PORT, INTERNODE_PORT, Limits, Network, Process, program,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -61,6 +63,7 @@ pub struct Setup {
     is_encrypted: bool,
     limits: Limits,
     program: Option<PathBuf>,
+    proxied: Vec<u8>,
 }
 
 impl Setup {
@@ -78,6 +81,7 @@ impl Setup {
                 cores: None,
             },
             program: None,
+            proxied: Vec::new(),
         }
     }
 
@@ -145,6 +149,13 @@ impl Setup {
         self.short_timeouts().set("gossip_interval_ms=1000")
     }
 
+    /// Runs a node behind a [`DelayProxy`], at first without a delay.
+    #[must_use]
+    pub fn with_proxy(mut self, number: u8) -> Self {
+        self.proxied.push(number);
+        self
+    }
+
     /// Adds a setting for every node, such as `page_size=100`.
     #[must_use]
     pub fn set(mut self, setting: &str) -> Self {
@@ -158,6 +169,7 @@ impl Setup {
 pub struct Cluster {
     // Declared before `directory`, so that the processes are killed before their files are removed.
     nodes: Vec<Process>,
+    proxies: BTreeMap<u8, DelayProxy>,
     network: Network,
     settings: Vec<String>,
     /// The addresses of the first nodes. The cluster is created once all of them are running.
@@ -221,8 +233,13 @@ impl Cluster {
         let sizes = setup.sizes.iter().map(|size| (*size).to_owned()).collect();
         let network = Network::claim()?;
         let seeds = (1..=setup.nodes.clamp(1, SEEDS_MAX)).map(|number| network.host(number));
+        let mut proxies = BTreeMap::new();
+        for number in setup.proxied {
+            proxies.insert(number, DelayProxy::start(&network, number)?);
+        }
         let mut cluster = Self {
             nodes: Vec::new(),
+            proxies,
             seeds: seeds.collect(),
             network,
             settings: [sizes, roles, setup.settings].concat(),
@@ -269,6 +286,12 @@ impl Cluster {
             .into_iter()
             .chain(encrypted.into_iter().flatten())
             .chain(general)
+            .chain(
+                self.proxies
+                    .get(&number)
+                    .into_iter()
+                    .flat_map(DelayProxy::settings),
+            )
             .chain(self.settings.clone());
         let mut process = Process::new(host, directory, settings.collect(), self.limits);
         process.program.clone_from(&self.program);
@@ -486,6 +509,24 @@ impl Cluster {
     /// If the node is not running.
     pub fn pause(&self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("STOP")
+    }
+
+    /// Delays the requests that other nodes send to a node.
+    ///
+    /// # Errors
+    /// If the node does not run [behind a proxy](Setup::with_proxy).
+    pub fn delay(&self, number: u8, delay: Duration) -> anyhow::Result<()> {
+        self.delay_of(number)?.set(delay);
+        Ok(())
+    }
+
+    /// Returns a handle that changes a node's delay without borrowing the cluster.
+    ///
+    /// # Errors
+    /// If the node does not run [behind a proxy](Setup::with_proxy).
+    pub fn delay_of(&self, number: u8) -> anyhow::Result<Delay> {
+        let delay = self.proxies.get(&number).map(DelayProxy::delay);
+        delay.with_context(|| format!("node {number} has no proxy"))
     }
 
     /// Sends SIGHUP to a node.

@@ -21,7 +21,9 @@ pub use cluster::{Cluster, Setup, with_cluster};
 pub use direct::{Direct, Refusal, integer, rows_of, text, wire};
 pub use files::{copy_directory, paths_below};
 pub use quorate_client::proto;
-pub use quorate_harness::{SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped, until};
+pub use quorate_harness::{
+    Delay, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped, until,
+};
 pub use quorate_random::Random;
 pub use releases::old_release;
 pub use security::{CertificateDefect, Security};

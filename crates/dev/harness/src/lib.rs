@@ -2,14 +2,16 @@
 //!
 //! A [`Network`] reserves the addresses of one cluster. A [`Process`] starts, signals and stops one node, and
 //! [`until`] polls a condition, such as readiness. The tests and the benchmarks each build a cluster from these
-//! parts, with their own settings and their own definition of readiness.
+//! parts, with their own settings and their own definition of readiness. A [`DelayProxy`] makes one node slow.
 
 mod network;
 mod process;
+mod proxy;
 mod wait;
 
 pub use network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, NATIVE_PORT, Network};
 pub use process::{
     Limits, Process, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped,
 };
+pub use proxy::{Delay, DelayProxy};
 pub use wait::until;
