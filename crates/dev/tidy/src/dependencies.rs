@@ -62,7 +62,24 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "quorate-coordinator",
-        &["quorate-types", "quorate-data", "quorate-cluster"],
+        &[
+            "quorate-types",
+            "quorate-data",
+            "quorate-cluster",
+            "quorate-verify",
+        ],
+    ),
+    ("quorate-lag", &["quorate-types", "quorate-cluster"]),
+    ("quorate-verify", &["quorate-types", "quorate-data"]),
+    (
+        "quorate-predict",
+        &[
+            "quorate-types",
+            "quorate-cluster",
+            "quorate-coordinator",
+            "quorate-query",
+            "quorate-random",
+        ],
     ),
     (
         "quorate-backup",
@@ -165,6 +182,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "quorate-admin",
         &[
             "quorate-types",
+            "quorate-verify",
             "quorate-access",
             "quorate-client",
             "quorate-table",
@@ -186,6 +204,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-harness", &[]),
     ("quorate-random", &[]),
     ("quorate-tidy", &[]),
+    ("quorate-examples", &["quorate-client"]),
     ("quorate-tests", &["*"]),
     ("quorate-benches", &["*"]),
 ];
