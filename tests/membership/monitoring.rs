@@ -255,6 +255,7 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
                 .await?;
             let load = Load::begin(cluster).await?;
             cluster.admin(1, &["repair"]).await?;
+            exercise_consistency(cluster).await?;
             Load::fill(cluster).await?;
             cluster.add()?;
             until("it is paused", MINUTE, async || {
@@ -387,6 +388,20 @@ fn read_repair_metric_counts_rows_sent_to_a_stale_replica() -> anyhow::Result<()
     )
 }
 
+/// Sends a write that is superseded on arrival, and a read with a staleness bound.
+async fn exercise_consistency(cluster: &Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    for statement in [
+        "DELETE FROM shop.log WHERE k = -2",
+        "INSERT INTO shop.log (k, v) VALUES (-2, -2) USING TIMESTAMP 1",
+        "SELECT v FROM shop.log WHERE k = -2 USING MAX_STALENESS 10s",
+    ] {
+        node.execute(statement, Vec::new(), Consistency::All)
+            .await?;
+    }
+    Ok(())
+}
+
 /// Runs an instant query in Prometheus.
 async fn ask(address: &str, query: &str) -> anyhow::Result<Value> {
     let encoded = query.bytes().map(|byte| format!("%{byte:02X}"));
@@ -459,8 +474,18 @@ mod real_time {
                 })
                 .await?;
             }
+            until("the crashes have opened a gap", MINUTE, async || {
+                seen.scrape(cluster, 1).await?;
+                let gaps = "quorate_ranges_with_gap{keyspace=\"shop\",table=\"log\"}";
+                ensure!(cluster.metric(1, gaps).await? > 0.0);
+                Ok(())
+            })
+            .await?;
             cluster.admin(1, &["repair"]).await?;
             seen.until(cluster, 1, "quorate_repair_age_seconds{")
+                .await?;
+            exercise_consistency(cluster).await?;
+            seen.until(cluster, 1, "quorate_bounded_reads_total{")
                 .await?;
             exercise_slow_replica(cluster).await?;
             cluster.wait_until_ready().await?;

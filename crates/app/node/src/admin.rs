@@ -1,4 +1,5 @@
 //! The admin layer: operator commands and the sampling of metrics.
 
+pub(crate) mod consistency;
 pub(crate) mod metrics;
 pub(crate) mod operations;

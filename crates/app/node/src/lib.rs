@@ -21,6 +21,7 @@ mod statements;
 #[cfg(test)]
 mod testing;
 
+pub use admin::consistency::{Collected, ConsistencyAdmin};
 pub use admin::operations::{HintTarget, NodeStatus};
 pub use context::Identity;
 pub use context::conditions::Condition;
@@ -43,3 +44,4 @@ pub use services::backup::{
 pub use services::movement::{LayoutChange, MovementPlan, NodePlan};
 pub use services::movement_progress::CopyProgress;
 pub use services::tombstone_gc::CompactReport;
+pub use services::verify::{TableVerification, Verification, Verifier, VerifyOptions};

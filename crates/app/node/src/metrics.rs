@@ -4,8 +4,11 @@
 //! scrape. [`catalogue`] defines all metrics. No metric may cost a request more than a few nanoseconds.
 
 pub mod catalogue;
+mod sampler;
 pub(crate) mod samples;
+mod table_tally;
 
+pub(crate) use sampler::{SampleTicket, Sampler};
 pub use samples::Samples;
 
 use quorate_cluster::Metadata;
@@ -20,6 +23,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+use table_tally::TableTally;
 use uuid::Uuid;
 
 /// The number of counter sets. Additional threads share them.
@@ -89,6 +93,17 @@ labels! {
     }
 }
 
+labels! {
+    /// The way in which a read with a staleness bound ended.
+    pub(crate) BoundedRead {
+        Lag "lag"
+        Quorum "quorum"
+        All "all"
+        Eventual "eventual"
+        Failed "failed"
+    }
+}
+
 const COVERAGES: &[&str] = &["all", "majority", "fewer"];
 const VERDICTS: &[&str] = &["agreed", "repaired", "differed", "single"];
 const LEVELS: usize = ConsistencyLevel::EVERY.len();
@@ -153,13 +168,6 @@ struct KeyedStats {
     peers: BTreeMap<u128, Distribution>,
 }
 
-#[derive(Debug, Default)]
-struct TableTally {
-    reads: Distribution,
-    writes: Distribution,
-    rows_repaired: u64,
-}
-
 impl Tally {
     /// Locks the keyed statistics. Nothing panics while the lock is held.
     fn keyed(&self) -> MutexGuard<'_, KeyedStats> {
@@ -193,17 +201,23 @@ fn add(counters: &[AtomicU64], index: usize, count: u64) {
 
 /// The counters of a node since its start.
 #[derive(Debug)]
-pub struct Metrics(Box<[Tally]>);
+pub struct Metrics {
+    tallies: Box<[Tally]>,
+    sampler: Sampler,
+}
 
 impl Default for Metrics {
     fn default() -> Self {
-        Self((0..TALLIES).map(|_| Tally::default()).collect())
+        Self {
+            tallies: (0..TALLIES).map(|_| Tally::default()).collect(),
+            sampler: Sampler::default(),
+        }
     }
 }
 
 impl Metrics {
     fn count(&self, count: impl FnOnce(&Tally)) {
-        if let Some(tally) = self.0.get(thread_number() % TALLIES) {
+        if let Some(tally) = self.tallies.get(thread_number() % TALLIES) {
             count(tally);
         }
     }
@@ -288,14 +302,42 @@ impl Metrics {
         self.count(|tally| tally.keyed().table(table).rows_repaired += rows as u64);
     }
 
-    /// Removes the counters of dropped tables.
+    /// Counts a finished read that had a staleness bound.
+    pub(crate) fn bounded_read(&self, table: TableId, result: BoundedRead) {
+        self.count(|tally| {
+            let mut keyed = tally.keyed();
+            if let Some(count) = keyed.table(table).bounded_reads.get_mut(result as usize) {
+                *count += 1;
+            }
+        });
+    }
+
+    /// Counts a write that lost on arrival to a higher timestamp.
+    pub(crate) fn superseded_write(&self, table: TableId) {
+        self.count(|tally| tally.keyed().table(table).superseded_writes += 1);
+    }
+
+    /// Records the time that a sampled write took to reach all its replicas.
+    pub(crate) fn write_visible(&self, table: TableId, after: Duration) {
+        self.count(|tally| tally.keyed().table(table).visibility.record(after));
+    }
+
+    /// Returns the sampled requests.
+    pub(crate) const fn sampler(&self) -> &Sampler {
+        &self.sampler
+    }
+
+    /// Removes the counters and sampled requests of dropped tables.
     pub(crate) fn keep_tables_of(&self, metadata: &Metadata) {
+        self.sampler
+            .store()
+            .retain(|table| metadata.table_by_id(table).is_some());
         let is_there = |id: &u128| {
             metadata
                 .table_by_id(TableId(Uuid::from_u128(*id)))
                 .is_some()
         };
-        for tally in &self.0 {
+        for tally in &self.tallies {
             tally.keyed().tables.retain(|id, _| is_there(id));
         }
     }
@@ -315,27 +357,14 @@ impl Metrics {
                     [OTHERS; 2]
                 })
                 .or_default();
-            for tally in &self.0 {
+            for tally in &self.tallies {
                 if let Some(counted) = tally.keyed().tables.get(&table.id.0.as_u128()) {
-                    sum.reads.add(&counted.reads);
-                    sum.writes.add(&counted.writes);
-                    sum.rows_repaired += counted.rows_repaired;
+                    sum.add(counted);
                 }
             }
         }
         for ([keyspace, table], sum) in sums {
-            samples.put(
-                &catalogue::REPAIR_ROWS,
-                &[keyspace, table],
-                sum.rows_repaired as f64,
-            );
-            for (operation, durations) in [("read", &sum.reads), ("write", &sum.writes)] {
-                samples.put_distribution(
-                    &catalogue::TABLE_DURATION,
-                    &[keyspace, table, operation],
-                    durations,
-                );
-            }
+            sum.export(keyspace, table, samples);
         }
     }
 
@@ -351,13 +380,13 @@ impl Metrics {
     }
 
     fn sum(&self, of: impl Fn(&Tally) -> Option<&AtomicU64>) -> f64 {
-        let counters = self.0.iter().filter_map(of);
+        let counters = self.tallies.iter().filter_map(of);
         counters.map(|counter| counter.load(Relaxed)).sum::<u64>() as f64
     }
 
     fn distribution(&self, of: impl Fn(&KeyedStats) -> Option<&Distribution>) -> Distribution {
         let mut sum = Distribution::default();
-        for tally in &self.0 {
+        for tally in &self.tallies {
             if let Some(counted) = of(&tally.keyed()) {
                 sum.add(counted);
             }
@@ -371,7 +400,7 @@ impl Metrics {
                 for (outcome, result) in Outcome::LABELS.iter().enumerate() {
                     let of =
                         |tally: &Tally| tally.keyed().requests(operation, level, outcome).copied();
-                    let count = self.0.iter().filter_map(of).sum::<u64>() as f64;
+                    let count = self.tallies.iter().filter_map(of).sum::<u64>() as f64;
                     // Omit series that are zero, except for one level of reads, so that an idle node reports
                     // zero requests.
                     if count > 0.0 || (operation, level) == (1, ConsistencyLevel::Quorum) {

@@ -8,6 +8,7 @@ mod peer_admission;
 mod peer_handler;
 pub(crate) mod startup;
 
+use crate::admin::consistency::ConsistencyAdmin;
 use crate::admin::operations::{HintTarget, NodeStatus};
 use crate::context::Identity;
 use crate::context::conditions::Condition;
@@ -33,7 +34,7 @@ use quorate_internode::{
 };
 use quorate_repair::RepairTotals;
 use quorate_request::{
-    Batch, Connected, Execute, Frontend, Login, Options, PreparedStatement, Response,
+    Batch, Connected, Execute, Failure, Frontend, Login, Options, PreparedStatement, Response,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, RequestError};
@@ -81,6 +82,11 @@ impl<W: World> Node<W> {
     /// Returns the service for snapshots, backups and restores.
     pub fn backups(&self) -> &BackupService<W> {
         &self.0.data.backups
+    }
+
+    /// Returns the service that measures and verifies consistency.
+    pub fn consistency(&self) -> &ConsistencyAdmin<W> {
+        &self.0.consistency
     }
 
     /// Returns the node's environment.
@@ -373,11 +379,11 @@ impl<W: World> Node<W> {
 }
 
 impl<W: World> Frontend for Node<W> {
-    fn execute(
+    fn execute_reported(
         &self,
         request: Execute,
-    ) -> impl Future<Output = Result<Response, RequestError>> + Send {
-        self.0.executor.execute(request)
+    ) -> impl Future<Output = Result<Response, Failure>> + Send {
+        self.0.executor.execute_reported(request)
     }
 
     fn prepare(
@@ -388,8 +394,11 @@ impl<W: World> Frontend for Node<W> {
         self.0.executor.prepare(text, options)
     }
 
-    fn batch(&self, request: Batch) -> impl Future<Output = Result<Response, RequestError>> + Send {
-        self.0.executor.batch(request)
+    fn batch_reported(
+        &self,
+        request: Batch,
+    ) -> impl Future<Output = Result<Response, Failure>> + Send {
+        self.0.executor.batch_reported(request)
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {

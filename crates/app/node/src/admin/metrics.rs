@@ -86,6 +86,9 @@ impl<W: World> MetricsReader<W> {
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);
+        if let Some(lag) = self.delivery_lag().lag {
+            samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
+        }
         let in_flight = self.in_flight().load(Relaxed) as f64;
         samples.put(&catalogue::IN_FLIGHT, &[], in_flight);
         let clients = self.system_tables().clients().views();
@@ -200,7 +203,7 @@ impl<W: World> MetricsReader<W> {
     fn read_keyspaces(&self, samples: &mut Samples) {
         let metadata = self.current_metadata();
         let (mut without, mut near) = (LabeledValues::default(), LabeledValues::default());
-        let mut tombstones = LabeledValues::default();
+        let (mut tombstones, mut gaps) = (LabeledValues::default(), LabeledValues::default());
         let (mut bytes, mut ages, mut unproved) = (
             LabeledValues::default(),
             LabeledValues::default(),
@@ -208,8 +211,14 @@ impl<W: World> MetricsReader<W> {
         );
         for keyspace in metadata.keyspaces.values() {
             let (mut lost, mut next) = (0, 0);
-            for (_, replicas) in metadata.replica_ranges(keyspace) {
-                match self.spare_of(keyspace, &replicas) {
+            let tables = metadata.tables_by_policy(keyspace);
+            for (range, replicas) in metadata.replica_ranges(keyspace) {
+                // Minimum levels and quorum sizes can make a table need more than a majority.
+                let of_tables = tables
+                    .iter()
+                    .map(|table| metadata.table_replicas(keyspace, table, range.end()));
+                let sets = of_tables.chain(tables.is_empty().then_some(replicas));
+                match sets.filter_map(|set| self.spare_of(keyspace, &set)).min() {
                     Some(SpareReplicas::Short) => lost += 1,
                     Some(SpareReplicas::None) => next += 1,
                     Some(SpareReplicas::Some) | None => {}
@@ -223,6 +232,9 @@ impl<W: World> MetricsReader<W> {
                 let stats = self.engine().table_stats(table.id);
                 bytes.put(name, stats.bytes_on_disk as f64, |sum, one| sum + one);
                 tombstones.put(name, stats.tombstones_read as f64, |sum, one| sum + one);
+                gaps.put(name, self.ranges_with_gap(table.id) as f64, |sum, one| {
+                    sum + one
+                });
                 let status = self.repairer().status(table);
                 let never = status.unproved as f64;
                 unproved.put(name, never, |sum, one| sum + one);
@@ -236,6 +248,7 @@ impl<W: World> MetricsReader<W> {
         near.read(samples, &catalogue::ONE_FAILURE_AWAY);
         bytes.read(samples, &catalogue::TABLE_BYTES);
         tombstones.read(samples, &catalogue::TOMBSTONES);
+        gaps.read(samples, &catalogue::RANGES_WITH_GAP);
         ages.read(samples, &catalogue::REPAIR_AGE);
         unproved.read(samples, &catalogue::UNPROVED);
     }
@@ -246,7 +259,18 @@ impl<W: World> MetricsReader<W> {
         let datacenter = &self.identity().datacenter;
         let strategy = &keyspace.replication;
         let level = ConsistencyLevel::LocalQuorum;
-        let block_for = BlockFor::read(level, strategy, replicas, datacenter).ok()?;
+        let read = BlockFor::read(level, strategy, replicas, datacenter).ok()?;
+        // Only current replicas are counted below, so the pending ones are left out.
+        let current = ReplicaSet {
+            next: None,
+            ..replicas.clone()
+        };
+        let write = BlockFor::write(level, strategy, &current, datacenter).ok()?;
+        let spare = [read, write].map(|block_for| self.spare_for(&block_for, replicas));
+        spare.into_iter().flatten().min()
+    }
+
+    fn spare_for(&self, block_for: &BlockFor, replicas: &ReplicaSet) -> Option<SpareReplicas> {
         let natural = replicas.natural.iter().map(Arc::as_ref);
         let here: Vec<_> = natural.filter(|one| block_for.counts(one)).collect();
         let is_up = self.liveness_check();
@@ -264,6 +288,7 @@ impl<W: World> MetricsReader<W> {
 }
 
 /// The number of live replicas of a range beyond those that the consistency level needs.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum SpareReplicas {
     /// Too few replicas are up.
     Short,

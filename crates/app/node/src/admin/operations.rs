@@ -193,6 +193,7 @@ impl<W: World> Admin<W> {
         self.gossiper().gossip_shutdown();
         self.hint_late_writes(LATE_WRITES_TIMEOUT).await;
         self.engine().close().await?;
+        self.save_lag_state().await;
         self.gossiper().peer_progress().close(self.gossiper()).await;
         if let Err(error) = self.counter_service().counters().close(self.world()).await {
             // The next start then uses a new shard id.

@@ -115,6 +115,11 @@ catalogue! {
     Consistency {
         RECEIPTS: Counter "quorate_receipts_total" ["operation", "answered"] "Successful partition reads, range reads and partition writes, by how many replicas had responded at completion: all, majority or fewer.";
         DIGESTS: Counter "quorate_digests_total" ["verdict"] "Successful reads by the result of comparing replicas: agreed, repaired, differed (read repair is off for the table) or single (one replica was read).";
+        REPLICA_LAG: Gauge "quorate_replica_lag_seconds" [] "Replica lag: this node has every write that began longer ago than this, except in ranges with a gap. It grows while any node is down, and is absent while it is unknown.";
+        RANGES_WITH_GAP: Gauge "quorate_ranges_with_gap" ["keyspace", "table"] "Token ranges in which this node may lack writes that only repair can deliver.";
+        WRITE_VISIBILITY: Histogram "quorate_write_visibility_seconds" ["keyspace", "table"] "Time from the start of a sampled write until all replicas acknowledged it. A write that a replica missed counts as 60 seconds.";
+        BOUNDED_READS: Counter "quorate_bounded_reads_total" ["keyspace", "table", "result"] "Reads with a staleness bound, by how they met it: lag (one replica was recent enough), quorum (the replies covered min_write_level) or all (every replica replied). The others are eventual (answered within the error budget) or failed.";
+        SUPERSEDED_WRITES: Counter "quorate_superseded_writes_total" ["keyspace", "table"] "Writes that this replica found to have lost on arrival to a higher timestamp.";
         REPAIR_AGE: Gauge "quorate_repair_age_seconds" ["keyspace", "table"] "Time since the last full repair of this node's least recently repaired range. Ranges that were never repaired are excluded.";
         REPAIR_ROWS: Counter "quorate_repair_rows_sent_total" ["keyspace", "table"] "Rows that this node sent to out-of-sync replicas during read repair and anti-entropy repair.";
         REPAIR_INTERVAL: Gauge "quorate_repair_interval_seconds" [] "Period in which automatic repair should cover every range (the repair_interval_ms setting).";
