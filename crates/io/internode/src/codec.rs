@@ -2,29 +2,28 @@
 //! here, once.
 
 mod backup_status;
+mod gossip;
+mod metadata;
 
 use crate::message::{PeerReply, PeerRequest, RangeCommand};
 use crate::proto;
 use bytes::Bytes;
-use proto::gossip::Message as GossipKind;
-use proto::metadata_prepared::Reply as PreparedKind;
-use proto::metadata_proposed::Reply as ProposedKind;
-use proto::metadata_reply::Reply as MetadataReplyKind;
-use proto::metadata_request::Request as MetadataRequestKind;
+use gossip::{exchange_from_proto, exchange_to_proto, gossip_from_proto, gossip_to_proto};
+use metadata::{
+    metadata_reply_from_proto, metadata_reply_to_proto, metadata_request_from_proto,
+    metadata_request_to_proto,
+};
 use proto::range_request::Command as CommandKind;
 use proto::reply::Body as ReplyBody;
 use proto::request::Body as RequestBody;
+use proto::with_lag::Rows;
 use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
 use quorate_engine::WriteMark;
-use quorate_gossip::{
-    ApplicationState, Delta, EndpointState, Generation, GossipDigest, HeartbeatVersion, Message,
-    Progress, ProgressExchange, VersionedValue,
-};
-use quorate_paxos::{PrepareReply, ProposeReply, Reply, Request};
+use quorate_lag::{ReplicaLag, Wire};
 use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{
-    Ballot, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token,
+    ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token,
     TokenRange,
 };
 use uuid::Uuid;
@@ -72,6 +71,17 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
         PeerRequest::Compare(command) => RequestBody::Compare(command),
         PeerRequest::Read(command) => RequestBody::Read(command),
         PeerRequest::ReadDigest(command) => RequestBody::ReadDigest(command),
+        PeerRequest::MutateChecked(bytes) => RequestBody::MutateChecked(bytes),
+        PeerRequest::Lag(bytes) => RequestBody::Lag(bytes),
+        PeerRequest::Verify(bytes) => RequestBody::Verify(bytes),
+        PeerRequest::Samples(bytes) => RequestBody::Samples(bytes),
+        PeerRequest::ReadWithLag {
+            command,
+            digest_only,
+        } => RequestBody::ReadWithLag(proto::ReadWithLag {
+            command,
+            digest_only,
+        }),
         PeerRequest::Gossip {
             from,
             wall_micros,
@@ -97,7 +107,9 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             mutation,
             level,
             attempt,
+            wants_holders,
         } => RequestBody::Increment(proto::Increment {
+            wants_holders,
             mutation,
             consistency: level.code().into(),
             attempt: attempt.map(attempt_to_proto),
@@ -140,6 +152,14 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
         RequestBody::Compare(command) => PeerRequest::Compare(command),
         RequestBody::Read(command) => PeerRequest::Read(command),
         RequestBody::ReadDigest(command) => PeerRequest::ReadDigest(command),
+        RequestBody::MutateChecked(bytes) => PeerRequest::MutateChecked(bytes),
+        RequestBody::Lag(bytes) => PeerRequest::Lag(bytes),
+        RequestBody::Verify(bytes) => PeerRequest::Verify(bytes),
+        RequestBody::Samples(bytes) => PeerRequest::Samples(bytes),
+        RequestBody::ReadWithLag(read) => PeerRequest::ReadWithLag {
+            command: read.command,
+            digest_only: read.digest_only,
+        },
         RequestBody::Gossip(gossip) => PeerRequest::Gossip {
             from: gossip
                 .from
@@ -163,6 +183,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
         RequestBody::MetadataSnapshot(_) => PeerRequest::MetadataSnapshot,
         RequestBody::Increment(increment) => PeerRequest::Increment {
             mutation: increment.mutation,
+            wants_holders: increment.wants_holders,
             level: u16::try_from(increment.consistency)
                 .ok()
                 .and_then(|code| ConsistencyLevel::from_code(code).ok())
@@ -192,6 +213,17 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
         PeerReply::Stale => ReplyBody::Stale(proto::Nothing {}),
         PeerReply::Lwt(reply) => ReplyBody::Lwt(reply),
         PeerReply::Data(rows) => ReplyBody::Data(rows),
+        PeerReply::Lag(bytes) => ReplyBody::Lag(bytes),
+        PeerReply::Verify(bytes) => ReplyBody::Verify(bytes),
+        PeerReply::Samples(bytes) => ReplyBody::Samples(bytes),
+        PeerReply::Superseded { written, winner } => {
+            ReplyBody::Superseded(proto::Superseded { written, winner })
+        }
+        PeerReply::CountedBy { epoch, holders } => ReplyBody::CountedBy(proto::CountedBy {
+            epoch: epoch.0,
+            holders: holders.iter().map(|host| id_to_bytes(host.0)).collect(),
+        }),
+        PeerReply::WithLag(both) => ReplyBody::WithLag(with_lag_to_proto(*both)),
         PeerReply::Digest(RowDigest(digest)) => {
             ReplyBody::Digest(Bytes::copy_from_slice(&digest.to_be_bytes()))
         }
@@ -237,6 +269,21 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::Stale(_) => PeerReply::Stale,
         ReplyBody::Lwt(reply) => PeerReply::Lwt(reply),
         ReplyBody::Data(rows) => PeerReply::Data(rows),
+        ReplyBody::Lag(bytes) => PeerReply::Lag(bytes),
+        ReplyBody::Verify(bytes) => PeerReply::Verify(bytes),
+        ReplyBody::Samples(bytes) => PeerReply::Samples(bytes),
+        ReplyBody::Superseded(proto::Superseded { written, winner }) => {
+            PeerReply::Superseded { written, winner }
+        }
+        ReplyBody::CountedBy(counted) => PeerReply::CountedBy {
+            epoch: Epoch(counted.epoch),
+            holders: counted
+                .holders
+                .iter()
+                .map(|id| id_from_bytes(id).map(HostId))
+                .collect::<Result<_, _>>()?,
+        },
+        ReplyBody::WithLag(reply) => PeerReply::WithLag(Box::new(with_lag_from_proto(reply)?)),
         ReplyBody::Digest(digest) => PeerReply::Digest(digest_from_bytes(&digest)?),
         ReplyBody::Compared(page) => {
             PeerReply::Compared(digest_from_bytes(&page.digest)?, page.stopped_at)
@@ -262,6 +309,25 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
                 .map_or(FailureReason::Unknown, FailureReason::from_code),
             message: failure.message,
         },
+    })
+}
+
+fn with_lag_to_proto((lag, reply): (ReplicaLag, PeerReply)) -> proto::WithLag {
+    proto::WithLag {
+        lag: lag.encode(),
+        rows: match reply_to_proto(reply) {
+            ReplyBody::Data(rows) => Some(Rows::Data(rows)),
+            ReplyBody::Digest(digest) => Some(Rows::Digest(digest)),
+            _ => None,
+        },
+    }
+}
+
+fn with_lag_from_proto(reply: proto::WithLag) -> Result<(ReplicaLag, PeerReply), Malformed> {
+    let lag = ReplicaLag::decode(&reply.lag).ok_or(Malformed("the replica's lag"))?;
+    Ok(match reply.rows.ok_or(Malformed("the result of a read"))? {
+        Rows::Data(rows) => (lag, PeerReply::Data(rows)),
+        Rows::Digest(digest) => (lag, PeerReply::Digest(digest_from_bytes(&digest)?)),
     })
 }
 
@@ -297,334 +363,6 @@ fn attempt_from_proto(attempt: &proto::Attempt) -> Result<Attempt, Malformed> {
     Ok(Attempt {
         operation: id_from_bytes(&attempt.operation)?,
         ballot: attempt.ballot,
-    })
-}
-
-fn gossip_to_proto(message: Message) -> GossipKind {
-    match message {
-        Message::Syn { cluster, digests } => GossipKind::Syn(proto::GossipSyn {
-            cluster,
-            digests: digests.into_iter().map(digest_to_proto).collect(),
-        }),
-        Message::Ack { wanted, deltas } => GossipKind::Ack(proto::GossipAck {
-            wanted: wanted.into_iter().map(digest_to_proto).collect(),
-            deltas: deltas.into_iter().map(delta_to_proto).collect(),
-        }),
-        Message::Ack2 { deltas } => GossipKind::Ack2(proto::GossipAck2 {
-            deltas: deltas.into_iter().map(delta_to_proto).collect(),
-        }),
-        Message::Echo => GossipKind::Echo(proto::Nothing {}),
-        Message::EchoReply { host, generation } => GossipKind::EchoReply(proto::GossipEchoReply {
-            host: id_to_bytes(host.0),
-            generation: generation.0,
-        }),
-        Message::Shutdown { cluster, delta } => GossipKind::Shutdown(proto::GossipShutdown {
-            cluster,
-            delta: Some(delta_to_proto(delta)),
-        }),
-    }
-}
-
-fn gossip_from_proto(kind: GossipKind) -> Result<Message, Malformed> {
-    Ok(match kind {
-        GossipKind::Syn(syn) => Message::Syn {
-            cluster: syn.cluster,
-            digests: syn
-                .digests
-                .iter()
-                .map(digest_from_proto)
-                .collect::<Result<_, _>>()?,
-        },
-        GossipKind::Ack(ack) => Message::Ack {
-            wanted: ack
-                .wanted
-                .iter()
-                .map(digest_from_proto)
-                .collect::<Result<_, _>>()?,
-            deltas: ack
-                .deltas
-                .into_iter()
-                .map(delta_from_proto)
-                .collect::<Result<_, _>>()?,
-        },
-        GossipKind::Ack2(ack2) => Message::Ack2 {
-            deltas: ack2
-                .deltas
-                .into_iter()
-                .map(delta_from_proto)
-                .collect::<Result<_, _>>()?,
-        },
-        GossipKind::Echo(_) => Message::Echo,
-        GossipKind::EchoReply(reply) => Message::EchoReply {
-            host: HostId(id_from_bytes(&reply.host)?),
-            generation: Generation(reply.generation),
-        },
-        GossipKind::Shutdown(shutdown) => Message::Shutdown {
-            cluster: shutdown.cluster,
-            delta: delta_from_proto(shutdown.delta.ok_or(Malformed("the shutdown"))?)?,
-        },
-    })
-}
-
-fn exchange_to_proto(exchange: &ProgressExchange) -> proto::ProgressExchange {
-    let convert = |progress: Progress| proto::Progress {
-        incarnation: progress.incarnation,
-        generation: progress.generation.0,
-        log_position: progress.log_position,
-        epoch: progress.epoch.0,
-    };
-    let recipients = exchange.recipients.iter();
-    let recipients = recipients.map(|(host, remembered)| proto::progress_exchange::Recipient {
-        host: id_to_bytes(host.0),
-        remembered: remembered.map(convert),
-    });
-    proto::ProgressExchange {
-        sender: exchange.sender.map(convert),
-        recipients: recipients.collect(),
-    }
-}
-
-fn exchange_from_proto(exchange: &proto::ProgressExchange) -> Result<ProgressExchange, Malformed> {
-    let convert = |progress: proto::Progress| Progress {
-        incarnation: progress.incarnation,
-        generation: Generation(progress.generation),
-        log_position: progress.log_position,
-        epoch: Epoch(progress.epoch),
-    };
-    let recipients = exchange.recipients.iter().map(|recipient| {
-        let host = HostId(id_from_bytes(&recipient.host)?);
-        Ok((host, recipient.remembered.map(convert)))
-    });
-    Ok(ProgressExchange {
-        sender: exchange.sender.map(convert),
-        recipients: recipients.collect::<Result<_, Malformed>>()?,
-    })
-}
-
-fn digest_to_proto(digest: GossipDigest) -> proto::GossipDigest {
-    proto::GossipDigest {
-        host: id_to_bytes(digest.host.0),
-        generation: digest.generation.0,
-        version_max: digest.version_max.0,
-    }
-}
-
-fn digest_from_proto(digest: &proto::GossipDigest) -> Result<GossipDigest, Malformed> {
-    Ok(GossipDigest {
-        host: HostId(id_from_bytes(&digest.host)?),
-        generation: Generation(digest.generation),
-        version_max: HeartbeatVersion(digest.version_max),
-    })
-}
-
-fn delta_to_proto(delta: Delta) -> proto::GossipDelta {
-    let facts = delta
-        .state
-        .states
-        .into_iter()
-        .map(|(state, fact)| proto::GossipFact {
-            state: u32::from(state.code()),
-            value: fact.value,
-            version: fact.version.0,
-        });
-    proto::GossipDelta {
-        host: id_to_bytes(delta.host.0),
-        newer_than: delta.newer_than.0,
-        generation: delta.state.generation.0,
-        heartbeat: delta.state.heartbeat.0,
-        facts: facts.collect(),
-    }
-}
-
-fn delta_from_proto(delta: proto::GossipDelta) -> Result<Delta, Malformed> {
-    let mut state = EndpointState::new(Generation(delta.generation));
-    state.heartbeat = HeartbeatVersion(delta.heartbeat);
-    for fact in delta.facts {
-        let code = u16::try_from(fact.state).map_err(|_| Malformed("a gossip state"))?;
-        let value = VersionedValue {
-            value: fact.value,
-            version: HeartbeatVersion(fact.version),
-        };
-        state
-            .states
-            .insert(ApplicationState::from_code(code), value);
-    }
-    Ok(Delta {
-        host: HostId(id_from_bytes(&delta.host)?),
-        newer_than: HeartbeatVersion(delta.newer_than),
-        state,
-    })
-}
-
-fn metadata_request_to_proto(request: Request) -> MetadataRequestKind {
-    match request {
-        Request::Prepare { slot, ballot } => MetadataRequestKind::Prepare(proto::MetadataPrepare {
-            slot: slot.0,
-            ballot: Some(ballot_to_proto(ballot)),
-        }),
-        Request::Propose {
-            slot,
-            ballot,
-            value,
-        } => MetadataRequestKind::Propose(proto::MetadataPropose {
-            slot: slot.0,
-            ballot: Some(ballot_to_proto(ballot)),
-            value,
-        }),
-        Request::Learn { slot, value } => MetadataRequestKind::Learn(proto::MetadataEntry {
-            slot: slot.0,
-            value,
-        }),
-        Request::Fetch { after, count_max } => MetadataRequestKind::Fetch(proto::MetadataFetch {
-            after: after.0,
-            count_max,
-        }),
-    }
-}
-
-fn metadata_request_from_proto(kind: MetadataRequestKind) -> Result<Request, Malformed> {
-    Ok(match kind {
-        MetadataRequestKind::Prepare(prepare) => Request::Prepare {
-            slot: Epoch(prepare.slot),
-            ballot: ballot_from_proto(prepare.ballot)?,
-        },
-        MetadataRequestKind::Propose(propose) => Request::Propose {
-            slot: Epoch(propose.slot),
-            ballot: ballot_from_proto(propose.ballot)?,
-            value: propose.value,
-        },
-        MetadataRequestKind::Learn(entry) => Request::Learn {
-            slot: Epoch(entry.slot),
-            value: entry.value,
-        },
-        MetadataRequestKind::Fetch(fetch) => Request::Fetch {
-            after: Epoch(fetch.after),
-            count_max: fetch.count_max,
-        },
-    })
-}
-
-fn metadata_reply_to_proto(reply: Reply) -> MetadataReplyKind {
-    match reply {
-        Reply::Prepared {
-            slot,
-            ballot,
-            reply,
-        } => MetadataReplyKind::Prepared(proto::MetadataPrepared {
-            slot: slot.0,
-            ballot: Some(ballot_to_proto(ballot)),
-            reply: Some(match reply {
-                PrepareReply::Promise { accepted } => {
-                    let (ballot, value) = accepted.unzip();
-                    PreparedKind::Promise(proto::Promise {
-                        accepted_ballot: ballot.map(ballot_to_proto),
-                        accepted_value: value.unwrap_or_default(),
-                    })
-                }
-                PrepareReply::Reject { promised } => {
-                    PreparedKind::Rejected(ballot_to_proto(promised))
-                }
-            }),
-        }),
-        Reply::Proposed {
-            slot,
-            ballot,
-            reply,
-        } => MetadataReplyKind::Proposed(proto::MetadataProposed {
-            slot: slot.0,
-            ballot: Some(ballot_to_proto(ballot)),
-            reply: Some(match reply {
-                ProposeReply::Accept => ProposedKind::Accepted(proto::Nothing {}),
-                ProposeReply::Reject { promised, accepted } => {
-                    ProposedKind::Rejected(proto::ProposeRejected {
-                        promised: Some(ballot_to_proto(promised)),
-                        accepted: Some(ballot_to_proto(accepted)),
-                    })
-                }
-            }),
-        }),
-        Reply::Decided { slot, value } => MetadataReplyKind::Decided(proto::MetadataEntry {
-            slot: slot.0,
-            value,
-        }),
-        Reply::Behind { next } => MetadataReplyKind::BehindNext(next.0),
-        Reply::Learned { next } => MetadataReplyKind::LearnedNext(next.0),
-        Reply::Entries { entries, next } => {
-            let entries = entries.into_iter();
-            MetadataReplyKind::Entries(proto::MetadataEntries {
-                entries: entries
-                    .map(|(slot, value)| proto::MetadataEntry {
-                        slot: slot.0,
-                        value,
-                    })
-                    .collect(),
-                next: next.0,
-            })
-        }
-        Reply::SnapshotNeeded { floor } => MetadataReplyKind::SnapshotFloor(floor.0),
-    }
-}
-
-fn metadata_reply_from_proto(kind: MetadataReplyKind) -> Result<Reply, Malformed> {
-    Ok(match kind {
-        MetadataReplyKind::Prepared(prepared) => Reply::Prepared {
-            slot: Epoch(prepared.slot),
-            ballot: ballot_from_proto(prepared.ballot)?,
-            reply: match prepared.reply.ok_or(Malformed("the answer to a prepare"))? {
-                PreparedKind::Promise(promise) => PrepareReply::Promise {
-                    accepted: match promise.accepted_ballot {
-                        None => None,
-                        some => Some((ballot_from_proto(some)?, promise.accepted_value)),
-                    },
-                },
-                PreparedKind::Rejected(ballot) => PrepareReply::Reject {
-                    promised: ballot_from_proto(Some(ballot))?,
-                },
-            },
-        },
-        MetadataReplyKind::Proposed(proposed) => Reply::Proposed {
-            slot: Epoch(proposed.slot),
-            ballot: ballot_from_proto(proposed.ballot)?,
-            reply: match proposed.reply.ok_or(Malformed("the answer to a propose"))? {
-                ProposedKind::Accepted(_) => ProposeReply::Accept,
-                ProposedKind::Rejected(rejected) => ProposeReply::Reject {
-                    promised: ballot_from_proto(rejected.promised)?,
-                    accepted: ballot_from_proto(rejected.accepted)?,
-                },
-            },
-        },
-        MetadataReplyKind::Decided(entry) => Reply::Decided {
-            slot: Epoch(entry.slot),
-            value: entry.value,
-        },
-        MetadataReplyKind::BehindNext(next) => Reply::Behind { next: Epoch(next) },
-        MetadataReplyKind::LearnedNext(next) => Reply::Learned { next: Epoch(next) },
-        MetadataReplyKind::Entries(entries) => Reply::Entries {
-            entries: entries
-                .entries
-                .into_iter()
-                .map(|entry| (Epoch(entry.slot), entry.value))
-                .collect(),
-            next: Epoch(entries.next),
-        },
-        MetadataReplyKind::SnapshotFloor(floor) => Reply::SnapshotNeeded {
-            floor: Epoch(floor),
-        },
-    })
-}
-
-fn ballot_to_proto(ballot: Ballot) -> proto::Ballot {
-    proto::Ballot {
-        micros: ballot.micros,
-        proposer: id_to_bytes(ballot.proposer.0),
-    }
-}
-
-fn ballot_from_proto(ballot: Option<proto::Ballot>) -> Result<Ballot, Malformed> {
-    let ballot = ballot.ok_or(Malformed("a ballot"))?;
-    Ok(Ballot {
-        micros: ballot.micros,
-        proposer: HostId(id_from_bytes(&ballot.proposer)?),
     })
 }
 

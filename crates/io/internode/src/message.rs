@@ -5,6 +5,7 @@ use crate::error::AdmissionError;
 use bytes::Bytes;
 use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
+use quorate_lag::ReplicaLag;
 use quorate_net::Certificate;
 use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{
@@ -57,6 +58,8 @@ pub struct MessageHeader {
 pub enum PeerRequest {
     /// Applies a mutation durably.
     Mutate(Bytes),
+    /// Like [`PeerRequest::Mutate`], but always checks whether newer data supersedes the mutation.
+    MutateChecked(Bytes),
     /// Delivers a hint: a mutation that the peer missed when it was written.
     Hint {
         /// The mutation.
@@ -77,6 +80,19 @@ pub enum PeerRequest {
     Read(Bytes),
     /// Executes a read command and returns a digest.
     ReadDigest(Bytes),
+    /// Executes a read command, and returns the replica's lag with the result.
+    ReadWithLag {
+        /// The read command.
+        command: Bytes,
+        /// Whether to return a digest instead of rows.
+        digest_only: bool,
+    },
+    /// An encoded [`LagRequest`](quorate_lag::LagRequest).
+    Lag(Bytes),
+    /// An encoded request for the peer's part of a verification.
+    Verify(Bytes),
+    /// An encoded request for the peer's latency samples.
+    Samples(Bytes),
     /// Executes a read command for anti-entropy repair, and returns the digest and end position of
     /// one page.
     Compare(Bytes),
@@ -118,6 +134,8 @@ pub enum PeerRequest {
         level: ConsistencyLevel,
         /// Identifies the attempt, if the update must be applied only once despite retries.
         attempt: Option<Attempt>,
+        /// Whether success is reported with [`PeerReply::CountedBy`].
+        wants_holders: bool,
     },
     /// Asks the peer to reject earlier attempts at this counter update, or to report that one was
     /// applied.
@@ -147,6 +165,28 @@ pub enum RangeCommand {
 pub enum PeerReply {
     /// The request was applied durably.
     Done,
+    /// The mutation was applied durably, but newer data hides some of it.
+    Superseded {
+        /// The timestamp of the mutation.
+        written: i64,
+        /// The timestamp of the newer data.
+        winner: i64,
+    },
+    /// The counter update was applied.
+    CountedBy {
+        /// The epoch of the leader's plan.
+        epoch: Epoch,
+        /// The replicas that have acknowledged it.
+        holders: Vec<HostId>,
+    },
+    /// The replica's lag before a read, and the [`PeerReply::Data`] or [`PeerReply::Digest`] of that read.
+    WithLag(Box<(ReplicaLag, Self)>),
+    /// The encoded reply to [`PeerRequest::Lag`].
+    Lag(Bytes),
+    /// The encoded reply to [`PeerRequest::Verify`].
+    Verify(Bytes),
+    /// The encoded reply to [`PeerRequest::Samples`].
+    Samples(Bytes),
     /// An earlier attempt at the counter update was applied.
     Counted,
     /// The counter update was not applied, and this peer may not apply it.
@@ -184,12 +224,27 @@ impl PeerRequest {
     /// Returns a predicate that accepts only the kinds of reply that are valid for this request.
     pub const fn answered_by(&self) -> fn(&PeerReply) -> bool {
         match self {
-            Self::Mutate(_) | Self::Repair { .. } | Self::Hint { .. } | Self::Gossip { .. } => {
+            Self::Mutate(_) | Self::MutateChecked(_) => {
+                |reply| matches!(reply, PeerReply::Done | PeerReply::Superseded { .. })
+            }
+            Self::ReadWithLag {
+                digest_only: false, ..
+            } => |reply| matches!(reply.result_with_lag(), Some(PeerReply::Data(_))),
+            Self::ReadWithLag { .. } => {
+                |reply| matches!(reply.result_with_lag(), Some(PeerReply::Digest(_)))
+            }
+            Self::Lag(_) => |reply| matches!(reply, PeerReply::Lag(_)),
+            Self::Verify(_) => |reply| matches!(reply, PeerReply::Verify(_)),
+            Self::Samples(_) => |reply| matches!(reply, PeerReply::Samples(_)),
+            Self::Repair { .. } | Self::Hint { .. } | Self::Gossip { .. } => {
                 |reply| matches!(reply, PeerReply::Done)
             }
-            Self::Increment { .. } => {
-                |reply| matches!(reply, PeerReply::Done | PeerReply::NotCounted)
-            }
+            Self::Increment { .. } => |reply| {
+                matches!(
+                    reply,
+                    PeerReply::Done | PeerReply::CountedBy { .. } | PeerReply::NotCounted
+                )
+            },
             Self::PromiseIncrement { .. } => {
                 |reply| matches!(reply, PeerReply::Done | PeerReply::Counted)
             }
@@ -201,6 +256,15 @@ impl PeerRequest {
             Self::Metadata(_) => |reply| matches!(reply, PeerReply::Metadata(_)),
             Self::BackupStatus(..) => |reply| matches!(reply, PeerReply::BackupStatus(_)),
             Self::MetadataSnapshot => |reply| matches!(reply, PeerReply::MetadataSnapshot(_)),
+        }
+    }
+}
+
+impl PeerReply {
+    fn result_with_lag(&self) -> Option<&Self> {
+        match self {
+            Self::WithLag(both) => Some(&both.1),
+            _ => None,
         }
     }
 }
@@ -259,7 +323,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_done_acknowledges_a_mutation() {
+    fn unrelated_replies_do_not_acknowledge_a_mutation() {
         let acknowledges = PeerRequest::Mutate(Bytes::new()).answered_by();
         assert!(acknowledges(&PeerReply::Done));
         assert!(!acknowledges(&PeerReply::Data(Bytes::new())));

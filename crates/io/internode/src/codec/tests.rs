@@ -2,6 +2,12 @@
 
 use super::*;
 use prost::Message as _;
+use quorate_gossip::{
+    ApplicationState, Delta, EndpointState, Generation, GossipDigest, HeartbeatVersion, Message,
+    Progress, ProgressExchange, VersionedValue,
+};
+use quorate_paxos::{PrepareReply, ProposeReply, Reply, Request};
+use quorate_types::Ballot;
 
 const WATERMARK: WatermarkReport = WatermarkReport {
     purge_before_secs: 5,
@@ -116,8 +122,28 @@ fn requests() -> Vec<PeerRequest> {
         wall_micros: -3,
         message,
     });
-    let plain = [
+    gossip
+        .chain(metadata.into_iter().map(PeerRequest::Metadata))
+        .chain(plain_requests())
+        .collect()
+}
+
+fn plain_requests() -> Vec<PeerRequest> {
+    let value = Bytes::from_static(b"value");
+    vec![
         PeerRequest::Mutate(value.clone()),
+        PeerRequest::MutateChecked(value.clone()),
+        PeerRequest::Lag(value.clone()),
+        PeerRequest::ReadWithLag {
+            command: value.clone(),
+            digest_only: false,
+        },
+        PeerRequest::ReadWithLag {
+            command: value.clone(),
+            digest_only: true,
+        },
+        PeerRequest::Verify(value.clone()),
+        PeerRequest::Samples(value.clone()),
         PeerRequest::Repair {
             mutation: value.clone(),
             read_at: NowInSeconds(7),
@@ -138,22 +164,20 @@ fn requests() -> Vec<PeerRequest> {
         PeerRequest::Increment {
             mutation: Bytes::from_static(b"increment"),
             level: ConsistencyLevel::LocalQuorum,
+            wants_holders: false,
             attempt: None,
         },
         PeerRequest::Increment {
             mutation: Bytes::from_static(b"increment"),
             level: ConsistencyLevel::One,
+            wants_holders: true,
             attempt: Some(attempt(None)),
         },
         PeerRequest::PromiseIncrement {
             mutation: Bytes::from_static(b"increment"),
             attempt: attempt(Some(-4)),
         },
-    ];
-    gossip
-        .chain(metadata.into_iter().map(PeerRequest::Metadata))
-        .chain(plain)
-        .collect()
+    ]
 }
 
 fn attempt(ballot: Option<i64>) -> Attempt {
@@ -208,8 +232,39 @@ fn replies() -> Vec<PeerReply> {
         },
         Reply::SnapshotNeeded { floor: slot },
     ];
-    let plain = [
+    metadata
+        .into_iter()
+        .map(PeerReply::Metadata)
+        .chain(plain_replies())
+        .collect()
+}
+
+fn plain_replies() -> Vec<PeerReply> {
+    let value = Bytes::from_static(b"value");
+    vec![
         PeerReply::Done,
+        PeerReply::Superseded {
+            written: -1,
+            winner: 2,
+        },
+        PeerReply::Lag("lag".into()),
+        PeerReply::WithLag(Box::new((
+            ReplicaLag::default(),
+            PeerReply::Data("rows".into()),
+        ))),
+        PeerReply::WithLag(Box::new((
+            ReplicaLag {
+                run: 3,
+                ..ReplicaLag::default()
+            },
+            PeerReply::Digest(RowDigest(4)),
+        ))),
+        PeerReply::Verify("ranges".into()),
+        PeerReply::Samples("samples".into()),
+        PeerReply::CountedBy {
+            epoch: Epoch(2),
+            holders: vec![host(1), host(2)],
+        },
         PeerReply::Counted,
         PeerReply::NotCounted,
         PeerReply::Stale,
@@ -243,12 +298,7 @@ fn replies() -> Vec<PeerReply> {
             reason: FailureReason::Timeout,
             message: "late".to_owned(),
         },
-    ];
-    metadata
-        .into_iter()
-        .map(PeerReply::Metadata)
-        .chain(plain)
-        .collect()
+    ]
 }
 
 #[test]

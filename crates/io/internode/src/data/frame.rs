@@ -5,6 +5,7 @@ use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message::{Answered, MessageHeader, PeerReply, PeerRequest};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_data::RowDigest;
+use quorate_lag::{ReplicaLag, Wire};
 use quorate_types::{Epoch, FailureReason, NowInSeconds, WriteTimestamp};
 use std::time::Duration;
 
@@ -13,6 +14,10 @@ const READ: u8 = 2;
 const READ_DIGEST: u8 = 3;
 const LWT: u8 = 4;
 const REPAIR: u8 = 5;
+const MUTATE_CHECKED: u8 = 6;
+const READ_WITH_LAG: u8 = 7;
+const READ_DIGEST_WITH_LAG: u8 = 8;
+const LAG: u8 = 9;
 
 const DONE: u8 = 1;
 const DATA: u8 = 2;
@@ -20,6 +25,12 @@ const DIGEST: u8 = 3;
 const FAILED: u8 = 4;
 const LWT_REPLY: u8 = 5;
 const STALE: u8 = 6;
+const SUPERSEDED: u8 = 7;
+const DATA_WITH_LAG: u8 = 8;
+const DIGEST_WITH_LAG: u8 = 9;
+const LAG_REPLY: u8 = 10;
+
+const NOT_DATA: &str = "internal error: this reply cannot be sent on a data connection";
 
 /// The limit for a reply. It exceeds that for requests because a row is read as a whole, and can grow beyond the
 /// size of any one write.
@@ -59,6 +70,13 @@ const fn payload_of(request: &PeerRequest) -> Option<(u8, &Bytes)> {
         PeerRequest::Read(command) => Some((READ, command)),
         PeerRequest::ReadDigest(command) => Some((READ_DIGEST, command)),
         PeerRequest::Lwt(message) => Some((LWT, message)),
+        PeerRequest::MutateChecked(mutation) => Some((MUTATE_CHECKED, mutation)),
+        PeerRequest::ReadWithLag {
+            command,
+            digest_only: false,
+        } => Some((READ_WITH_LAG, command)),
+        PeerRequest::ReadWithLag { command, .. } => Some((READ_DIGEST_WITH_LAG, command)),
+        PeerRequest::Lag(request) => Some((LAG, request)),
         _ => None,
     }
 }
@@ -102,28 +120,52 @@ pub(crate) fn put_reply(
     match reply {
         PeerReply::Done => put_head(DONE, id, header, 0, out),
         PeerReply::Stale => put_head(STALE, id, header, 0, out),
-        PeerReply::Data(rows) | PeerReply::Lwt(rows) if rows.len() <= bytes_max - HEAD_BYTES => {
-            let is_data = matches!(reply, PeerReply::Data(_));
-            let kind = if is_data { DATA } else { LWT_REPLY };
-            put_head(kind, id, header, rows.len(), out);
-            out.put_slice(rows);
-        }
-        PeerReply::Data(rows) | PeerReply::Lwt(rows) => {
-            let message = format!(
-                "the reply is {} bytes, which exceeds the internode message limit",
-                rows.len()
-            );
-            put_failure(id, header, FailureReason::Unknown, &message, out);
-        }
+        PeerReply::Data(rows) => put_payload(DATA, id, header, [rows], bytes_max, out),
+        PeerReply::Lwt(reply) => put_payload(LWT_REPLY, id, header, [reply], bytes_max, out),
+        PeerReply::Lag(reply) => put_payload(LAG_REPLY, id, header, [reply], bytes_max, out),
         PeerReply::Digest(digest) => {
             put_head(DIGEST, id, header, 16, out);
             out.put_u128(digest.0);
         }
-        PeerReply::Failed { reason, message } => put_failure(id, header, *reason, message, out),
-        _ => {
-            let message = "internal error: this reply cannot be sent on a data connection";
-            put_failure(id, header, FailureReason::Unknown, message, out);
+        PeerReply::Superseded { written, winner } => {
+            put_head(SUPERSEDED, id, header, 16, out);
+            out.put_i64(*written);
+            out.put_i64(*winner);
         }
+        PeerReply::WithLag(both) => match (both.0.encode(), &both.1) {
+            (lag, PeerReply::Data(rows)) => {
+                put_payload(DATA_WITH_LAG, id, header, [&lag, rows], bytes_max, out);
+            }
+            (lag, PeerReply::Digest(digest)) => {
+                put_head(DIGEST_WITH_LAG, id, header, lag.len() + 16, out);
+                out.put_slice(&lag);
+                out.put_u128(digest.0);
+            }
+            _ => put_failure(id, header, FailureReason::Unknown, NOT_DATA, out),
+        },
+        PeerReply::Failed { reason, message } => put_failure(id, header, *reason, message, out),
+        _ => put_failure(id, header, FailureReason::Unknown, NOT_DATA, out),
+    }
+}
+
+#[inline]
+fn put_payload<const PARTS: usize>(
+    kind: u8,
+    id: u64,
+    header: MessageHeader,
+    parts: [&Bytes; PARTS],
+    bytes_max: usize,
+    out: &mut BytesMut,
+) {
+    let bytes: usize = parts.into_iter().map(Bytes::len).sum();
+    if bytes > bytes_max - HEAD_BYTES {
+        let message =
+            format!("the reply is {bytes} bytes, which exceeds the internode message limit");
+        return put_failure(id, header, FailureReason::Unknown, &message, out);
+    }
+    put_head(kind, id, header, bytes, out);
+    for part in parts {
+        out.put_slice(part);
     }
 }
 
@@ -224,6 +266,12 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> 
         READ => PeerRequest::Read(frame),
         READ_DIGEST => PeerRequest::ReadDigest(frame),
         LWT => PeerRequest::Lwt(frame),
+        MUTATE_CHECKED => PeerRequest::MutateChecked(frame),
+        READ_WITH_LAG | READ_DIGEST_WITH_LAG => PeerRequest::ReadWithLag {
+            command: frame,
+            digest_only: kind == READ_DIGEST_WITH_LAG,
+        },
+        LAG => PeerRequest::Lag(frame),
         _ => return Err(Malformed("a request")),
     };
     Ok(RequestFrame {
@@ -242,6 +290,20 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
         STALE => PeerReply::Stale,
         DATA => PeerReply::Data(frame),
         LWT_REPLY => PeerReply::Lwt(frame),
+        LAG_REPLY => PeerReply::Lag(frame),
+        SUPERSEDED if frame.len() == 16 => PeerReply::Superseded {
+            written: frame.get_i64(),
+            winner: frame.get_i64(),
+        },
+        DATA_WITH_LAG | DIGEST_WITH_LAG => {
+            let lag = ReplicaLag::read_from(&mut frame).ok_or(Malformed("a replica's lag"))?;
+            let result = match (kind, frame.len()) {
+                (DATA_WITH_LAG, _) => PeerReply::Data(frame),
+                (_, 16) => PeerReply::Digest(RowDigest(frame.get_u128())),
+                _ => return Err(Malformed("a digest")),
+            };
+            PeerReply::WithLag(Box::new((lag, result)))
+        }
         DIGEST if frame.len() == 16 => PeerReply::Digest(RowDigest(frame.get_u128())),
         FAILED if frame.len() >= 2 => PeerReply::Failed {
             reason: FailureReason::from_code(frame.get_u16()),
@@ -273,6 +335,16 @@ mod tests {
         let payload = Bytes::from_static(b"payload");
         for request in [
             PeerRequest::Mutate(payload.clone()),
+            PeerRequest::MutateChecked(payload.clone()),
+            PeerRequest::Lag(payload.clone()),
+            PeerRequest::ReadWithLag {
+                command: payload.clone(),
+                digest_only: false,
+            },
+            PeerRequest::ReadWithLag {
+                command: payload.clone(),
+                digest_only: true,
+            },
             PeerRequest::Repair {
                 mutation: payload.clone(),
                 read_at: NowInSeconds(9),
@@ -294,6 +366,22 @@ mod tests {
             PeerReply::Done,
             PeerReply::Stale,
             PeerReply::Data(payload),
+            PeerReply::Superseded {
+                written: -1,
+                winner: 2,
+            },
+            PeerReply::Lag("lag".into()),
+            PeerReply::WithLag(Box::new((
+                ReplicaLag::default(),
+                PeerReply::Data("rows".into()),
+            ))),
+            PeerReply::WithLag(Box::new((
+                ReplicaLag {
+                    run: 3,
+                    ..ReplicaLag::default()
+                },
+                PeerReply::Digest(RowDigest(4)),
+            ))),
             PeerReply::Digest(RowDigest(9)),
             PeerReply::Failed {
                 reason: FailureReason::Timeout,
