@@ -1,7 +1,8 @@
 //! The context layer: the state and helpers that all services of a node share.
 //!
 //! [`NodeContext`] holds the `World`, the settings, the current metadata snapshot and the gossip state. The submodules
-//! add clocks, liveness, the fence, the table of requests in progress, and calls to peers.
+//! add clocks, liveness, the fence, the table of requests in progress, replica lag, the sampled history, and calls
+//! to peers.
 
 pub(crate) mod clocks;
 pub(crate) mod conditions;
@@ -9,10 +10,15 @@ pub(crate) mod config;
 pub(crate) mod detach_on_drop;
 mod disk_space;
 pub(crate) mod fence;
+pub(crate) mod history;
 pub(crate) mod in_progress;
+pub(crate) mod lag;
 pub(crate) mod liveness;
 pub(crate) mod peer_calls;
+pub(crate) mod pending;
+pub(crate) mod runs;
 pub(crate) mod sources;
+pub(crate) mod superseded_log;
 pub(crate) mod world;
 
 use crate::metrics::Metrics;
@@ -91,6 +97,10 @@ struct Inner<W: World> {
     peer_clocks: PeerClocks,
     latencies: Mutex<LatencyTracker>,
     requests: Requests,
+    lag: lag::Lag,
+    runs: runs::Runs,
+    history: history::History,
+    superseded_log: superseded_log::SupersededLog,
     metrics: Metrics,
     /// A cache of peer addresses, cleared whenever an address may have changed.
     routes: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
@@ -114,6 +124,10 @@ impl<W: World> NodeContext<W> {
         fence: Fence,
     ) -> Self {
         Self(Arc::new(Inner {
+            lag: lag::Lag::new(identity.host_id, fence.incarnation),
+            runs: runs::Runs::default(),
+            history: history::History::new(&world, identity.host_id),
+            superseded_log: superseded_log::SupersededLog::default(),
             world,
             identity,
             config,
@@ -161,6 +175,11 @@ impl<W: World> NodeContext<W> {
         &self.0.peer_clocks
     }
 
+    /// Returns the runs and monotonic times that barrier replies have reported.
+    pub(crate) fn runs(&self) -> &runs::Runs {
+        &self.0.runs
+    }
+
     /// Returns the reads and writes in progress.
     pub(crate) fn requests(&self) -> &Requests {
         &self.0.requests
@@ -173,7 +192,9 @@ impl<W: World> NodeContext<W> {
 
     /// Makes `metadata` the current snapshot. Only the metadata service calls this.
     pub(crate) fn store_metadata(&self, metadata: Metadata) {
+        self.update_lag_state(&metadata);
         self.0.metadata.store(Arc::new(metadata));
+        self.lag().repair_due.notify_one();
     }
 
     /// Registers the receiver of newer epochs. It holds this context, so the reference is weak.

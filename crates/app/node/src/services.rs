@@ -1,7 +1,8 @@
 //! Features built on reads and writes: LWTs, counters, views, repair, range movement, recovery,
-//! backups and tombstone GC.
+//! backups, tombstone GC, barriers and verification.
 
 pub(crate) mod backup;
+pub(crate) mod barriers;
 pub(crate) mod counters;
 pub(crate) mod lwt;
 pub(crate) mod movement;
@@ -10,4 +11,5 @@ pub(crate) mod prepared;
 pub(crate) mod recovery;
 pub(crate) mod repair;
 pub(crate) mod tombstone_gc;
+pub(crate) mod verify;
 pub(crate) mod views;

@@ -4,13 +4,14 @@
 //! Nothing is random, and nothing fails unless the test injects it. Randomized faults belong in the simulator.
 
 use crate::context::world::BlobError;
+use crate::membership::metadata_log::STATE_BLOB;
 use crate::{Identity, Node, NodeConfig, World};
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, Either};
+use futures_util::future::{BoxFuture, Either, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::{
-    Metadata, MovementChange, Node as ClusterNode, NodeChange, NodeState, SchemaChange,
+    Level, Metadata, MovementChange, Node as ClusterNode, NodeChange, NodeState, SchemaChange,
     TableSchema, Transformation,
 };
 use quorate_data::memory::MemoryTable;
@@ -166,6 +167,26 @@ impl TestCluster {
         node.unwrap()
     }
 
+    /// Opens a node again from its engine and blobs. The node must not be running background jobs.
+    pub(crate) async fn restart(&self, number: u32) {
+        let old = self.node(number);
+        let (world, state) = (old.world().clone(), old.current_metadata().encode());
+        world.persist_blob(STATE_BLOB, state).await.unwrap();
+        let config = NodeConfig {
+            cluster_name: old.current_metadata().cluster_name.clone(),
+            ..old.config().clone()
+        };
+        let node = Node::open(world, old.identity().clone(), config)
+            .await
+            .unwrap();
+        node.context().set_serving(true);
+        for peer in self.nodes() {
+            node.context().fence().mark_checked(peer.me());
+            node.context().liveness().set(peer.me(), true, node.now());
+        }
+        lock(&self.0.nodes)[number as usize - 1] = node;
+    }
+
     /// Delays the reply to every later call between nodes.
     pub(crate) fn set_latency(&self, latency: Duration) {
         *lock(&self.0.latency) = latency;
@@ -197,6 +218,31 @@ impl TestCluster {
     pub(crate) fn publish(&self, metadata: &Metadata) {
         for node in self.nodes() {
             Self::publish_on(&node, metadata);
+        }
+    }
+
+    /// Raises the cluster to the newest format level.
+    pub(crate) fn finalize(&self) {
+        let mut metadata = Metadata::clone(&self.node(1).current_metadata());
+        metadata.level = Level::NEWEST;
+        self.publish(&metadata);
+    }
+
+    /// Runs one round of barriers on every node.
+    pub(crate) async fn barriers(&self) {
+        join_all(
+            self.nodes()
+                .iter()
+                .map(|node| node.barriers().clone().round()),
+        )
+        .await;
+    }
+
+    /// Starts the background jobs that send barriers and repair gaps.
+    pub(crate) fn start_lag_services(&self) {
+        for node in self.nodes() {
+            node.world().spawn(node.barriers().clone().barrier_rounds());
+            node.world().spawn(node.repairer().clone().repair_gaps());
         }
     }
 
@@ -498,6 +544,8 @@ pub(crate) struct Faults {
     pub(crate) hints_stall: bool,
     /// Reads that include one of these tokens fail as corrupt.
     pub(crate) corrupt_tokens: Vec<Token>,
+    /// A read returns its rows this much later than it took them.
+    pub(crate) read_delay: Option<(TestCluster, Duration)>,
     /// A filtered read takes this much of the cluster's time for each row.
     pub(crate) time_per_row: Option<(TestCluster, Duration)>,
 }
@@ -601,6 +649,9 @@ impl Engine for TestEngine {
         }
         let table = stored.tables.get(&command.table).unwrap();
         let reply = quorate_data::partition::read(table, &command).unwrap();
+        if let Some((cluster, delay)) = &stored.faults.read_delay {
+            return cluster.sleep(*delay).map(|()| Ok(reply)).boxed();
+        }
         let Some(((cluster, each), chosen)) = stored
             .faults
             .time_per_row

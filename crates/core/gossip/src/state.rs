@@ -112,6 +112,8 @@ pub enum ApplicationState {
     Missed,
     /// The problems of its disk, data or clock: names separated by spaces.
     Conditions,
+    /// Whether it syncs its commit log before it acknowledges a write.
+    SyncsLog,
     /// A state of a newer build, forwarded without being interpreted (GS2). Created only by [`Self::from_code`].
     Other(u16),
 }
@@ -136,6 +138,7 @@ impl ApplicationState {
             Self::Free => 13,
             Self::Missed => 14,
             Self::Conditions => 15,
+            Self::SyncsLog => 16,
             Self::Other(code) => code,
         }
     }
@@ -159,6 +162,7 @@ impl ApplicationState {
             13 => Self::Free,
             14 => Self::Missed,
             15 => Self::Conditions,
+            16 => Self::SyncsLog,
             other => Self::Other(other),
         }
     }

@@ -156,7 +156,7 @@ pub fn repaired_part(range: TokenRange, left: Option<TokenRange>) -> Option<Toke
 mod tests {
     use super::*;
     use crate::testing::{host, range};
-    use quorate_cluster::{PendingReplicas, Replica, ReplicationStrategy};
+    use quorate_cluster::{PendingReplicas, QuorumPolicy, Replica, ReplicationStrategy};
     use quorate_types::Endpoint;
     use std::sync::Arc;
 
@@ -199,6 +199,7 @@ mod tests {
             strategy: ReplicationStrategy::Simple { factor: 1 },
             replicas: set.natural[..1].into(),
             is_settling: false,
+            policy: QuorumPolicy::default(),
         }));
         let (plan, is_incomplete) = plan(&set, 0, 0);
         assert!(!plan.advances_watermark && !is_incomplete, "PF2");

@@ -2,7 +2,7 @@
 
 use super::NodeContext;
 use crate::World;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use quorate_engine::{DiskAdmission, Engine};
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::sync::lock;
@@ -57,6 +57,8 @@ pub(crate) struct Conditions {
     waiting_since: Mutex<Option<(u64, Monotonic)>>,
     /// The nodes whose disk is stalled or whose clock is ahead, and the peers whose disk is full.
     impaired: ArcSwap<Vec<HostId>>,
+    /// The nodes that are impaired, are about to stop, or may have missed writes according to a live node.
+    read_last: ArcSwap<Vec<HostId>>,
 }
 
 impl<W: World> NodeContext<W> {
@@ -93,6 +95,21 @@ impl<W: World> NodeContext<W> {
             || self.inner().conditions.impaired.load().contains(&host)
     }
 
+    /// Returns the nodes, possibly including this one, that are the last choice for reads.
+    pub(crate) fn read_last(&self) -> Guard<Arc<Vec<HostId>>> {
+        self.inner().conditions.read_last.load()
+    }
+
+    /// Returns whether a node is known to sync its commit log before it acknowledges a write.
+    pub(crate) fn syncs_before_ack(&self, host: HostId) -> bool {
+        if host == self.me() {
+            return self.config().log_syncs_before_ack;
+        }
+        self.gossip()
+            .endpoint(host)
+            .is_some_and(|state| state.value(ApplicationState::SyncsLog) == Some("true"))
+    }
+
     fn is_disk_stalled(&self) -> bool {
         // The stalled sync may have blocked the thread that polls, so this must not depend on earlier calls.
         if self.engine().current_sync_duration() >= self.config().write_timeout {
@@ -106,7 +123,7 @@ impl<W: World> NodeContext<W> {
         waiting_since.is_some_and(|(_, since)| now.since(since) >= self.config().write_timeout)
     }
 
-    /// Updates the result of [`Self::is_impaired`] from gossip.
+    /// Updates the results of [`Self::is_impaired`] and [`Self::read_last`] from gossip.
     pub(crate) fn refresh_impaired(&self) {
         let metadata = self.current_metadata();
         let gossip = self.gossip();
@@ -117,6 +134,21 @@ impl<W: World> NodeContext<W> {
         });
         let mut impaired = Vec::clone(&self.inner().full_peers.load());
         impaired.extend(unhealthy);
+        let mut read_last = impaired.clone();
+        read_last.extend(self.is_full(self.me()).then_some(self.me()));
+        for host in metadata.present_nodes().map(|node| node.host_id) {
+            if let Some(state) = gossip.endpoint(host).filter(|_| gossip.is_up(host)) {
+                read_last.extend(state.value(ApplicationState::Draining).map(|_| host));
+                let missed = state
+                    .value(ApplicationState::Missed)
+                    .unwrap_or_default()
+                    .split(' ');
+                read_last.extend(missed.filter_map(|id| id.parse().ok()).map(HostId));
+            }
+        }
+        read_last.sort_unstable();
+        read_last.dedup();
+        self.inner().conditions.read_last.store(Arc::new(read_last));
         self.inner().conditions.impaired.store(Arc::new(impaired));
     }
 }

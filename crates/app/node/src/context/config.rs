@@ -7,6 +7,7 @@ use std::time::Duration;
 
 /// The settings of one node. [`NodeConfig::default`] gives what `config/quorate.toml` documents.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct NodeConfig {
     /// The name of the cluster to create or join.
     pub cluster_name: String,
@@ -47,6 +48,14 @@ pub struct NodeConfig {
     pub hint_dispatch_interval: Duration,
     /// Bytes of hints sent per second to one node.
     pub hint_bytes_per_second: u64,
+    /// The interval between rounds of barriers while no client needs a small replica lag.
+    pub barrier_interval: Duration,
+    /// The shortest interval between rounds of barriers.
+    pub barrier_interval_min: Duration,
+    /// Whether the commit log is synced before a write is acknowledged.
+    pub log_syncs_before_ack: bool,
+    /// The sampled history covers one partition in this many. Zero disables it.
+    pub history_sample_rate: u32,
     /// The interval between gossip rounds.
     pub gossip_interval: Duration,
     /// The phi value at which the failure detector marks a peer down.
@@ -125,6 +134,10 @@ impl Default for NodeConfig {
             },
             hint_dispatch_interval: Duration::from_secs(10),
             hint_bytes_per_second: 16 << 20,
+            barrier_interval: Duration::from_secs(1),
+            barrier_interval_min: Duration::from_millis(20),
+            log_syncs_before_ack: true,
+            history_sample_rate: 4_096,
             gossip_interval: Duration::from_secs(1),
             phi_threshold: 8.0,
             timestamp_ahead_max: None,

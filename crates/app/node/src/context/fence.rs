@@ -24,7 +24,7 @@ use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, FailureReason, HostId, TableId, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 /// The blob with the encoded [`Lineage`].
@@ -39,6 +39,8 @@ pub(crate) struct Fence {
     pub(crate) incarnation: u64,
     /// Copies `State::cause.is_some()` for the request paths.
     is_raised: AtomicBool,
+    /// Incremented after `is_raised` is set.
+    times_raised: AtomicU64,
     /// The peers that **FN2** admits; `None` in the node's first run.
     checked_peers: ArcSwapOption<Vec<HostId>>,
     state: Mutex<State>,
@@ -126,6 +128,7 @@ impl Fence {
         Ok(Self {
             incarnation,
             is_raised: AtomicBool::new(reason.is_some()),
+            times_raised: AtomicU64::new(reason.is_some().into()),
             checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
             state: Mutex::new(State {
                 attempt: 0,
@@ -142,6 +145,10 @@ impl Fence {
 
     pub(crate) fn is_raised(&self) -> bool {
         self.is_raised.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn times_raised(&self) -> u64 {
+        self.times_raised.load(Ordering::Acquire)
     }
 
     /// Returns the cause of the fence, and the number of the recovery attempt that may lift it.
@@ -167,6 +174,7 @@ impl Fence {
             state.losses += u64::from(has_lost_writes);
             state.withholds_votes |= has_lost_writes;
             self.is_raised.store(true, Ordering::Release);
+            self.times_raised.fetch_add(1, Ordering::Release);
             self.work.notify_one();
         }
     }
@@ -308,7 +316,9 @@ impl<W: World> NodeContext<W> {
             PeerRequest::Metadata(_) => !fence.withholds_votes() && fence.has_checked(from),
             // If several replicas are fenced, they must repair each other.
             _ if fence.is_raised() => self.is_fenced(from) && is_repair(request),
-            PeerRequest::Mutate(_) | PeerRequest::Hint { .. } => true,
+            PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) | PeerRequest::Hint { .. } => {
+                true
+            }
             _ => fence.has_checked(from),
         };
         if is_allowed {

@@ -23,6 +23,23 @@ pub(crate) trait InProgress: Send + Sync {
     /// Times the request out if its deadline has passed. If the node is stopping, also ends the wait for
     /// replicas that no client waits for. Returns whether the request still needs the engine.
     fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool;
+
+    /// Returns whether this is a write that waits for the reply of a replica, or for its hint to be stored.
+    fn is_pending_for(&self, _replica: HostId) -> bool {
+        false
+    }
+}
+
+/// A write that a barrier waits for.
+pub(crate) struct AwaitedWrite(Weak<dyn InProgress>);
+
+impl AwaitedWrite {
+    /// Returns whether the write is no longer pending for a replica.
+    pub(crate) fn is_over_for(&self, replica: HostId) -> bool {
+        self.0
+            .upgrade()
+            .is_none_or(|write| !write.is_pending_for(replica))
+    }
 }
 
 /// The reason why an attempt at a request has no result.
@@ -68,7 +85,7 @@ fn live_requests(table: &Table) -> Vec<Arc<dyn InProgress>> {
 }
 
 impl<W: World> NodeContext<W> {
-    /// Registers a request so that its deadline is enforced.
+    /// Registers a request so that its deadline is enforced. A write must be registered before it is sent (**DW5**).
     pub(crate) fn add_in_progress(&self, request: Weak<dyn InProgress>) {
         let number = thread_number() % TABLES;
         let mut table = lock(self.inner().requests.table(number));
@@ -78,6 +95,23 @@ impl<W: World> NodeContext<W> {
         if is_first {
             self.world().spawn(self.clone().sweep(number));
         }
+    }
+
+    /// Returns the writes that are pending for a replica.
+    pub(crate) fn writes_pending_for(&self, replica: HostId) -> Vec<AwaitedWrite> {
+        let mut pending = Vec::new();
+        for table in &self.inner().requests.tables {
+            let table = lock(table);
+            pending.extend(
+                table
+                    .iter()
+                    .filter(|request| request.strong_count() > 0)
+                    .cloned()
+                    .map(AwaitedWrite),
+            );
+        }
+        pending.retain(|write| !write.is_over_for(replica));
+        pending
     }
 
     /// Scans a table periodically until it is empty.

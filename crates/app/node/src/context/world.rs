@@ -105,13 +105,14 @@ pub trait World: Clone + Send + Sync + 'static {
     }
 
     /// Applies a mutation to the local engine. `on_complete` is called as in [`World::call_then`].
+    /// Its second argument is the mutation, if the engine may hold newer data for it.
     fn apply_with_callback(
         &self,
         mutation: EncodedMutation,
-        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send + 'static,
     ) {
         let applied = self.engine().apply(mutation);
-        self.spawn(async move { on_complete(applied.await) });
+        self.spawn(async move { on_complete(applied.await, None) });
     }
 
     /// Sends a one-way message to a peer.

@@ -154,6 +154,7 @@ impl<W: World> HintDispatcher<W> {
             let delivered = count.saturating_sub(expired + left.len() as u64);
             refused += left.len() as u64;
             rewritten_bytes += bytes_of(&left);
+            let change = self.change_hints(target, left.len() as u64);
             // Append the rejected hints before deleting the page. A crash in between only duplicates them.
             let moved = match self.rewrite_hints(target, left).await {
                 Ok(()) => self.engine().hints_delivered(target, end).await,
@@ -163,6 +164,7 @@ impl<W: World> HintDispatcher<W> {
                 tracing::error!(target = self.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
                 return;
             }
+            change.finish(count);
             self.metrics().hints(HintOutcome::Expired, expired);
             self.metrics().hints(HintOutcome::Delivered, delivered);
             let pace = bytes as f64 / self.config().hint_bytes_per_second.max(1) as f64;
@@ -181,8 +183,12 @@ impl<W: World> HintDispatcher<W> {
     /// Sends one page. Returns the hints that were not accepted and should be retried.
     async fn deliver_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
         let deadline = Deadline(self.now().after(self.config().write_timeout));
-        let live = page.into_iter().filter(|hint| !self.has_expired(hint));
-        let sends = live.map(|hint| async move {
+        let (expired, live): (Vec<_>, Vec<_>) =
+            page.into_iter().partition(|hint| self.has_expired(hint));
+        for hint in expired {
+            self.record_lost_write(target, &hint.mutation);
+        }
+        let sends = live.into_iter().map(|hint| async move {
             let mutation = hint.mutation.clone();
             let failure = match self.route_of_hint(target, &hint) {
                 HintRoute::ToTarget(epoch) => {
@@ -220,7 +226,7 @@ impl<W: World> HintDispatcher<W> {
             .and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
             _ if self.has_left(target) => HintRoute::ToOthers,
-            Some(set) if set.next.is_some() => HintRoute::Later,
+            Some(set) if set.gaining().chain(set.losing()).next().is_some() => HintRoute::Later,
             Some(set) if !set.is_natural(target) => HintRoute::ToOthers,
             // The target reports a corrupt hint, or a hint for a dropped table.
             Some(_) | None => HintRoute::ToTarget(metadata.epoch),

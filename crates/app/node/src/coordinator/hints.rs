@@ -151,10 +151,12 @@ impl<W: World> HintStore<W> {
             if let Err(refusal) = service.may_hint(target) {
                 tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
                 service.metrics().hints(HintOutcome::Refused, 1);
+                service.record_lost_write(target, &work.mutation);
                 return Input::HintRefused(target);
             }
             if service.is_full(service.me()) {
                 service.metrics().hints(HintOutcome::Refused, 1);
+                service.record_lost_write(target, &work.mutation);
                 return Input::HintFailed(target);
             }
             let bytes = work.mutation.len() as u64;
@@ -165,6 +167,7 @@ impl<W: World> HintStore<W> {
             };
             let book = &service.inner().hints;
             let counted = InFlight::new(&book.in_flight);
+            let _change = service.change_hints(target, 1);
             let stored = loop {
                 match service.engine().store_hint(target, hint.clone()).await {
                     // Many writes may time out at once, so wait for space in the queue.
@@ -183,6 +186,7 @@ impl<W: World> HintStore<W> {
                 }
                 Err(failure) => {
                     tracing::error!(target = service.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
+                    service.record_lost_write(target, &hint.mutation);
                     Input::HintFailed(target)
                 }
             }

@@ -326,6 +326,7 @@ impl<W: World> Gossiper<W> {
             }
             ApplicationState::InternodeAddress
             | ApplicationState::ClientAddress
+            | ApplicationState::SyncsLog
             | ApplicationState::GrpcAddress
             | ApplicationState::Datacenter
             | ApplicationState::Rack

@@ -58,7 +58,7 @@ use uuid::Uuid;
 /// The blob with the log's records.
 const LOG_BLOB: &str = "metadata-log";
 /// The blob with the snapshot that replaces older entries.
-const STATE_BLOB: &str = "metadata-state";
+pub(crate) const STATE_BLOB: &str = "metadata-state";
 /// The number of entries that are kept when older ones are replaced by a snapshot.
 const ENTRIES_MAX: u64 = 256;
 /// The timeout of a Paxos round. A proposer lengthens it after each round that times out.

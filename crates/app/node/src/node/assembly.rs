@@ -3,6 +3,7 @@
 use super::StoredState;
 use super::peer_handler::PeerHandler;
 use super::startup::Startup;
+use crate::admin::consistency::ConsistencyAdmin;
 use crate::admin::metrics::MetricsReader;
 use crate::admin::operations::Admin;
 use crate::context::world::random_bytes;
@@ -21,6 +22,7 @@ use crate::replica::LocalReplica;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::BackupService;
+use crate::services::barriers::BarrierService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
@@ -50,6 +52,7 @@ pub(super) struct Services<W: World> {
     pub(super) system_tables: SystemTables<W>,
     pub(super) executor: Executor<W>,
     pub(super) admin: Admin<W>,
+    pub(super) consistency: ConsistencyAdmin<W>,
     pub(super) metrics_reader: MetricsReader<W>,
     pub(super) peer_handler: PeerHandler<W>,
     pub(super) startup: Startup<W>,
@@ -81,6 +84,7 @@ pub(super) struct DataServices<W: World> {
     pub(super) movements: MovementService<W>,
     pub(super) recovery: RecoveryService<W>,
     pub(super) backups: BackupService<W>,
+    pub(super) barriers: BarrierService<W>,
 }
 
 impl<W: World> Services<W> {
@@ -149,6 +153,7 @@ impl<W: World> Services<W> {
             &data.lwt,
             &data.counter_service,
             &data.backups,
+            &data.barriers,
             &system_tables,
         );
         let startup = Startup::new(
@@ -161,6 +166,7 @@ impl<W: World> Services<W> {
             &data.counter_service,
             &data.views,
             &data.backups,
+            &data.barriers,
             &data.repairer,
             &data.tombstone_gc,
             &data.movements,
@@ -170,6 +176,7 @@ impl<W: World> Services<W> {
             &admin,
         );
         Self {
+            consistency: ConsistencyAdmin::new(&context, &base.replica, &data.repairer),
             context,
             base,
             data,
@@ -265,7 +272,8 @@ impl<W: World> DataServices<W> {
         );
         let progress_tracker = ProgressTracker::new(context);
         let comparer = RangeComparer::new(context, &base.replica, &progress_tracker);
-        let repairer = RepairService::new(context, &base.replica, &views, &comparer);
+        let barriers = BarrierService::new(context, &base.metadata_service, &base.hint_store);
+        let repairer = RepairService::new(context, &base.replica, &views, &comparer, &barriers);
         let tombstone_gc = TombstoneGc::new(context, &base.replica);
         let movements = MovementService::new(
             context,
@@ -287,6 +295,7 @@ impl<W: World> DataServices<W> {
         );
         Self {
             backups: BackupService::new(context, &base.metadata_service, &comparer),
+            barriers,
             writer,
             hint_dispatcher,
             batch_replayer,

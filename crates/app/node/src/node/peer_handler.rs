@@ -2,6 +2,7 @@
 
 use super::peer_admission::admit;
 use crate::World;
+use crate::admin::consistency::answer_samples;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::write_path::Writer;
@@ -10,18 +11,24 @@ use crate::membership::metadata_log::MetadataService;
 use crate::metrics::Dropped;
 use crate::replica::LocalReplica;
 use crate::services::backup::BackupService;
+use crate::services::barriers::BarrierService;
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
+use crate::services::verify;
 use crate::statements::system_tables::SystemTables;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_cluster::{Access, TableSchema};
+use quorate_cluster::{Access, Level, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{
     AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
+    RangeCommand,
 };
-use quorate_types::{ClusterId, Deadline, Endpoint, Epoch, FailureReason, HostId, NowInSeconds};
+use quorate_lag::{LagRequest, Wire};
+use quorate_types::{
+    ClusterId, Deadline, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange,
+};
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,6 +47,7 @@ struct PeerHandlerInner<W: World> {
     lwt: LwtService<W>,
     counter_service: CounterService<W>,
     backups: BackupService<W>,
+    barriers: BarrierService<W>,
     system_tables: SystemTables<W>,
 }
 
@@ -65,6 +73,7 @@ impl<W: World> PeerHandler<W> {
         lwt: &LwtService<W>,
         counter_service: &CounterService<W>,
         backups: &BackupService<W>,
+        barriers: &BarrierService<W>,
         system_tables: &SystemTables<W>,
     ) -> Self {
         Self(Arc::new(PeerHandlerInner {
@@ -76,6 +85,7 @@ impl<W: World> PeerHandler<W> {
             lwt: lwt.clone(),
             counter_service: counter_service.clone(),
             backups: backups.clone(),
+            barriers: barriers.clone(),
             system_tables: system_tables.clone(),
         }))
     }
@@ -108,23 +118,111 @@ impl<W: World> PeerHandler<W> {
         &self.0.system_tables
     }
 
-    /// Applies a mutation that a peer coordinates. For a repair, `read_at` is the time at which its data was
-    /// read.
+    /// Applies a mutation that a peer coordinates, and reports if newer data supersedes it.
     async fn apply_for(
         &self,
         from: HostId,
         mutation: Bytes,
-        read_at: Option<NowInSeconds>,
+        always_check: bool,
+    ) -> Result<PeerReply, PeerFailure> {
+        let mutation = EncodedMutation::decode(mutation)?;
+        self.metadata_service()
+            .wait_for_plan_epoch(from, mutation.epoch, Some((mutation.table, Access::Write)))
+            .await?;
+        let applied = self
+            .replica()
+            .apply_client_write(mutation, always_check)
+            .await;
+        self.account_for_write_from(from);
+        Ok(match applied? {
+            Some(lost) if self.peek().level >= Level::CONSISTENCY => PeerReply::Superseded {
+                written: lost.written,
+                winner: lost.winner,
+            },
+            _ => PeerReply::Done,
+        })
+    }
+
+    /// Applies a hint or another late write.
+    async fn hint_for(
+        &self,
+        from: HostId,
+        mutation: Bytes,
+        created_millis: u64,
+        epoch: Epoch,
+    ) -> PeerReply {
+        let applied = self
+            .writer()
+            .apply_late(from, mutation, created_millis, epoch)
+            .await;
+        self.account_for_write_from(from);
+        done(applied)
+    }
+
+    async fn lag_for(&self, from: HostId, request: Bytes) -> PeerReply {
+        match LagRequest::decode(&request) {
+            Some(request) => PeerReply::Lag(self.0.barriers.answer(from, request).await),
+            None => failed(PeerFailure::corrupt("malformed replica lag request")),
+        }
+    }
+
+    /// Executes a repair's command for a range, and replies with the range's state.
+    async fn range_for(
+        &self,
+        from: HostId,
+        (table, epoch): (TableId, Epoch),
+        range: TokenRange,
+        command: RangeCommand,
+    ) -> PeerReply {
+        let state = async {
+            self.metadata_service()
+                .wait_for_plan_epoch(from, epoch, None)
+                .await?;
+            self.replica()
+                .state_of_range((table, epoch), range, command)
+                .await
+        };
+        state.await.map_or_else(failed, PeerReply::Range)
+    }
+
+    /// Applies repair data that a peer read at `read_at`.
+    async fn repair_for(
+        &self,
+        from: HostId,
+        mutation: Bytes,
+        read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
         self.metadata_service()
             .wait_for_plan_epoch(from, mutation.epoch, Some((mutation.table, Access::Write)))
             .await?;
-        match read_at {
-            // Boxed because repairs are rare and would enlarge the future of a write.
-            Some(read_at) => Box::pin(self.replica().apply_repair(mutation, read_at)).await,
-            None => self.replica().apply_planned(Access::Write, mutation).await,
-        }
+        self.replica().apply_repair(mutation, read_at).await
+    }
+
+    /// Reads for a bounded read or a session, and replies with this replica's lag.
+    async fn read_with_lag_for(
+        &self,
+        from: HostId,
+        command: Bytes,
+        digest_only: bool,
+        timeout: Duration,
+    ) -> Result<PeerReply, PeerFailure> {
+        let command = ReadCommand::decode(command).map_err(PeerFailure::corrupt)?;
+        self.metadata_service()
+            .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
+            .await?;
+        let read = || self.replica().read_with_lag(command.clone());
+        let (rows, lag) = if is_long(&command) {
+            self.read_in_time(read, timeout).await?
+        } else {
+            read().await?
+        };
+        let reply = if digest_only {
+            PeerReply::Digest(rows.digest(&command))
+        } else {
+            PeerReply::Data(rows.encode())
+        };
+        Ok(PeerReply::WithLag(Box::new((lag, reply))))
     }
 
     async fn read_for(
@@ -140,12 +238,9 @@ impl<W: World> PeerHandler<W> {
         self.metadata_service()
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
-        let is_long = !matches!(
-            command.target,
-            ReadTarget::Partition(_) | ReadTarget::Entries(..)
-        );
-        let reply = if is_long {
-            let reply = Box::pin(self.read_in_time(command.clone(), timeout)).await?;
+        let reply = if is_long(&command) {
+            let read = || self.replica().read_locally(command.clone());
+            let reply = Box::pin(self.read_in_time(read, timeout)).await?;
             if matches!(command.target, ReadTarget::Copy(_)) {
                 Box::pin(self.wait_for_clients(reply.bytes())).await;
             }
@@ -220,12 +315,12 @@ impl<W: World> PeerHandler<W> {
 
     /// Runs a potentially long read, and cancels it when the coordinator's timeout expires, so that it does
     /// not delay other reads.
-    async fn read_in_time(
+    async fn read_in_time<T, F: Future<Output = Result<T, PeerFailure>>>(
         &self,
-        command: ReadCommand,
+        read: impl FnOnce() -> F,
         timeout: Duration,
-    ) -> Result<DataReply, PeerFailure> {
-        let read = Box::pin(self.replica().read_locally(command));
+    ) -> Result<T, PeerFailure> {
+        let read = Box::pin(read());
         match select(read, pin!(self.world().sleep(timeout))).await {
             Either::Left((reply, _)) => reply,
             Either::Right(_) => {
@@ -250,6 +345,14 @@ impl<W: World> PeerHandler<W> {
             .map_err(|error| refuse(error.to_string()))?;
         Ok((command, reply))
     }
+}
+
+/// Returns whether a read may scan many partitions.
+const fn is_long(command: &ReadCommand) -> bool {
+    !matches!(
+        command.target,
+        ReadTarget::Partition(_) | ReadTarget::Entries(..)
+    )
 }
 
 fn done(outcome: Result<(), PeerFailure>) -> PeerReply {
@@ -282,25 +385,33 @@ impl<W: World> PeerHandler<W> {
                 mutation,
                 created_millis,
                 epoch,
-            } => done(
-                self.writer()
-                    .apply_late(from, mutation, created_millis, epoch)
-                    .await,
-            ),
+            } => self.hint_for(from, mutation, created_millis, epoch).await,
+            PeerRequest::Repair { mutation, read_at } => {
+                done(self.repair_for(from, mutation, read_at).await)
+            }
+            PeerRequest::Lag(request) => self.lag_for(from, request).await,
+            PeerRequest::Verify(request) => {
+                verify::answer(self.replica(), &request).map_or_else(failed, PeerReply::Verify)
+            }
+            PeerRequest::Samples(request) => {
+                answer_samples(&self.0.context, &request).unwrap_or_else(failed)
+            }
             PeerRequest::Increment {
                 mutation,
                 level,
                 attempt,
+                wants_holders,
             } => {
                 let service = self.counter_service();
-                let led = service
-                    .counters()
-                    .lead_for(service, from, mutation, level, attempt, timeout);
-                match led.await {
-                    Ok(true) => PeerReply::Done,
-                    Ok(false) => PeerReply::NotCounted,
-                    Err(failure) => failed(failure),
-                }
+                let led = service.counters().lead_for(
+                    service,
+                    from,
+                    mutation,
+                    (level, wants_holders),
+                    attempt,
+                    timeout,
+                );
+                led.await.unwrap_or_else(failed)
             }
             PeerRequest::PromiseIncrement { mutation, attempt } => {
                 self.promise_increment(mutation, attempt, timeout).await
@@ -322,41 +433,28 @@ impl<W: World> PeerHandler<W> {
             }
             PeerRequest::BackupStatus(epoch, secs) => self.backup_status(from, epoch, secs).await,
             PeerRequest::MetadataSnapshot => self.metadata_service().metadata_snapshot(),
-            PeerRequest::Lwt(message) => match self.lwt().handle_lwt_message(from, message).await {
-                Ok(reply) => PeerReply::Lwt(reply.encode()),
-                Err(failure) => failed(failure),
-            },
+            PeerRequest::Lwt(message) => {
+                let reply = self.lwt().handle_lwt_message(from, message).await;
+                self.account_for_write_from(from);
+                reply.map_or_else(failed, |reply| PeerReply::Lwt(reply.encode()))
+            }
             PeerRequest::Range {
                 table,
                 epoch,
                 range,
                 command,
-            } => {
-                let range_state = async {
-                    self.metadata_service()
-                        .wait_for_plan_epoch(from, epoch, None)
-                        .await?;
-                    self.replica()
-                        .state_of_range((table, epoch), range, command)
-                        .await
-                };
-                range_state.await.map_or_else(failed, PeerReply::Range)
-            }
+            } => self.range_for(from, (table, epoch), range, command).await,
             PeerRequest::Compare(command) => self
                 .compare_for(from, command, timeout)
                 .await
                 .unwrap_or_else(failed),
             PeerRequest::Mutate(_)
-            | PeerRequest::Repair { .. }
+            | PeerRequest::MutateChecked(_)
+            | PeerRequest::ReadWithLag { .. }
             | PeerRequest::Read(_)
-            | PeerRequest::ReadDigest(_) => {
-                let message =
-                    "internal error: a data request arrived on the control connection".to_owned();
-                PeerReply::Failed {
-                    reason: FailureReason::Unknown,
-                    message,
-                }
-            }
+            | PeerRequest::ReadDigest(_) => failed(PeerFailure::corrupt(
+                "internal error: a data request arrived on the control connection",
+            )),
         }
     }
 }
@@ -393,11 +491,18 @@ impl<W: World> Handler for PeerHandler<W> {
                 _ => failed(refusal),
             };
         }
+        let always_check = matches!(request, PeerRequest::MutateChecked(_));
         match request {
-            PeerRequest::Mutate(mutation) => done(self.apply_for(from, mutation, None).await),
-            PeerRequest::Repair { mutation, read_at } => {
-                done(self.apply_for(from, mutation, Some(read_at)).await)
-            }
+            PeerRequest::Mutate(mutation) | PeerRequest::MutateChecked(mutation) => self
+                .apply_for(from, mutation, always_check)
+                .await
+                .unwrap_or_else(failed),
+            PeerRequest::ReadWithLag {
+                command,
+                digest_only,
+            } => Box::pin(self.read_with_lag_for(from, command, digest_only, timeout))
+                .await
+                .unwrap_or_else(failed),
             PeerRequest::Read(command) => match self.read_for(from, command, timeout).await {
                 Ok((_, reply)) => PeerReply::Data(reply.encode()),
                 Err(failure) => failed(failure),
@@ -425,95 +530,4 @@ impl<W: World> Handler for PeerHandler<W> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::NodeConfig;
-    use crate::testing::{host, with_config, with_nodes};
-
-    /// A coordinator keeps a client waiting, whose timeout may be much shorter than the node's.
-    #[test]
-    fn only_replicas_wait_longer_for_an_epoch_when_timeouts_are_long() {
-        for (write_secs, read_secs, replica_secs) in [(1, 1, 1), (60, 8, 4), (60, 60, 30)] {
-            let config = NodeConfig {
-                write_timeout: Duration::from_secs(write_secs),
-                read_timeout: Duration::from_secs(read_secs),
-                ..NodeConfig::default()
-            };
-            with_config(2, 0, &config, async |cluster| {
-                cluster.silence(2, true);
-                let node = cluster.node(1);
-                let unknown = node.context().epoch().next();
-
-                let begun = node.now();
-                assert!(!node.metadata_service().catch_up_to(host(2), unknown).await);
-                assert_eq!(
-                    node.now().since(begun),
-                    Duration::from_secs(1),
-                    "coordinator"
-                );
-
-                let begun = node.now();
-                assert!(
-                    node.metadata_service()
-                        .wait_for_plan_epoch(host(2), unknown, None)
-                        .await
-                        .is_err()
-                );
-                assert_eq!(
-                    node.now().since(begun),
-                    Duration::from_secs(replica_secs),
-                    "replica"
-                );
-            });
-        }
-    }
-
-    #[test]
-    fn a_slow_schema_change_delays_only_the_tables_that_it_affects() {
-        use crate::testing::Faults;
-        use futures_util::FutureExt;
-        for (statement, is_served) in [
-            ("CREATE TABLE ks.other (k int PRIMARY KEY)", true),
-            ("ALTER TABLE ks.t ADD added int", false),
-            ("TRUNCATE ks.t", false),
-            ("DROP TABLE ks.t", false),
-            (
-                "CREATE MATERIALIZED VIEW ks.copy AS SELECT * FROM ks.t WHERE k IS NOT NULL PRIMARY KEY (k)",
-                false,
-            ),
-        ] {
-            with_nodes(2, async |cluster| {
-                cluster.create_table(2, 60);
-                let mut upgraded = cluster.changed("CREATE TABLE ks.first (k int PRIMARY KEY)");
-                upgraded.level = quorate_cluster::Level::NEWEST;
-                cluster.publish(&upgraded);
-                let (node, next) = (cluster.node(1), cluster.changed(statement));
-                node.engine().set_faults(Faults {
-                    schema_stalls: true,
-                    ..Faults::default()
-                });
-                let service = node.metadata_service();
-                let mut request = pin!(service.wait_for_plan_epoch(
-                    host(2),
-                    next.epoch,
-                    Some((cluster.table().id, Access::Write))
-                ));
-                assert!((&mut request).now_or_never().is_none());
-                assert!(service.publish(next).now_or_never().is_none());
-                assert_eq!(request.await.is_ok(), is_served, "{statement}");
-            });
-        }
-    }
-
-    /// The future is moved for each request, and a larger one makes that copy slow.
-    #[test]
-    fn the_future_of_a_peer_request_stays_small() {
-        with_nodes(1, async |cluster| {
-            let node = cluster.node(1);
-            let header = Handler::header(&node);
-            let request = PeerRequest::MetadataSnapshot;
-            let answer = node.handle(node.me(), header, Duration::ZERO, request);
-            assert!(size_of_val(&answer) < 1_500, "{}", size_of_val(&answer));
-        });
-    }
-}
+mod tests;

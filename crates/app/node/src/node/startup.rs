@@ -28,6 +28,7 @@ use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::BackupService;
+use crate::services::barriers::BarrierService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::movement::{LayoutChange, MovementService, SILENCE};
 use crate::services::recovery::{Recovery, RecoveryService};
@@ -173,6 +174,7 @@ struct StartupInner<W: World> {
     counter_service: CounterService<W>,
     views: ViewService<W>,
     backups: BackupService<W>,
+    barriers: BarrierService<W>,
     repairer: RepairService<W>,
     tombstone_gc: TombstoneGc<W>,
     movements: MovementService<W>,
@@ -207,6 +209,7 @@ impl<W: World> Startup<W> {
         counter_service: &CounterService<W>,
         views: &ViewService<W>,
         backups: &BackupService<W>,
+        barriers: &BarrierService<W>,
         repairer: &RepairService<W>,
         tombstone_gc: &TombstoneGc<W>,
         movements: &MovementService<W>,
@@ -225,6 +228,7 @@ impl<W: World> Startup<W> {
             counter_service: counter_service.clone(),
             views: views.clone(),
             backups: backups.clone(),
+            barriers: barriers.clone(),
             repairer: repairer.clone(),
             tombstone_gc: tombstone_gc.clone(),
             movements: movements.clone(),
@@ -333,6 +337,10 @@ impl<W: World> Node<W> {
             generation,
             gossiped_identity(&identity, metadata.epoch),
         );
+        gossip.set(
+            ApplicationState::SyncsLog,
+            config.log_syncs_before_ack.to_string(),
+        );
         if let Some(previous) = previous {
             gossip.outlive(previous);
         }
@@ -345,6 +353,7 @@ impl<W: World> Node<W> {
             peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
+        node.0.context.open_lag_state().await?;
         node.0.startup.refuse_if_cloned().await?;
         node.0.base.gossiper.publish_conditions();
         // The previous run may have ended between learning of a movement and publishing it.
@@ -454,6 +463,8 @@ impl<W: World> Startup<W> {
         self.world()
             .spawn(self.tombstone_gc().clone().sweep_rounds());
         self.world().spawn(self.repairer().clone().repair_rounds());
+        self.world().spawn(self.repairer().clone().repair_gaps());
+        self.world().spawn(self.0.barriers.clone().barrier_rounds());
         self.world().spawn(self.views().clone().build_views());
         self.world().spawn(self.views().clone().clean_views());
         self.world().spawn(self.0.backups.clone().follow_jobs());
@@ -841,14 +852,19 @@ impl<W: World> Startup<W> {
                 keyspace.replication,
                 ReplicationStrategy::NetworkTopology { .. }
             );
-            metadata.replica_ranges(keyspace).iter().any(|(_, set)| {
-                let near = set
-                    .natural
-                    .iter()
-                    .filter(|one| !is_by_datacenter || *one.datacenter == **datacenter);
-                let away = near.clone().filter(|one| !self.is_peer_up(one.host_id));
-                set.is_natural(lost) && away.count() > near.count() / 2
-            })
+            let tables = metadata.tables_by_policy(keyspace).into_iter();
+            tables
+                .flat_map(|table| metadata.ranges_of(table))
+                .any(|(_, set)| {
+                    let near = set
+                        .natural
+                        .iter()
+                        .filter(|one| !is_by_datacenter || *one.datacenter == **datacenter);
+                    let away = near.clone().filter(|one| !self.is_peer_up(one.host_id));
+                    set.is_natural(lost)
+                        && away.count()
+                            >= set.policy.smallest_quorum(near.count(), is_by_datacenter)
+                })
         });
         losing.map(|keyspace| keyspace.name.clone())
     }

@@ -9,6 +9,7 @@ use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::MetadataService;
 use crate::node::startup::Startup;
 use crate::replica::LocalReplica;
+use crate::services::barriers::BarrierService;
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
@@ -67,6 +68,10 @@ impl<W: World> Node<W> {
 
     pub(crate) fn comparer(&self) -> &RangeComparer<W> {
         &self.0.data.comparer
+    }
+
+    pub(crate) fn barriers(&self) -> &BarrierService<W> {
+        &self.0.data.barriers
     }
 
     pub(crate) fn repairer(&self) -> &RepairService<W> {

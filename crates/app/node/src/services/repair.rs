@@ -3,6 +3,7 @@
 //! The first live replica of each range repairs it. No agreement is needed, because it is harmless if two nodes repair
 //! the same range. `quorate_repair` makes the decisions, and [`session`] compares the replicas.
 
+mod gaps;
 pub(crate) mod session;
 mod status;
 
@@ -12,12 +13,14 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::LocalReplica;
+use crate::services::barriers::BarrierService;
 use crate::services::views::ViewService;
 use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use quorate_cluster::TableSchema;
 use quorate_repair::{
-    RangeRepair, RepairRound, RepairTotals, first_part, idle_pause, replicated_ranges,
+    RangeRepair, RepairRound, RepairTotals, first_part, idle_pause, repaired_part,
+    replicated_ranges,
 };
 use quorate_types::TokenRange;
 use session::{RangeComparer, RepairSession, RepairTrigger};
@@ -34,6 +37,7 @@ struct RepairServiceInner<W: World> {
     replica: LocalReplica<W>,
     views: ViewService<W>,
     comparer: RangeComparer<W>,
+    barriers: BarrierService<W>,
 }
 
 impl<W: World> Deref for RepairService<W> {
@@ -50,12 +54,14 @@ impl<W: World> RepairService<W> {
         replica: &LocalReplica<W>,
         views: &ViewService<W>,
         comparer: &RangeComparer<W>,
+        barriers: &BarrierService<W>,
     ) -> Self {
         Self(Arc::new(RepairServiceInner {
             context: context.clone(),
             replica: replica.clone(),
             views: views.clone(),
             comparer: comparer.clone(),
+            barriers: barriers.clone(),
         }))
     }
 
@@ -156,7 +162,8 @@ impl<W: World> RepairService<W> {
         (table_ranges + view_ranges, sums)
     }
 
-    async fn repair_range(
+    /// Repairs the live replicas of a range, and closes their gaps if all of them took part.
+    pub(super) async fn repair_range(
         &self,
         table: &TableSchema,
         range: TokenRange,
@@ -185,8 +192,15 @@ impl<W: World> RepairService<W> {
                 hosts: plan.hosts,
                 trigger,
             };
+            let marks = if plan.advances_watermark {
+                self.mark_gaps(&session, part).await
+            } else {
+                Vec::new()
+            };
             let mut left_of_part = Some(part);
             let compared = session.repair(&mut left_of_part, gc_grace_secs).await;
+            self.close_gaps(table.id, repaired_part(part, left_of_part), marks)
+                .await;
             repair.advance(part, left_of_part);
             match compared {
                 Ok(partitions) => repair.on_success(partitions),

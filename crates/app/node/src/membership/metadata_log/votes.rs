@@ -69,7 +69,7 @@ impl<W: World> MetadataService<W> {
                 .iter()
                 .zip(sources)
                 .filter(|(_, source)| **source == Source::Unreachable);
-            if sources_suffice(replicas.len(), sources) {
+            if sources_suffice(replicas.len(), replicas.len() / 2 + 1, sources) {
                 Ok(())
             } else {
                 Err(self.waiting_for_sources(missing.map(|(host, _)| *host)))

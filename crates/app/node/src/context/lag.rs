@@ -1,0 +1,275 @@
+//! This node's state for replica lag, both as a replica and as a coordinator. `quorate_lag` has the rules, and
+//! `services/barriers.rs` exchanges the messages. A successful plain read or write does not lock this state.
+
+mod saved;
+
+use super::NodeContext;
+use super::pending::PendingChanges;
+use crate::World;
+use quorate_cluster::{Metadata, NodeState};
+use quorate_lag::{
+    Backlog, Demand, GapCause, HintLedger, LagTracker, LossLog, ReplicaLag, SuspendDetector,
+};
+use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic, TableId, Token, TokenRange};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The value of `Lag::clock_error_micros` until enough clocks have been measured.
+const UNMEASURED: u64 = u64::MAX;
+
+/// The state for replica lag, with the parts that are read without a lock.
+#[derive(Debug)]
+pub(crate) struct Lag {
+    state: Arc<Mutex<LagState>>,
+    pub(super) changes: PendingChanges,
+    clock_error_micros: AtomicU64,
+    /// A Bloom filter of the nodes that have left.
+    departed: AtomicU64,
+    /// Ends the pause between two rounds of barriers.
+    pub(crate) barriers_due: Notify,
+    /// Wakes the repair of gaps.
+    pub(crate) repair_due: Notify,
+}
+
+/// The state machines for replica lag.
+#[derive(Debug)]
+pub(crate) struct LagState {
+    pub(crate) tracker: LagTracker,
+    pub(crate) losses: LossLog,
+    pub(crate) demand: Demand,
+    pub(crate) hints: BTreeMap<HostId, HintLedger>,
+    /// Whether the state has been saved for a clean stop. Later changes would be lost.
+    pub(crate) is_saved: bool,
+    /// Whether the fence was raised when the state was locked.
+    pub(crate) is_fenced: bool,
+    suspensions: SuspendDetector,
+}
+
+impl Lag {
+    pub(super) fn new(me: HostId, incarnation: u64) -> Self {
+        let state = Arc::new(Mutex::new(LagState {
+            tracker: LagTracker::new(me, incarnation),
+            losses: LossLog::new(incarnation),
+            demand: Demand::default(),
+            hints: BTreeMap::new(),
+            is_saved: false,
+            is_fenced: false,
+            suspensions: SuspendDetector::default(),
+        }));
+        Self {
+            changes: PendingChanges::new(Arc::clone(&state)),
+            state,
+            clock_error_micros: AtomicU64::new(UNMEASURED),
+            departed: AtomicU64::new(0),
+            barriers_due: Notify::new(),
+            repair_due: Notify::new(),
+        }
+    }
+
+    /// Updates the result of [`NodeContext::clock_error`].
+    pub(crate) fn publish_clock_error(&self, tracker: &LagTracker) {
+        let micros = tracker
+            .clock_error()
+            .map_or(UNMEASURED, |error| error.as_micros() as u64);
+        self.clock_error_micros.store(micros, Ordering::Relaxed);
+    }
+}
+
+impl LagState {
+    /// Returns the lag in all of this node's ranges of a table.
+    pub(crate) fn table_lag(&self, table: TableId, now: Monotonic) -> Option<Duration> {
+        self.tracker
+            .lag(table, None, now)
+            .lag
+            .filter(|_| !self.is_fenced)
+    }
+}
+
+/// Returns the bit of a node in `Lag::departed`.
+const fn filter_bit(host: HostId) -> u64 {
+    1 << (host.0.as_u128() % 64)
+}
+
+impl<W: World> NodeContext<W> {
+    pub(crate) fn lag(&self) -> &Lag {
+        &self.inner().lag
+    }
+
+    /// Returns a number that changes whenever this node restarts or is fenced.
+    pub(crate) fn run(&self) -> u64 {
+        self.fence()
+            .incarnation
+            .wrapping_add(self.fence().times_raised())
+    }
+
+    /// Locks the state and returns it with the current time, after accounting for any suspension or lifted fence.
+    pub(crate) fn lag_state(&self) -> (MutexGuard<'_, LagState>, Monotonic) {
+        let mut state = lock(&self.lag().state);
+        let now = self.now();
+        if state
+            .suspensions
+            .observe(now, self.world().unix_micros(), || self.now())
+        {
+            state.tracker.on_resume(now);
+        }
+        let run = self.run();
+        state.is_fenced = self.fence().is_raised();
+        if !state.is_fenced && run != state.tracker.run() {
+            state.tracker.on_data_loss(run, GapCause::Fenced, now);
+            if self.fence().losses() > 0 {
+                // The data directory may be an old copy, which lacks hints.
+                state.losses.record(None, None);
+            }
+            self.lag().repair_due.notify_one();
+        }
+        (state, now)
+    }
+
+    /// Applies metadata that is about to be published.
+    pub(super) fn update_lag_state(&self, metadata: &Metadata) {
+        let (mut state, now) = self.lag_state();
+        state.tracker.on_metadata(metadata, now);
+        let members = || metadata.present_nodes().map(|node| node.host_id);
+        state.losses.set_members(metadata.epoch, members());
+        let mut hints = std::mem::take(&mut state.hints);
+        state.hints = members()
+            .map(|host| (host, hints.remove(&host).unwrap_or_default()))
+            .collect();
+        state
+            .demand
+            .retain(|table| metadata.table_by_id(table).is_some());
+        for node in metadata
+            .nodes
+            .values()
+            .filter(|node| node.state == NodeState::Left)
+        {
+            self.lag()
+                .departed
+                .fetch_or(filter_bit(node.host_id), Ordering::SeqCst);
+        }
+        self.lag().publish_clock_error(&state.tracker);
+    }
+
+    /// Returns this replica's lag in a range. It applies to the rows that are read afterwards.
+    pub(crate) fn replica_lag(&self, table: TableId, range: TokenRange) -> ReplicaLag {
+        let (state, now) = self.lag_state();
+        if state.is_fenced {
+            return ReplicaLag {
+                lag: None,
+                held_back_by: Some(self.me()),
+                run: self.run(),
+            };
+        }
+        state.tracker.lag(table, Some(range), now)
+    }
+
+    /// Returns the age of the oldest delivery watermark, regardless of gaps.
+    pub(crate) fn delivery_lag(&self) -> ReplicaLag {
+        let (state, now) = self.lag_state();
+        state.tracker.delivery_lag(now)
+    }
+
+    /// Returns an upper bound on a node's lag in its ranges of a table. Peers report only the tables that were passed
+    /// to [`Self::want_bound`].
+    pub(crate) fn peer_lag(&self, host: HostId, table: TableId) -> Option<Duration> {
+        let (state, now) = self.lag_state();
+        if host == self.me() {
+            state.table_lag(table, now)
+        } else {
+            state.tracker.peer_lag(host, table, now)
+        }
+    }
+
+    /// Returns a time such that every replica has all writes to a table that were begun before it.
+    pub(crate) fn delivered_everywhere(&self, table: TableId) -> Option<Monotonic> {
+        let (state, now) = self.lag_state();
+        let metadata = self.peek();
+        let mut largest = state
+            .table_lag(table, now)
+            .filter(|_| metadata.movement.is_none())?;
+        for peer in metadata
+            .present_nodes()
+            .filter(|node| node.host_id != self.me())
+        {
+            largest = largest.max(state.tracker.peer_lag(peer.host_id, table, now)?);
+        }
+        now.0
+            .checked_sub(u64::try_from(largest.as_micros()).ok()?)
+            .map(Monotonic)
+    }
+
+    /// Records that a client needs the replicas of a table to lag by less than `bound`.
+    pub(crate) fn want_bound(&self, table: TableId, bound: Duration) {
+        let now = self.now();
+        if lock(&self.lag().state).demand.on_request(table, bound, now) {
+            self.lag().barriers_due.notify_one();
+        }
+    }
+
+    /// Sends frequent barriers for a few seconds, and has the hints for this node delivered at once.
+    pub(crate) fn hurry_barriers(&self) {
+        let (mut state, now) = self.lag_state();
+        if state.demand.hurry(now) {
+            self.lag().barriers_due.notify_one();
+        }
+    }
+
+    /// Returns the reason why this replica may lack writes in a range until it is repaired.
+    pub(crate) fn gap_in(&self, table: TableId, range: TokenRange) -> Option<GapCause> {
+        let (state, _) = self.lag_state();
+        if state.is_fenced {
+            Some(GapCause::Fenced)
+        } else {
+            state.tracker.gap_in(table, range)
+        }
+    }
+
+    /// Returns the number of ranges of the ring in which this replica has a gap in a table.
+    pub(crate) fn ranges_with_gap(&self, table: TableId) -> usize {
+        if self.gap_in(table, TokenRange::FULL).is_none() {
+            return 0;
+        }
+        let ring = self.peek().ranges();
+        self.lag_state().0.tracker.gaps_by_range(table, &ring).len()
+    }
+
+    /// Returns the reason why the last barrier to a node did not confirm delivery.
+    pub(crate) fn backlog_of(&self, coordinator: HostId) -> Option<Backlog> {
+        self.lag_state().0.tracker.backlog_of(coordinator)
+    }
+
+    /// Returns an upper bound on the offset of any peer's wall clock as last measured, once a majority is measured.
+    pub(crate) fn clock_error(&self) -> Option<Duration> {
+        let micros = self.lag().clock_error_micros.load(Ordering::Relaxed);
+        (micros != UNMEASURED).then(|| Duration::from_micros(micros))
+    }
+
+    /// Opens a gap for a late write that this replica is about to acknowledge without applying it.
+    pub(crate) fn drop_late_write(&self, table: TableId, token: Token) {
+        let (mut state, now) = self.lag_state();
+        state
+            .tracker
+            .open_gap(table, TokenRange::only(token), GapCause::LostWrite, now);
+        self.lag().repair_due.notify_one();
+    }
+
+    /// Must be called before a peer's write is acknowledged. A node that has left can still coordinate writes but is
+    /// sent no barriers, so this node reports them as lost for the other replicas.
+    #[inline]
+    pub(crate) fn account_for_write_from(&self, coordinator: HostId) {
+        if self.lag().departed.load(Ordering::Acquire) & filter_bit(coordinator) != 0 {
+            self.record_loss_if_departed(coordinator);
+        }
+    }
+
+    #[cold]
+    fn record_loss_if_departed(&self, coordinator: HostId) {
+        if self.has_left(coordinator) {
+            self.lag_state().0.losses.record(None, None);
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Saves gaps and losses at a clean stop, so that a rolling restart needs no repair.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::world::BlobError;
+use bytes::Bytes;
+use quorate_cluster::Level;
+use quorate_engine::Engine;
+use quorate_lag::{GapCause, HintLedger, SavedState, Wire};
+use quorate_types::{ProtocolBug, Token, TokenRange};
+use std::sync::atomic::Ordering;
+
+/// The blob with the [`SavedState`]. It is empty while the node runs.
+const BLOB: &str = "lag";
+
+impl<W: World> NodeContext<W> {
+    /// Restores and erases the saved state. This must precede all reads and writes.
+    pub(crate) async fn open_lag_state(&self) -> Result<(), BlobError> {
+        let stored = self.world().load_blob(BLOB).map(Option::unwrap_or_default);
+        if !stored.as_ref().is_ok_and(Bytes::is_empty) {
+            self.world().persist_blob(BLOB, Bytes::new()).await?;
+        }
+        self.restore_lag_state(stored.ok().and_then(|bytes| SavedState::decode(&bytes)));
+        Ok(())
+    }
+
+    fn restore_lag_state(&self, saved: Option<SavedState>) {
+        self.update_lag_state(&self.current_metadata());
+        let (mut state, now) = self.lag_state();
+        let Some(saved) = saved.filter(|saved| saved.epoch == self.epoch()) else {
+            if !ProtocolBug::RestartUnnoticed.is_injected() {
+                state
+                    .tracker
+                    .on_data_loss(self.fence().incarnation, GapCause::UncleanRestart, now);
+                state.losses.record(None, None);
+            }
+            return;
+        };
+        for (table, cause) in saved.gaps {
+            state.tracker.open_gap(table, TokenRange::FULL, cause, now);
+        }
+        for replica in saved.uninformed {
+            state.losses.record(Some(replica), None);
+        }
+        for (replica, count) in saved.hints {
+            state.hints.insert(replica, HintLedger::new(count));
+        }
+    }
+
+    /// Saves the state, after the engine has been closed. The node then takes no further part in barriers.
+    pub(crate) async fn save_lag_state(&self) {
+        if let Some(saved) = self.final_lag_state()
+            && let Err(error) = self.world().persist_blob(BLOB, saved.encode()).await
+        {
+            tracing::warn!(%error, "failed to store the replica lag state; after the restart, bounded reads use more replicas until a repair");
+        }
+    }
+
+    fn final_lag_state(&self) -> Option<SavedState> {
+        let metadata = self.current_metadata();
+        let members = || metadata.present_nodes().map(|node| node.host_id);
+        // No hint can be stored any more, so a write that is still to be sent or acknowledged may be lost.
+        let is_writing = self.in_flight().load(Ordering::Acquire) > 0
+            || metadata
+                .views()
+                .any(|(_, view)| view.built_through != Some(Token::MAX))
+            || !self.changes_in_progress().is_empty()
+            || members().any(|host| !self.writes_pending_for(host).is_empty());
+        let (mut state, _) = self.lag_state();
+        state.is_saved = true;
+        for host in members() {
+            if is_writing || self.audit_hints(&mut state, host).is_none() {
+                state.losses.record(Some(host), None);
+            }
+        }
+        (metadata.level >= Level::CONSISTENCY && !state.is_fenced).then(|| SavedState {
+            epoch: state.tracker.epoch(),
+            gaps: state.tracker.tables_with_gap(),
+            uninformed: state.losses.uninformed(),
+            hints: self
+                .engine()
+                .hint_summary()
+                .iter()
+                .map(|stored| (stored.target, stored.hints))
+                .collect(),
+        })
+    }
+}
