@@ -1,12 +1,19 @@
 //! Consistency tests: a request either achieves its consistency level or fails, and replicas that missed
 //! writes receive them later.
 
+mod clients;
 mod conditional;
 mod counters;
+mod freshness;
 mod hints;
+mod lag;
 mod levels;
+mod quorums;
 mod read_repair;
+mod receipts;
 mod repair;
+mod staleness;
+mod verify;
 mod views;
 
 use quorate_tests::{Cluster, Random};

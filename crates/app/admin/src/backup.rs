@@ -16,6 +16,7 @@ mod values;
 mod tests;
 
 pub use args::BackupVerb;
+pub(crate) use values::parse_seconds;
 
 use crate::text::now_millis;
 use crate::{Output, REFUSED, rpc, terminal};

@@ -3,7 +3,7 @@
 //!
 //! This crate only formats results; all values come from the connected node. Start with [`run`].
 //! `rpc.rs` sends the requests, `report.rs` defines the results, and `text.rs` formats them.
-//! `backup/` does the same for snapshots, backups and jobs.
+//! `backup/` does the same for snapshots, backups and jobs, and `staleness/` for measurements and predictions.
 //!
 //! # JSON
 //!
@@ -29,8 +29,10 @@
 //! | `repair --why` | `tables`: `keyspace`, `table`, `ranges`, `unproved`, `oldest_secs` (null when there is no repair watermark), `why`: texts |
 //! | `remove`, `apply remove` | `removed`: host ids |
 //! | `plan` | `epoch`, `ranges`, `moving`, `nodes`: `address` (null for one that would join), `gained`, `lost`, `free` (null when it is not known): bytes; `partial_snapshots`: names |
-//! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second` |
+//! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second` |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
+//! | `staleness`, `whatif` | see `docs/operate/staleness.md` |
+//! | `verify` | see `docs/operate/verify.md` |
 //! | `snapshot create` | `name`, `state` (`restorable`, `unknown` or `partial`), `cause`, `created_millis`, `expires_millis` (null without a TTL), `bytes`, `tables` |
 //! | `snapshot list` | `snapshots`: as for `snapshot create` |
 //! | `snapshot drop` | `dropped`: the name |
@@ -48,26 +50,32 @@
 //!
 //! 0 if the command succeeded, and 2 if the node rejected it (the reason goes to standard error). If
 //! the node is unreachable, [`run`] returns an error. A command that follows a job exits with 2 if the
-//! job fails or is cancelled, and with 130 on Ctrl-C.
+//! job fails or is cancelled, and with 130 on Ctrl-C. `verify` exits with 3 if it finds a violation or an
+//! unverified range.
 
 mod backup;
 mod nodetool;
 mod report;
 mod restart;
 mod rpc;
+mod staleness;
 mod terminal;
 mod text;
 mod units;
+mod verify;
 
 #[cfg(test)]
 mod tests;
 
 pub use backup::BackupVerb;
 pub use nodetool::{nodetool_equivalent, nodetool_syntax};
+pub use staleness::{ReportArgs, StalenessArgs, WhatIfArgs};
+pub use verify::VerifyArgs;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_access::AccessArgs;
+use quorate_client::Access;
 use std::process::ExitCode;
 use uuid::Uuid;
 
@@ -168,6 +176,12 @@ pub enum Verb {
         #[arg(long)]
         why: bool,
     },
+    /// Show how long replicas lack acknowledged writes, and how likely a read is to be stale
+    Staleness(StalenessArgs),
+    /// Predict availability, latency and staleness after a change or a failure (changes nothing)
+    WhatIf(WhatIfArgs),
+    /// Check that all acknowledged writes reached their replicas, or check a file of receipts
+    Verify(VerifyArgs),
     /// Decommission the node: stream its data to other nodes and wait until it has left
     #[command(visible_alias = "decommission")]
     Leave,
@@ -343,9 +357,18 @@ impl std::str::FromStr for Tables {
 /// The node is unreachable, or the result cannot be printed.
 pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
     let access = args.access.access()?;
-    if let Verb::Backup(verb) = args.verb {
-        return backup::run(verb, &args.host, &access, args.output).await;
+    let (host, output) = (&args.host, args.output);
+    match args.verb {
+        Verb::Backup(verb) => backup::run(verb, host, &access, output).await,
+        Verb::Staleness(verb) => staleness::measure(verb, host, &access, output).await,
+        Verb::WhatIf(verb) => staleness::predict(verb, host, &access, output).await,
+        Verb::Verify(verb) => verify::run(verb, host, &access, output).await,
+        _ => run_general(args, access).await,
     }
+}
+
+/// Runs a command of the `Admin` service.
+async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode> {
     let mut service = rpc::connect(&args.host, access.clone())
         .await
         .with_context(|| format!("cannot reach {}", args.host))?;

@@ -47,7 +47,7 @@ const EQUIVALENTS: &[(&str, &str)] = &[
         "to purge tombstones and expired cells now, run `quorate admin compact`",
     ),
     (
-        "scrub verify",
+        "scrub",
         "a node that finds a corrupt file rebuilds the table from other replicas; `quorate admin status` lists affected nodes",
     ),
     (

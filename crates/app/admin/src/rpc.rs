@@ -3,8 +3,10 @@
 
 use crate::report::Report;
 use crate::{LayoutChange, MovementAction, REFUSED, Tables, Verb, terminal, text};
+use anyhow::Context;
 use bytes::Bytes;
 use quorate_client::proto::admin_client::AdminClient;
+use quorate_client::proto::consistency_admin_client::ConsistencyAdminClient;
 use quorate_client::{Access, proto};
 use std::io::Write;
 use std::net::SocketAddr;
@@ -41,6 +43,20 @@ pub(crate) async fn connect(host: &str, access: Access) -> anyhow::Result<Servic
     )
 }
 
+/// Connects to the `ConsistencyAdmin` service of a node.
+pub(crate) async fn connect_consistency(
+    host: &str,
+    access: &Access,
+) -> anyhow::Result<ConsistencyAdminClient<InterceptedService<Channel, Access>>> {
+    let channel = open_channel(host, access)
+        .await
+        .with_context(|| format!("cannot reach {host}"))?;
+    Ok(
+        ConsistencyAdminClient::with_interceptor(channel, access.clone())
+            .max_decoding_message_size(RESPONSE_BYTES_MAX),
+    )
+}
+
 /// Opens a channel that reconnects after a failure, but never repeats a request.
 pub(crate) async fn open_channel(host: &str, access: &Access) -> anyhow::Result<Channel> {
     let address = match host.parse::<quorate_types::Endpoint>() {
@@ -72,6 +88,9 @@ pub(crate) fn report_failure(
 ) -> anyhow::Result<ExitCode> {
     if !is_refusal(status) {
         anyhow::bail!("the request to {host} failed: {}", access.reason_of(status));
+    }
+    if status.code() == Code::Unimplemented && status.message().is_empty() {
+        terminal::note("this node runs a release without this command; upgrade it");
     }
     status.message().lines().for_each(terminal::note);
     Ok(ExitCode::from(REFUSED))
@@ -351,7 +370,11 @@ pub(crate) async fn execute(
             service.drain(proto::DrainRequest {}).await?;
             Report::Drained { drained: true }
         }
-        Verb::Restart { .. } | Verb::Backup(_) => {
+        Verb::Restart { .. }
+        | Verb::Backup(_)
+        | Verb::Staleness(_)
+        | Verb::WhatIf(_)
+        | Verb::Verify(_) => {
             return Err(Status::unimplemented(
                 "this command cannot be sent as a single request",
             ));

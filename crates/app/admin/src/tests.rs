@@ -473,11 +473,11 @@ async fn the_json_of_each_verb_is_as_documented() {
         ),
         (
             "leave",
-            r#"{"id":null,"step":null,"joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"state":"Retired","is_paused":false,"progress":[]}"#,
+            r#"{"id":null,"step":null,"joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"tables":[],"state":"Retired","is_paused":false,"progress":[]}"#,
         ),
         (
             "apply replication shop dc1=3 dc2=1 --epoch 7",
-            r#"{"id":null,"step":null,"joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"state":"Retired","is_paused":false,"progress":[]}"#,
+            r#"{"id":null,"step":null,"joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"tables":[],"state":"Retired","is_paused":false,"progress":[]}"#,
         ),
         (
             "remove 00000000-0000-0000-0000-000000000009",
@@ -493,11 +493,11 @@ async fn the_json_of_each_verb_is_as_documented() {
         ),
         (
             "movement pause",
-            r#"{"id":9,"step":"settling","joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"state":"Normal","is_paused":true,"progress":[{"address":"a","bytes":1,"bytes_total":2,"bytes_per_second":3,"obstacle":null}]}"#,
+            r#"{"id":9,"step":"settling","joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"tables":[],"state":"Normal","is_paused":true,"progress":[{"address":"a","bytes":1,"bytes_total":2,"bytes_per_second":3,"obstacle":null}]}"#,
         ),
         (
             "movement abort",
-            r#"{"id":9,"step":"settling","joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"state":"Normal","is_paused":false,"progress":[]}"#,
+            r#"{"id":9,"step":"settling","joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"tables":[],"state":"Normal","is_paused":false,"progress":[]}"#,
         ),
         (
             "listpendinghints",

@@ -196,11 +196,12 @@ pub(crate) fn movement_summary(movement: &Movement) -> String {
     };
     let paused = if movement.is_paused { ", paused" } else { "" };
     format!(
-        "Movement {id}: {step}{paused}{}{}{}{}{}{}",
+        "Movement {id}: {step}{paused}{}{}{}{}{}{}{}",
         list("Joining", &movement.joining),
         list("Leaving", &movement.leaving),
         list("Changing rack or tokens", &movement.placed),
         list("Changing replication", &movement.keyspaces),
+        list("Changing consistency options", &movement.tables),
         list("Waiting for", &movement.waits_for),
         list("Down", &movement.down),
     )

@@ -64,6 +64,15 @@ pub enum AdminError {
     /// A command for a snapshot, backup or job failed.
     #[error(transparent)]
     Backup(#[from] BackupError),
+    /// A report asks for samples that are older than nodes keep them.
+    #[error("the window must be at most 1h, because nodes keep no older samples")]
+    WindowTooLong,
+    /// A consistency level has an unknown number.
+    #[error("unknown consistency level {0}")]
+    UnknownLevel(i32),
+    /// A hypothetical change is invalid.
+    #[error(transparent)]
+    InvalidChange(#[from] quorate_predict::InvalidChange),
     /// The storage engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),

@@ -16,6 +16,8 @@
 //! | `backups` | Repositories, backups and schedules |
 //! | `restore` | Restore and undrop |
 //! | `jobs` | Progress, pausing and cancellation of jobs |
+//! | `staleness`, `what_if` | Measured staleness, and predictions |
+//! | `verify` | Verification of replicas after a failure |
 //! | `process` | Drain and restart |
 
 mod backups;
@@ -27,8 +29,11 @@ mod jobs;
 mod process;
 mod restore;
 mod snapshots;
+mod staleness;
 mod tables;
 mod topology;
+mod verify;
+mod what_if;
 
 pub use error::AdminError;
 pub use process::ProcessCommand;

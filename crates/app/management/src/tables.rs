@@ -155,7 +155,11 @@ impl<W: World> AdminApi<W> {
     }
 
     /// Returns the selected tables. Fails if a name matches none.
-    fn tables(&self, keyspace: &str, table: &str) -> Result<Vec<Arc<TableSchema>>, AdminError> {
+    pub(crate) fn tables(
+        &self,
+        keyspace: &str,
+        table: &str,
+    ) -> Result<Vec<Arc<TableSchema>>, AdminError> {
         let tables = self.node.tables(keyspace, table);
         if tables.is_empty() && !(keyspace.is_empty() && table.is_empty()) {
             return Err(if table.is_empty() {

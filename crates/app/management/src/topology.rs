@@ -54,6 +54,12 @@ impl<W: World> AdminApi<W> {
                 .into_iter()
                 .flat_map(|movement| movement.replication.keys().cloned())
                 .collect(),
+            tables: movement
+                .into_iter()
+                .flat_map(|movement| movement.consistency.keys())
+                .filter_map(|id| metadata.table_by_id(*id))
+                .map(|table| format!("{}.{}", table.keyspace, table.name))
+                .collect(),
             state: if self.node.has_retired() {
                 "Retired".to_owned()
             } else {

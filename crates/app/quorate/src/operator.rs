@@ -1,8 +1,8 @@
-//! Connects the gRPC `Admin` and `BackupAdmin` services to the node's [`AdminApi`].
+//! Connects the gRPC `Admin`, `BackupAdmin` and `ConsistencyAdmin` services to the node's [`AdminApi`].
 
 use crate::world::RealWorld;
 use futures_util::Stream;
-use quorate_grpc::{BackupOperator, Operator, proto};
+use quorate_grpc::{BackupOperator, ConsistencyOperator, Operator, proto};
 use quorate_management::{AdminApi, AdminError};
 use tonic::{Code, Status};
 
@@ -23,6 +23,9 @@ fn status_of(error: &AdminError) -> Status {
         | AdminError::NoKeyspace
         | AdminError::InvalidRetention(_)
         | AdminError::InvalidHostId
+        | AdminError::WindowTooLong
+        | AdminError::UnknownLevel(_)
+        | AdminError::InvalidChange(_)
         | AdminError::KeyComponents { .. }
         | AdminError::InvalidKey(_) => Code::InvalidArgument,
         // Not `Unavailable`, which clients and proxies retry: a job may have started.
@@ -153,6 +156,35 @@ impl Operator for NodeOperator {
     async fn abort_movement(&self) -> Result<proto::MovementResponse, Status> {
         self.0
             .abort_movement()
+            .await
+            .map_err(|error| status_of(&error))
+    }
+}
+
+impl ConsistencyOperator for NodeOperator {
+    async fn staleness(
+        &self,
+        request: proto::StalenessRequest,
+    ) -> Result<proto::StalenessResponse, Status> {
+        self.0
+            .staleness(request)
+            .await
+            .map_err(|error| status_of(&error))
+    }
+
+    async fn what_if(
+        &self,
+        request: proto::WhatIfRequest,
+    ) -> Result<proto::WhatIfResponse, Status> {
+        self.0
+            .what_if(request)
+            .await
+            .map_err(|error| status_of(&error))
+    }
+
+    async fn verify(&self, request: proto::VerifyRequest) -> Result<proto::VerifyResponse, Status> {
+        self.0
+            .verify(request)
             .await
             .map_err(|error| status_of(&error))
     }

@@ -39,7 +39,7 @@ pub(super) fn selection(Tables { keyspace, table }: Tables) -> proto::TableSelec
 }
 
 /// Parses a duration such as `7d`.
-pub(super) fn parse_seconds(text: &str) -> Result<u32, ArgumentError> {
+pub(crate) fn parse_seconds(text: &str) -> Result<u32, ArgumentError> {
     let (digits, unit) = split_digits(text);
     let unit_secs = match unit {
         "s" => 1,
