@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A cluster of three at work: loads real data, loses a node half way, gets it back whole, grows, shrinks, replaces a node.
-# It ends by undoing a DROP TABLE and restoring a backup into a smaller cluster.
+# It ends by undoing a DROP TABLE, restoring a backup into a smaller cluster, and making a stale read safe.
 # Needs QUORATE_BIN (make demo sets it). Listens on 127.0.0.1 to 127.0.0.5 only; everything it
 # starts it stops, and its data goes when it ends.
 set -euo pipefail
@@ -210,8 +210,32 @@ admin 1 backup init demo
 admin 1 backup run demo
 for number in 1 3 4 5; do stop KILL "$number"; done
 rm -rf "$work"/node*
-for number in 1 2; do start "$number"; done
+for number in 1 2; do start "$number" --set hinted_handoff=false; done
 all_up 2 1 2
 admin 1 restore demo --replication "{'class': 'NetworkTopologyStrategy', 'dc1': 2}"
 same "rows counted at QUORUM, on node 2:" 2
+
+say "a stale read: the gate changes from A1 to B7 while node 2 is down, and this cluster stores no hints"
+shell 1 --consistency ALL -e "
+CREATE TABLE demo.gates (flight int PRIMARY KEY, gate text);
+UPDATE demo.gates SET gate = 'A1' WHERE flight = 1545;"
+stop TERM 2
+shell 1 --consistency ONE -e "UPDATE demo.gates SET gate = 'B7' WHERE flight = 1545"
+start 2 --set hinted_handoff=false
+all_up 2 1 2
+# Reads the gate at ONE through node 2 into a file, and succeeds if it is the expected one.
+read_gate() { # expected gate, clause
+    local query="SELECT gate FROM demo.gates WHERE flight = 1545 $2"
+    { echo "$query" && shell 2 --consistency ONE -e "RECEIPT ON; $query"; } >"$work/gate"
+    grep -qw "$1" "$work/gate"
+}
+# Node 2 forwards its reads until gossip shows that no hints are waiting for it.
+until_true 30 read_gate A1 ""
+cat "$work/gate"
+
+say "the same read with a staleness bound: node 2 cannot prove that it is current, so node 1 is asked"
+# The bound covers only writes that are older than the bound.
+sleep 0.2
+read_gate B7 "USING MAX_STALENESS 200ms" || { cat "$work/gate" >&2 && exit 1; }
+cat "$work/gate"
 say "done"
