@@ -4,6 +4,7 @@ use crate::rows::Rows;
 use crate::{MINUTE, is_in_control_group};
 use anyhow::{Context, ensure};
 use quorate_tests::{Cluster, Setup, skipped, until, with_cluster};
+use std::collections::BTreeSet;
 use std::fs;
 
 /// Returns the name and nice value of each thread of node 1.
@@ -40,7 +41,7 @@ fn cpu_quota_of_one_core_starts_one_worker_thread() -> anyhow::Result<()> {
 }
 
 #[test]
-fn only_compaction_threads_have_lower_priority() -> anyhow::Result<()> {
+fn only_flush_and_compaction_threads_have_lower_priority() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let rows = Rows::of(cluster, "log", 8).await?;
         let usual = threads(cluster)?.first().context("it has threads")?.1;
@@ -49,13 +50,9 @@ fn only_compaction_threads_have_lower_priority() -> anyhow::Result<()> {
             cluster.admin(1, &["compact"]).await?;
             let mut nicer = threads(cluster)?;
             nicer.retain(|(_, niceness)| *niceness > usual);
-            ensure!(!nicer.is_empty() || usual == 19);
-            ensure!(
-                nicer
-                    .iter()
-                    .all(|(name, _)| name.starts_with("rocksdb:low")),
-                "{nicer:?}"
-            );
+            let names: BTreeSet<_> = nicer.iter().map(|(name, _)| name.as_str()).collect();
+            let expected = BTreeSet::from(["rocksdb:high", "rocksdb:low"]);
+            ensure!(names == expected || usual == 19, "{nicer:?}");
             Ok(())
         })
         .await

@@ -21,7 +21,8 @@ use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
 use quorate_engine::EngineError;
 use rocksdb::event_listener::{
-    CompactionJobInfo, DBBackgroundErrorReason, EventListener, MutableStatus, StatusSeverity,
+    CompactionJobInfo, DBBackgroundErrorReason, EventListener, FlushJobInfo, MutableStatus,
+    StatusSeverity,
 };
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, DB, DBCompressionType,
@@ -47,9 +48,9 @@ const MERGE_OPERATOR: &str = "quorate.rows.1";
 /// A size larger than any disk. It is added both to RocksDB's space limit and to the buffer that compactions must leave
 /// free. The limit then delays compactions, but never makes an operation fail.
 const SPACE_LIMIT_OFFSET_BYTES: u64 = 1 << 60;
-/// The nice value of compaction threads. On a busy CPU they get a third of a request thread's time. With much less they
-/// would fall behind and stall writes.
-const COMPACTION_NICENESS: i32 = 5;
+/// The nice value of flush and compaction threads. On a busy CPU they get a third of a request thread's time. With much
+/// less they would fall behind and stall writes.
+const BACKGROUND_NICENESS: i32 = 5;
 
 /// The resources that all column families share.
 pub(crate) struct Shared {
@@ -280,13 +281,12 @@ pub(crate) struct BackgroundListener(pub(crate) Arc<Health>);
 
 impl EventListener for BackgroundListener {
     fn on_compaction_begin(&self, _: &CompactionJobInfo) {
-        thread_local!(static IS_NICE: Cell<bool> = const { Cell::new(false) });
-        // Linux has a priority for each thread, and this one only compacts.
-        if !IS_NICE.replace(true)
-            && let Err(error) = rustix::process::nice(COMPACTION_NICENESS)
-        {
-            tracing::warn!(%error, "failed to lower compaction thread priority; compaction may delay requests");
-        }
+        lower_thread_priority();
+    }
+
+    fn on_flush_begin(&self, _: &FlushJobInfo) {
+        // Replicas receive the same writes and so flush at the same time. A quorum cannot avoid them.
+        lower_thread_priority();
     }
 
     fn on_background_error(&self, reason: DBBackgroundErrorReason, status: MutableStatus) {
@@ -303,6 +303,16 @@ impl EventListener for BackgroundListener {
         } else if status.severity() == StatusSeverity::KHardError && is_disk_full(error) {
             self.0.rocksdb_failed("flush", error);
         }
+    }
+}
+
+/// Lowers the priority of the calling thread, which must be one of RocksDB's. Linux has a priority for each thread.
+fn lower_thread_priority() {
+    thread_local!(static IS_NICE: Cell<bool> = const { Cell::new(false) });
+    if !IS_NICE.replace(true)
+        && let Err(error) = rustix::process::nice(BACKGROUND_NICENESS)
+    {
+        tracing::warn!(%error, "failed to lower the priority of a background thread; flushes and compactions may delay requests");
     }
 }
 
