@@ -36,9 +36,12 @@ async fn check_price(client: &Client, expected: i32) -> Result<Vec<String>> {
             ..RequestOptions::default()
         };
         let read = Query::new("SELECT cents FROM prices WHERE item = 'tea'").options(options);
-        let found = run(client, "get price", read).await?;
+        let found = run(client, &format!("get from {}", node.address), read).await?;
         if found.rows.is_empty() || found.single::<i32>()? != expected {
-            violations.push(format!("node {} returned a stale price", node.host_id));
+            violations.push(format!(
+                "{} returned a stale price, not {expected}",
+                node.address
+            ));
         }
     }
     Ok(violations)
@@ -64,6 +67,9 @@ async fn main() -> Result<ExitCode> {
     cache.reconnect().await?;
     violations.extend(check_price(&cache.client, 350).await?);
     cache
-        .finish("no answer exceeded the bound", &violations)
+        .finish(
+            "no answer was stale (--pause lets you create a stale replica)",
+            &violations,
+        )
         .await
 }

@@ -79,7 +79,7 @@ impl Example {
             println!("Invariant holds: {invariant}.");
             return Ok(ExitCode::SUCCESS);
         }
-        println!("Invariant broken: {}.", violations.join("; "));
+        println!("Invariant broken:\n  {}", violations.join("\n  "));
         Ok(ExitCode::from(3))
     }
 }

@@ -43,12 +43,13 @@ async fn acquire(client: &Client, holder: &str) -> Result<i64> {
 /// Writes the protected document, unless it was already written with a larger token.
 async fn write(example: &Example, author: &str, token: i64) -> Result<()> {
     const WRITE: &str = "UPDATE documents SET author = ?, fence = ? WHERE name = 'report'";
+    let label = format!("{author} writes");
     if example.is_naive {
         let query = Query::new(WRITE).bind((author, token));
-        run(&example.client, "write document", query).await?;
+        run(&example.client, &label, query).await?;
     } else {
         let query = Query::new(format!("{WRITE} IF fence <= ?")).bind((author, token, token));
-        run_lwt(&example.client, "write document", query).await?;
+        run_lwt(&example.client, &label, query).await?;
     }
     Ok(())
 }

@@ -45,14 +45,15 @@ async fn order(shop: &Example, item: &str, customer: i32, mut stock: i32) -> Res
         UPDATE orders SET stock = ? WHERE item = ? IF stock = ?; \
         INSERT INTO orders (item, customer) VALUES (?, ?); \
         APPLY BATCH";
+    let label = format!("order of {customer}");
     while stock > 0 {
         if shop.is_naive {
             let query = Query::new(INSERT).bind((item, customer, stock - 1));
-            run(&shop.client, "order", query).await?;
+            run(&shop.client, &label, query).await?;
             return Ok(true);
         }
         let query = Query::new(ORDER).bind((stock - 1, item, stock, item, customer));
-        if run_lwt(&shop.client, "order", query).await? {
+        if run_lwt(&shop.client, &label, query).await? {
             return Ok(true);
         }
         // Another customer was faster.
@@ -64,12 +65,13 @@ async fn order(shop: &Example, item: &str, customer: i32, mut stock: i32) -> Res
 /// Records the payment of an order. Returns whether this call counts as a new payment.
 async fn pay(shop: &Example, item: &str, customer: i32) -> Result<bool> {
     const PAY: &str = "INSERT INTO payments (item, customer) VALUES (?, ?)";
+    let label = format!("payment of {customer}");
     if shop.is_naive {
-        run(&shop.client, "pay", Query::new(PAY).bind((item, customer))).await?;
+        run(&shop.client, &label, Query::new(PAY).bind((item, customer))).await?;
         return Ok(true);
     }
     let query = Query::new(format!("{PAY} IF NOT EXISTS")).bind((item, customer));
-    run_lwt(&shop.client, "pay", query).await
+    run_lwt(&shop.client, &label, query).await
 }
 
 /// Lets all customers buy an item at once, and returns the violations of the invariant.
