@@ -17,11 +17,11 @@ show() { # command line: shown, and run
 }
 quietly() { "$QUORATE_BIN" shell -e "$1" >/dev/null; }
 quietly "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
-         CREATE TABLE shop.carts (user int, item text, count int, PRIMARY KEY (user, item));
-         INSERT INTO shop.carts (user, item, count) VALUES (7, 'tea', 2);"
+         CREATE TABLE shop.items (id int PRIMARY KEY, price int);
+         INSERT INTO shop.items (id, price) VALUES (7, 300);"
 "$QUORATE_BIN" dev stop 3
 sleep 2
 {
     show "quorate admin status"
-    show "quorate shell --consistency QUORUM -e 'EXPLAIN CONSISTENCY SELECT * FROM shop.carts WHERE user = 7'"
+    show "quorate shell --consistency QUORUM -e 'EXPLAIN CONSISTENCY SELECT * FROM shop.items WHERE id = 7'"
 } | python3 "$here/scripts/picture.py" >"$here/docs/receipt.svg"
