@@ -55,6 +55,7 @@ pub(crate) async fn run(
         receipts::check_file(path)?
     } else {
         let Tables { keyspace, table } = args.tables.unwrap_or_default();
+        let is_file = PathBuf::from(format!("{keyspace}.{table}")).is_file();
         let request = proto::VerifyRequest {
             keyspace,
             table,
@@ -67,7 +68,12 @@ pub(crate) async fn run(
             .await
         {
             Ok(response) => cluster::outcome(response.get_ref()),
-            Err(status) => return rpc::report_failure(&status, host, access),
+            Err(status) => {
+                if is_file {
+                    terminal::note("to check a file of receipts, use `verify --receipts FILE`");
+                }
+                return rpc::report_failure(&status, host, access);
+            }
         }
     };
     let lines = match output {

@@ -72,12 +72,17 @@ impl Superseded {
     /// Returns the warning for the client, unless the write merely lost a race.
     pub fn warning(self) -> Option<String> {
         (!self.is_race()).then(|| {
+            let secs = self.margin().as_secs_f64();
+            let (unit_secs, unit) = [(31_557_600.0, "years"), (86_400.0, "days"), (3_600.0, "hours")]
+                .into_iter()
+                .find(|unit| secs >= unit.0)
+                .unwrap_or((1.0, "seconds"));
             format!(
                 "This write was superseded, so all or part of it has no effect: its timestamp is {}, but the row has a \
-                 value or deletion with timestamp {}, which is {:.1} s newer. Check USING TIMESTAMP and the clients' clocks",
+                 value or deletion with timestamp {}, which is {:.1} {unit} newer. Check USING TIMESTAMP and the clients' clocks",
                 self.written,
                 self.winner,
-                self.margin().as_secs_f64()
+                secs / unit_secs
             )
         })
     }

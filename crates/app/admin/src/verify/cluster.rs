@@ -17,13 +17,19 @@ pub(super) fn outcome(response: &VerifyResponse) -> Outcome {
     for lost in &response.lost_examples {
         lines.push(format!("Lost write ({}): {}", lost.location, lost.receipt));
     }
-    lines.extend(history::counts("Sampled requests", &history));
-    lines.push(history::count(
-        "Sampled partitions read from all replicas",
-        response.partitions_read,
+    if history.operations > 0 {
+        lines.extend(history::counts("Sampled requests", &history));
+        lines.push(history::count(
+            "Sampled partitions read from all replicas",
+            response.partitions_read,
+        ));
+        lines.push(history::count("  lost writes", response.lost_writes));
+        lines.push(String::new());
+    }
+    lines.push(failure.map_or_else(
+        || "Verified: the acknowledged writes were delivered to all replicas.".to_owned(),
+        |reason| format!("NOT VERIFIED: {reason}."),
     ));
-    lines.push(history::count("  lost writes", response.lost_writes));
-    lines.push(String::new());
     // The rule of three: without a case in n samples, the rate is below 3/n at 95% confidence.
     let share = (response.lost_writes == 0 && response.partitions_read > 3)
         .then(|| 3.0 / response.partitions_read as f64);
@@ -33,12 +39,8 @@ pub(super) fn outcome(response: &VerifyResponse) -> Outcome {
             share * 100.0
         ));
     } else if failure.is_none() {
-        lines.push("Too few writes were sampled to detect a loss on all replicas; see the setting history_sample_rate.".to_owned());
+        lines.push("Not checked: writes that every replica lost afterwards (too few samples; history_sample_rate = 1 samples every partition).".to_owned());
     }
-    lines.push(failure.map_or_else(
-        || "Verified: the acknowledged writes were delivered to all replicas.".to_owned(),
-        |reason| format!("NOT VERIFIED: {reason}."),
-    ));
     let tables: Value = response
         .tables
         .iter()
@@ -128,7 +130,11 @@ fn ranges(response: &VerifyResponse) -> Vec<String> {
             .flat_map(|table| table.spans.iter().map(move |span| (table, span)))
             .filter(|(_, span)| span.obstacle == Some(index));
         for (table, span) in spans.by_ref().take(SPANS_SHOWN_MAX) {
-            lines.push(format!("  {} ({}, {}]", name(table), span.start, span.end));
+            lines.push(if table.spans.len() == 1 {
+                format!("  {}: all ranges", name(table))
+            } else {
+                format!("  {}: tokens ({}, {}]", name(table), span.start, span.end)
+            });
         }
         let omitted = spans.count();
         if omitted > 0 {
