@@ -74,13 +74,29 @@ impl LossLog {
         losses.clone()
     }
 
-    /// Returns the replicas that have not acknowledged a loss.
-    pub fn uninformed(&self) -> Vec<HostId> {
+    /// Returns the losses of the replicas that have not acknowledged all of theirs.
+    pub fn unacknowledged(&self) -> Vec<(HostId, LossReport)> {
         self.replicas
             .iter()
             .filter(|(_, losses)| !losses.is_empty())
-            .map(|(host, _)| *host)
+            .map(|(host, losses)| {
+                (
+                    *host,
+                    LossReport {
+                        cursor: self.cursor,
+                        ..losses.clone()
+                    },
+                )
+            })
             .collect()
+    }
+
+    /// Adopts the result of [`Self::unacknowledged`] from the previous run, before any loss is recorded in this one.
+    pub fn restore(&mut self, saved: Vec<(HostId, LossReport)>) {
+        for (host, losses) in saved {
+            self.cursor.sequence = self.cursor.sequence.max(losses.cursor.sequence);
+            self.replicas.insert(host, losses);
+        }
     }
 }
 
@@ -108,11 +124,29 @@ mod tests {
         log
     }
 
+    fn uninformed(log: &LossLog) -> Vec<HostId> {
+        log.unacknowledged()
+            .into_iter()
+            .map(|(host, _)| host)
+            .collect()
+    }
+
+    #[test]
+    fn restored_loss_keeps_its_extent_and_can_be_acknowledged() {
+        let (mut old, mut new) = (log(), LossLog::new(8));
+        old.record(Some(host(1)), Some((table(1), Token::new(5))));
+        new.restore(old.unacknowledged());
+        let report = new.report(host(1), old.cursor);
+        assert_eq!(report.unknown, None);
+        assert_eq!(report.ranges, [(1, (table(1), range(4, 5)))]);
+        assert!(new.report(host(1), report.cursor).is_empty());
+    }
+
     #[test]
     fn loss_is_reported_until_it_is_acknowledged_in_the_same_run() {
         let mut log = log();
         log.record(Some(host(1)), Some((table(1), Token::new(5))));
-        assert_eq!(log.uninformed(), [host(1)]);
+        assert_eq!(uninformed(&log), [host(1)]);
         let first = log.report(
             host(1),
             LossCursor {
@@ -147,6 +181,6 @@ mod tests {
         let report = log.report(host(2), LossCursor::default());
         assert!(report.unknown.is_some() && report.ranges.len() <= ENTRIES_MAX);
         log.set_members(Epoch(4), [2, 3].map(host).into_iter());
-        assert_eq!(log.uninformed(), [host(2)]);
+        assert_eq!(uninformed(&log), [host(2)]);
     }
 }

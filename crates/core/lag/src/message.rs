@@ -164,8 +164,8 @@ pub struct SavedState {
     pub epoch: Epoch,
     /// The tables with an open gap.
     pub gaps: Vec<(TableId, GapCause)>,
-    /// The replicas that have not acknowledged a loss.
-    pub uninformed: Vec<HostId>,
+    /// The losses that each replica has not acknowledged.
+    pub losses: Vec<(HostId, LossReport)>,
     /// The number of hints stored for each replica.
     pub hints: Vec<(HostId, u64)>,
 }
@@ -178,7 +178,7 @@ wire_fields!(LossReport: cursor, unknown, ranges);
 wire_fields!(Barrier: acknowledged, is_urgent, bound, tables);
 wire_fields!(BarrierReply: backlog, losses, epoch, lags, run, monotonic, wall_micros);
 wire_fields!(GapMark: run, sequence, age);
-wire_fields!(SavedState: epoch, gaps, uninformed, hints);
+wire_fields!(SavedState: epoch, gaps, losses, hints);
 
 #[cfg(test)]
 mod tests {
@@ -233,7 +233,7 @@ mod tests {
         check(SavedState {
             epoch: Epoch(1),
             gaps: vec![(table(1), GapCause::Restored)],
-            uninformed: vec![host(2)],
+            losses: vec![(host(2), LossReport::default())],
             hints: vec![(host(3), 4)],
         });
     }

@@ -32,7 +32,7 @@ pub use history::{COMPARISON_AGE_MAX, ComparisonHistory};
 pub use pages::{PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, RowPager, throttle_pause};
 pub use paxos_pages::{PaxosPage, PaxosPager};
 pub use range_repair::{
-    RangeRepair, RepairTotals, SessionPlan, first_part, remainder, repaired_part,
+    RangeRepair, RepairTotals, SessionPlan, first_part, merged_ranges, remainder, repaired_part,
 };
 pub use round::{RepairRound, idle_pause, replicated_ranges};
 pub use sweeps::{LastWrite, SweepSchedule};

@@ -133,6 +133,23 @@ pub fn first_part(
     Some((part, metadata.replicas_in(table, part.end())?))
 }
 
+/// Merges the consecutive ranges of a ring that have the same replicas and are not moving.
+pub fn merged_ranges(mut ring: Vec<(TokenRange, ReplicaSet)>) -> Vec<TokenRange> {
+    ring.dedup_by(|(next, next_set), (range, set)| {
+        let is_same = set.next.is_none()
+            && next_set.next.is_none()
+            && set.natural.len() == next_set.natural.len()
+            && set
+                .natural
+                .iter()
+                .all(|one| next_set.is_natural(one.host_id));
+        let merged = TokenRange::new(range.start(), next.end()).filter(|_| is_same);
+        *range = merged.unwrap_or(*range);
+        merged.is_some()
+    });
+    ring.into_iter().map(|(range, _)| range).collect()
+}
+
 /// Returns the rest of `range` after a session for its first `part` has left `left_of_part` unrepaired.
 pub fn remainder(
     range: TokenRange,
@@ -178,6 +195,25 @@ mod tests {
         let mut repair = RangeRepair::new(range(0, 10));
         let plan = repair.plan_session(set, |one| one != host(down), |one| one == host(full));
         (plan, repair.totals().incomplete == 1)
+    }
+
+    #[test]
+    fn only_neighbours_with_the_same_replicas_are_merged() {
+        let all = replicas();
+        let ring = [(0, [0, 1]), (1, [1, 0]), (2, [1, 2]), (3, [0, 1])].map(
+            |(start, indexes): (i64, [usize; 2])| {
+                let set = ReplicaSet::new(
+                    indexes
+                        .map(|index| Replica::clone(&all.natural[index]))
+                        .into(),
+                );
+                (range(start, start + 1), set)
+            },
+        );
+        assert_eq!(
+            merged_ranges(ring.into()),
+            [range(0, 2), range(2, 3), range(3, 4)]
+        );
     }
 
     #[test]

@@ -39,9 +39,7 @@ impl<W: World> NodeContext<W> {
         for (table, cause) in saved.gaps {
             state.tracker.open_gap(table, TokenRange::FULL, cause, now);
         }
-        for replica in saved.uninformed {
-            state.losses.record(Some(replica), None);
-        }
+        state.losses.restore(saved.losses);
         for (replica, count) in saved.hints {
             state.hints.insert(replica, HintLedger::new(count));
         }
@@ -76,7 +74,7 @@ impl<W: World> NodeContext<W> {
         (metadata.level >= Level::CONSISTENCY && !state.is_fenced).then(|| SavedState {
             epoch: state.tracker.epoch(),
             gaps: state.tracker.tables_with_gap(),
-            uninformed: state.losses.uninformed(),
+            losses: state.losses.unacknowledged(),
             hints: self
                 .engine()
                 .hint_summary()

@@ -11,9 +11,10 @@ use super::RepairService;
 use super::session::{RepairSession, RepairTrigger};
 use crate::World;
 use futures_util::future::join_all;
-use quorate_cluster::Level;
+use quorate_cluster::{Level, Metadata};
+use quorate_engine::Engine;
 use quorate_lag::{GapMark, LagRequest, Wire};
-use quorate_repair::{RangeRepair, first_part, repaired_part};
+use quorate_repair::{RangeRepair, merged_ranges, repaired_part};
 use quorate_types::{HostId, TableId, TokenRange};
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The number of consecutive failures after which a pass skips the rest of a table.
 const FAILURES_MAX: u32 = 3;
+/// The size of a table below which the fixed cost of a session dominates, so that ranges are merged.
+const SMALL_TABLE_BYTES: u64 = 8 << 20;
 
 impl<W: World> RepairService<W> {
     /// Returns whether barriers can succeed, without which no gap can be closed.
@@ -145,7 +148,12 @@ impl<W: World> RepairService<W> {
 
     /// Tries to repair each gap of a table once. Returns whether all attempts succeeded.
     async fn repair_gaps_of(&self, table: TableId) -> bool {
-        let ring = self.peek().ranges();
+        let (metadata, stats) = (self.current_metadata(), self.engine().table_stats(table));
+        let ring = if stats.bytes_on_disk + stats.memtable_bytes < SMALL_TABLE_BYTES {
+            merged_ranges(metadata.ranges_by_id(table))
+        } else {
+            metadata.ranges()
+        };
         let mut gaps = self
             .lag_state()
             .0
@@ -159,7 +167,8 @@ impl<W: World> RepairService<W> {
             if failures == FAILURES_MAX || self.requests().is_stopping() {
                 break;
             }
-            if self.gap_in(table, range).is_none() || self.repair_gap(table, range).await {
+            if self.gap_in(table, range).is_none() || self.repair_gap(&metadata, table, range).await
+            {
                 failures = 0;
             } else {
                 (failures, is_complete) = (failures + 1, false);
@@ -169,9 +178,9 @@ impl<W: World> RepairService<W> {
     }
 
     /// Repairs a range if that can close a gap. The repair watermark stays, because advancing it needs a flush.
-    async fn repair_gap(&self, table: TableId, range: TokenRange) -> bool {
-        let metadata = self.current_metadata();
-        let Some((part, set)) = first_part(&metadata, table, range) else {
+    /// `part` must have a single replica set in `metadata`.
+    async fn repair_gap(&self, metadata: &Metadata, table: TableId, part: TokenRange) -> bool {
+        let Some(set) = metadata.replicas_in(table, part.end()) else {
             return true;
         };
         let plan = RangeRepair::new(part)
