@@ -1,5 +1,6 @@
 //! The staleness bound and the session token in the custom payload.
 
+use crate::{operation, receipt};
 use bytes::Bytes;
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
@@ -10,6 +11,15 @@ const MAX_STALENESS_KEY: &str = "quorate-max-staleness";
 /// Payload key of the session token, in requests and responses. An empty value starts a session.
 pub(crate) const SESSION_KEY: &str = "quorate-session";
 
+/// Every payload key that a request may use.
+const KEYS: [&str; 5] = [
+    receipt::KEY,
+    MAX_STALENESS_KEY,
+    SESSION_KEY,
+    operation::KEY,
+    operation::REPEATED_KEY,
+];
+
 /// A longer bound is not parsed, and is quoted only in part.
 const BOUND_BYTES_MAX: usize = 64;
 
@@ -18,6 +28,8 @@ const BOUND_BYTES_MAX: usize = 64;
 pub(crate) struct FreshnessOptions {
     pub(crate) max_staleness: Option<Duration>,
     pub(crate) session_token: Option<Bytes>,
+    /// A warning about a misspelled key, which would otherwise weaken a read silently.
+    pub(crate) warning: Option<String>,
 }
 
 /// Parses the options from a request's custom payload. They are boxed to keep the future of an
@@ -25,14 +37,30 @@ pub(crate) struct FreshnessOptions {
 pub(crate) fn of_payload(
     payload: &BTreeMap<String, Bytes>,
 ) -> Result<Option<Box<FreshnessOptions>>, RequestError> {
+    if payload.is_empty() {
+        return Ok(None);
+    }
     let (bound, token) = (payload.get(MAX_STALENESS_KEY), payload.get(SESSION_KEY));
-    if bound.is_none() && token.is_none() {
+    let warning = payload.keys().find_map(|key| unknown_key_warning(key));
+    if bound.is_none() && token.is_none() && warning.is_none() {
         return Ok(None);
     }
     Ok(Some(Box::new(FreshnessOptions {
         max_staleness: bound.map(|bound| parse_bound(bound)).transpose()?,
         session_token: token.cloned(),
+        warning,
     })))
+}
+
+fn unknown_key_warning(key: &str) -> Option<String> {
+    const PREFIX: &str = "quorate";
+    let is_unknown = key.get(..PREFIX.len())?.eq_ignore_ascii_case(PREFIX) && !KEYS.contains(&key);
+    is_unknown.then(|| {
+        format!(
+            "Ignored the unknown custom payload key '{key:.64}'. The known keys are {}",
+            KEYS.join(", ")
+        )
+    })
 }
 
 fn parse_bound(bytes: &[u8]) -> Result<Duration, RequestError> {
@@ -48,6 +76,23 @@ fn parse_bound(bytes: &[u8]) -> Result<Duration, RequestError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn misspelled_key_gets_a_short_warning() {
+        let warning = |key: &str| {
+            let payload = BTreeMap::from([(key.to_owned(), Bytes::from_static(b"1s"))]);
+            of_payload(&payload).unwrap()?.warning
+        };
+        assert!(
+            warning("quorate_session")
+                .unwrap()
+                .contains("'quorate_session'")
+        );
+        assert!(warning(&"Quorate".repeat(9_000)).unwrap().len() < 300);
+        for key in KEYS.into_iter().chain(["traceparent", "éééé"]) {
+            assert_eq!(warning(key), None);
+        }
+    }
 
     #[test]
     fn bound_is_a_cql_duration() {

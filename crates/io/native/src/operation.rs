@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 /// Payload key of the operation id, a time UUID of 16 bytes. A request with an operation id is
 /// applied at most once, however often it is retried.
-const KEY: &str = "quorate-operation";
+pub(crate) const KEY: &str = "quorate-operation";
 /// Payload key that accompanies [`KEY`] on a retry whose earlier outcome is unknown. The value is
 /// ignored.
-const REPEATED_KEY: &str = "quorate-operation-repeated";
+pub(crate) const REPEATED_KEY: &str = "quorate-operation-repeated";
 
 /// Parses the operation id from a request's custom payload, if present.
 pub(crate) fn of_payload(

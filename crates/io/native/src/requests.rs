@@ -257,10 +257,13 @@ impl<F: Frontend> RequestContext<F> {
     fn result(
         &self,
         stream: i16,
-        response: quorate_request::Response,
+        mut response: quorate_request::Response,
         skip_metadata: bool,
         known_metadata: Option<Bytes>,
     ) -> Answer {
+        if let Some(options) = &self.freshness {
+            response.warnings.extend(options.warning.clone());
+        }
         let columns = response.columns;
         let receipt = response.receipt.filter(|_| self.wants_receipt);
         let mut custom_payload = receipt.as_deref().map(receipt::payload).unwrap_or_default();
