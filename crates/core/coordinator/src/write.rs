@@ -50,10 +50,16 @@ impl WritePlan {
         is_up: impl Fn(HostId) -> bool,
     ) -> Result<Self, RequestError> {
         let block_for = BlockFor::write(level, strategy, replicas, local_datacenter)?;
-        let (contacts, down): (Replicas, Replicas) = replicas
-            .all()
-            .cloned()
-            .partition(|replica| is_up(replica.host_id));
+        let (mut contacts, mut down) = (Replicas::new(), Replicas::new());
+        // `Iterator::partition` would extend a list for each replica, which is slower than a push.
+        for replica in replicas.all() {
+            let list = if is_up(replica.host_id) {
+                &mut contacts
+            } else {
+                &mut down
+            };
+            list.push(Arc::clone(replica));
+        }
         if block_for.level() == ConsistencyLevel::Any {
             // A stored hint is enough; only a keyspace without replicas here cannot be written.
             if contacts.is_empty() && down.is_empty() {
@@ -226,7 +232,7 @@ impl Write {
         contact.took = elapsed;
         let replica = Arc::clone(&contact.replica);
         self.tally.count(&replica);
-        if self.tally.is_satisfied() {
+        if !self.answered && self.tally.is_satisfied() {
             self.answer(Ok(()), effects);
         }
     }

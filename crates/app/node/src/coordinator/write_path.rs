@@ -149,14 +149,20 @@ impl<W: World> Writer<W> {
     pub(crate) async fn write(
         &self,
         request: &WriteRequest,
-        mutations: Vec<Mutation>,
+        mut mutations: Vec<Mutation>,
     ) -> Result<Option<Box<Receipt>>, RequestError> {
-        let mut planned = self.plan_writes(request, mutations)?;
-        if planned.len() == 1
-            && let Some(planned) = planned.pop()
+        // A single mutation needs no list of plans.
+        if mutations.len() == 1
+            && let Some(mut mutation) = mutations.pop()
         {
-            return self.write_one(request, planned).await;
+            mutation.epoch = request.metadata.epoch;
+            let written = self.write_one(
+                request,
+                self.plan_write(request, mutation.into(), self.write_millis())?,
+            );
+            return written.await;
         }
+        let planned = self.plan_writes(request, mutations)?;
         self.write_all(request, planned).await
     }
 
@@ -168,7 +174,7 @@ impl<W: World> Writer<W> {
     ) -> Result<Option<Box<Receipt>>, RequestError> {
         let writes = planned
             .into_iter()
-            .map(async |planned| self.write_one(request, planned).await);
+            .map(|planned| self.write_one(request, planned));
         combine_outcomes(request, join_all(writes).await)
     }
 
@@ -189,19 +195,24 @@ impl<W: World> Writer<W> {
             .collect()
     }
 
-    /// Sends a mutation to its replicas and waits until the client can be answered. The remaining work
-    /// continues in the background.
-    async fn write_one(
+    /// Sends a mutation to its replicas at once. The returned future completes when the client can be answered, and
+    /// the remaining work continues in the background.
+    #[inline]
+    fn write_one(
         &self,
         request: &WriteRequest,
         planned: PlannedWrite,
-    ) -> Result<Option<Box<Receipt>>, RequestError> {
-        let (written, running) = self.write_as_planned(request, planned).await;
-        match written {
-            Ok(receipt) => Ok(receipt),
-            Err(AttemptError::Failed(error)) => Err(error),
-            Err(AttemptError::StalePlan(host, timeout_error)) => {
-                Box::pin(self.write_again(request, running, host, timeout_error)).await
+    ) -> impl Future<Output = Result<Option<Box<Receipt>>, RequestError>> {
+        // The plan is large, so it is consumed before the future is built.
+        let attempt = self.write_as_planned(request, planned);
+        async move {
+            let (written, running) = attempt.await;
+            match written {
+                Ok(receipt) => Ok(receipt),
+                Err(AttemptError::Failed(error)) => Err(error),
+                Err(AttemptError::StalePlan(host, timeout_error)) => {
+                    Box::pin(self.write_again(request, running, host, timeout_error)).await
+                }
             }
         }
     }
