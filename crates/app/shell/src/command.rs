@@ -268,7 +268,7 @@ fn staleness(args: &[&str]) -> Result<Staleness, String> {
     };
     let bound = bound.filter(|bound| STALENESS_RANGE.contains(bound));
     bound.map(Staleness::Bound).ok_or_else(|| {
-        "expected STALENESS OFF or a duration between 1ms and 24h, such as STALENESS 200ms"
+        "expected STALENESS OFF or a duration between 1ms and 24h, written as a whole number with a unit, such as STALENESS 200ms"
             .to_owned()
     })
 }

@@ -296,6 +296,8 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
     let name = match name {
         "CLS" => "CLEAR",
         "QUIT" => "EXIT",
+        "MAX_STALENESS" => "STALENESS",
+        "RECEIPTS" => "RECEIPT",
         "DESC" => "DESCRIBE",
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
         "REVOKE" | "PERMISSIONS" => "GRANT",

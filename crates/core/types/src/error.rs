@@ -19,7 +19,7 @@ pub enum RequestError {
     #[error("{0}")]
     Authentication(String),
     /// Too few replicas are alive. Nothing was done.
-    #[error("Cannot achieve consistency level {level}{}", in_datacenter(datacenter.as_ref()))]
+    #[error("Cannot achieve consistency level {level}{}{}", in_datacenter(datacenter.as_ref()), extra_replicas_hint(*level, *required))]
     Unavailable {
         /// The requested consistency level.
         level: ConsistencyLevel,
@@ -289,6 +289,16 @@ impl RequestError {
             Self::AlreadyExists { .. } => "AlreadyExists",
             Self::Unprepared(_) => "Unprepared",
         }
+    }
+}
+
+/// Explains why a level of one replica can require more.
+const fn extra_replicas_hint(level: ConsistencyLevel, required: u32) -> &'static str {
+    match (level, required) {
+        (ConsistencyLevel::One | ConsistencyLevel::LocalOne, 2..) => {
+            ": the read's max_staleness or session needs a replica that is down, or the table's new minimum level does"
+        }
+        _ => "",
     }
 }
 

@@ -139,7 +139,10 @@ impl fmt::Display for DetailedReceipt {
             write!(f, "\nminimum      {level}, required by the table")?;
         }
         if let Some((host_id, address)) = &self.lagging_node {
-            write!(f, "\nlagging node {address} ({host_id})")?;
+            write!(
+                f,
+                "\nunconfirmed  writes coordinated by {address} ({host_id})"
+            )?;
         }
         if let Some(ticket) = self.ticket() {
             write!(f, "\nticket       {ticket}")?;

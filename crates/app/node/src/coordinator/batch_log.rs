@@ -217,13 +217,17 @@ impl<W: World> Writer<W> {
                 write_type: WriteType::BatchLog,
             };
             // The coordinator's own log is the last resort, so it has no replacement.
-            if request.deadline.has_passed(self.now()) || failed.contains(&self.me()) {
+            let can_retry =
+                !request.deadline.has_passed(self.now()) && !failed.contains(&self.me());
+            let Some(Ok(others)) = can_retry.then(|| self.batch_log_replicas(request, &failed))
+            else {
+                request
+                    .recorder
+                    .failed(|| self.batch_log_receipt(request, &stored, &failed));
+                // BL1: the batch may be in a log by now, so it must not be reported as rejected.
                 return Err(timeout);
-            }
-            // BL1: the batch may be in a log by now, so it must not be reported as rejected.
-            replicas = self
-                .batch_log_replicas(request, &failed)
-                .map_err(|_| timeout)?;
+            };
+            replicas = others;
         }
     }
 

@@ -7,6 +7,9 @@ impl Receipt {
     /// Returns one sentence that explains the outcome, the guarantees and the flags.
     pub fn guarantee(&self) -> String {
         let mut clauses = match self.outcome {
+            RequestOutcome::Ok if self.parts == 0 && self.timestamp.is_none() => {
+                vec!["no row can match, so no replica was read".to_owned()]
+            }
             RequestOutcome::Ok if self.parts == 0 => vec!["there was nothing to write".to_owned()],
             RequestOutcome::Ok => self.success_clauses(),
             RequestOutcome::Failed => vec!["the request failed and had no effect".to_owned()],
@@ -85,6 +88,9 @@ impl Receipt {
                 "linearizable with the partition's LWTs and reads at {}",
                 levels("SERIAL", group)
             ),
+            Guarantee::QuorumCommitted(_) if self.flags.superseded => {
+                format!("committed at {quorum}")
+            }
             Guarantee::QuorumCommitted(_) => format!("visible to every later read at {quorum}"),
             Guarantee::ReadAfterWrite(_) => {
                 format!("sees every earlier write acknowledged at {quorum}")
@@ -112,12 +118,12 @@ impl Receipt {
     }
 }
 
-/// Names the consistency levels of the scopes in `group`, as in `QUORUM or LOCAL_QUORUM in dc1`.
+/// Names the consistency levels of the scopes in `group`, as in `QUORUM, or at LOCAL_QUORUM in dc1`.
 fn levels(level: &str, group: &[Guarantee]) -> String {
     let scopes = group.iter().filter_map(Guarantee::scope);
     let levels = scopes.map(|scope| match scope {
         Scope::Cluster => level.to_owned(),
         Scope::Datacenter(name) => format!("LOCAL_{level} in {name}"),
     });
-    levels.collect::<Vec<_>>().join(" or ")
+    levels.collect::<Vec<_>>().join(", or at ")
 }

@@ -4,9 +4,9 @@ use super::{InFlightWrite, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::recorder::{any_unsynced, unplanned_receipt};
-use quorate_cluster::{Access, Metadata, ReplicaSet};
-use quorate_coordinator::{Guarantee, Guarantees, Receipt, Step};
-use quorate_types::{RequestError, TableId, Token};
+use quorate_cluster::{Access, Metadata, Replica, ReplicaSet};
+use quorate_coordinator::{Answer, Guarantee, Guarantees, Receipt, ReplicaReceipt, Step};
+use quorate_types::{FailureReason, HostId, RequestError, TableId, Token};
 use quorate_verify::Superseded;
 use std::time::Duration;
 
@@ -90,6 +90,39 @@ impl<W: World> Writer<W> {
                 &replicas,
                 self.liveness_check(),
             )
+        }
+    }
+
+    /// Describes a batch that could not be logged. Its replicas are the nodes that were asked to log it.
+    pub(crate) fn batch_log_receipt(
+        &self,
+        request: &WriteRequest,
+        stored: &[HostId],
+        failed: &[HostId],
+    ) -> Receipt {
+        let nodes = stored
+            .iter()
+            .chain(failed)
+            .filter_map(|host| request.metadata.nodes.get(host));
+        let replicas = nodes.map(|node| ReplicaReceipt {
+            replica: Replica::from(node),
+            alive: true,
+            asked: true,
+            answer: Some(if stored.contains(&node.host_id) {
+                Answer::Acknowledged
+            } else {
+                Answer::Failed(FailureReason::Unknown)
+            }),
+            took: Duration::ZERO,
+        });
+        Receipt {
+            replicas: replicas.collect(),
+            timestamp: Some(request.timestamp),
+            steps: vec![Step {
+                name: "batch log",
+                done_after: self.since(request),
+            }],
+            ..Receipt::new(request.metadata.epoch, request.level)
         }
     }
 

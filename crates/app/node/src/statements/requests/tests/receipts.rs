@@ -288,6 +288,32 @@ fn timeout_is_indeterminate_for_a_write_and_failed_for_a_read() {
 }
 
 #[test]
+fn batch_log_timeout_names_the_silent_node() {
+    with_nodes(3, async |cluster| {
+        create_tables(cluster);
+        cluster.silence(3, true);
+        let (_, receipt) = failure(cluster, BATCH, Quorum).await;
+        let failed = receipt
+            .replicas
+            .iter()
+            .filter(|one| matches!(one.answer, Some(Answer::Failed(_))));
+        assert!(
+            failed.map(|one| one.replica.host_id).eq([host(3)]),
+            "{receipt:?}"
+        );
+    });
+}
+
+#[test]
+fn read_that_can_match_no_row_has_a_receipt_without_parts() {
+    with_nodes(3, async |cluster| {
+        create_tables(cluster);
+        let receipt = success(cluster, 1, "SELECT v FROM ks.t WHERE k IN ()", Quorum).await;
+        assert_eq!((receipt.parts, receipt.replicas.len()), (0, 0));
+    });
+}
+
+#[test]
 fn write_rejected_under_its_second_plan_is_indeterminate() {
     with_nodes(3, async |cluster| {
         create_tables(cluster);
@@ -329,6 +355,8 @@ fn lwt_is_failed_or_carries_its_settle_ticket() {
                 expected,
                 "{error:?}"
             );
+            let was_sent = receipt.replicas.iter().any(|one| one.asked);
+            assert!(was_sent || receipt.outcome == Failed, "{receipt:?}");
             outcomes.insert(receipt.outcome.name());
         }
         assert_eq!(outcomes.len(), 2, "{outcomes:?}");
