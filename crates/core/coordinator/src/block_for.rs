@@ -219,6 +219,11 @@ impl BlockFor {
             .is_none_or(|joint| joint.is_natural(replica))
     }
 
+    /// Returns whether any [`Self::total`] replicas that count satisfy the level.
+    pub(crate) const fn is_single_count(&self) -> bool {
+        self.joint.is_none() && !matches!(self.scope, Scope::Each(_))
+    }
+
     /// Checks that the live replicas can satisfy the level.
     ///
     /// # Errors

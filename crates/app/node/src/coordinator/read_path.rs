@@ -288,12 +288,15 @@ impl<W: World> Reader<W> {
     fn start_read(
         &self,
         request: &ReadRequest,
-        level: ConsistencyLevel,
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
         command: ReadCommand,
-        requirement: Option<Requirement>,
     ) -> Result<StartedRead<W>, RequestError> {
+        let (mut level, mut requirement) = (request.level, None);
+        if request.freshness.is_required() {
+            level = request.level_in_session(&command);
+            requirement = Some(self.requirement(request, replicas, command.target.tokens())?);
+        }
         // R3 Plan: data from one replica, digests from the others.
         let is_up = self.liveness_check();
         let mut plan = self.plan_read(
@@ -339,15 +342,12 @@ impl<W: World> Reader<W> {
         replicas: &ReplicaSet,
         command: ReadCommand,
     ) -> Result<ReadAnswer, ReadAttemptError> {
-        if request.freshness.is_required() {
-            return Box::pin(self.read_fresh_part(request, keyspace, replicas, command)).await;
-        }
         let StartedRead {
             running,
             local,
             speculation_delay,
             planned_after,
-        } = self.start_read(request, request.level, keyspace, replicas, command, None)?;
+        } = self.start_read(request, keyspace, replicas, command)?;
         // R4 Track the replies, and retry speculatively.
         let answer = running.answered(local, speculation_delay).await;
         running.conclude(request, replicas, planned_after, answer)

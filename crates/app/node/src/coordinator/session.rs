@@ -116,7 +116,13 @@ impl Session {
                 started
             });
             let is_needed = !lock(expiry).has_expired(context, started, entry, stamped);
-            if is_needed {
+            // Entries of other partitions are in a partial token only to be expired.
+            if is_needed
+                && token
+                    .only
+                    .zip(entry.partition)
+                    .is_none_or(|(only, partition)| only == partition)
+            {
                 earlier.push((entry.clone(), started.since(stamped)));
             }
             is_needed

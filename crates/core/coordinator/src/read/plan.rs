@@ -45,12 +45,24 @@ impl ReadPlan {
             }
         }
         by_distance.sort_by_key(|(distance, _)| *distance);
-        let alive: Replicas = by_distance
-            .iter()
-            .map(|(_, replica)| Arc::clone(replica))
-            .collect();
-        block_for.check_available(alive.iter().map(AsRef::as_ref))?;
-        let (contacts, spare) = block_for.choose(alive);
+        let alive = || by_distance.iter().map(|(_, replica)| *replica);
+        let (mut contacts, mut spare) = (Replicas::new(), Replicas::new());
+        let needed = block_for.total() as usize;
+        // The usual levels need no tally.
+        if block_for.is_single_count() {
+            for replica in alive().filter(|replica| block_for.counts(replica)) {
+                let list = if contacts.len() < needed {
+                    &mut contacts
+                } else {
+                    &mut spare
+                };
+                list.push(Arc::clone(replica));
+            }
+        }
+        if !block_for.is_single_count() || contacts.len() < needed {
+            block_for.check_available(alive().map(AsRef::as_ref))?;
+            (contacts, spare) = block_for.choose(alive().cloned().collect());
+        }
         assert!(
             contacts.len() as u32 >= block_for.total(),
             "CR2: an available level has its contacts"

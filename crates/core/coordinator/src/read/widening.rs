@@ -47,6 +47,14 @@ impl ReadPlan {
     /// Adds the contacts that a requirement is expected to need. They may be in any datacenter.
     pub fn widen(&mut self, requirement: &Requirement) {
         let replicas = &requirement.replicas;
+        let planned = self.contacts.len() + self.spare.len() + self.down.len();
+        if let [only] = self.contacts.as_slice()
+            && replicas.next.is_none()
+            && planned == replicas.natural.len()
+            && requirement.is_met_by(&[only.host_id])
+        {
+            return;
+        }
         for replica in replicas.all() {
             let mut planned = self.contacts.iter().chain(&self.spare).chain(&self.down);
             if !planned.any(|one| one.host_id == replica.host_id)
@@ -143,7 +151,6 @@ impl Read {
 
     fn prove_or_widen(&mut self, effects: &mut Vec<Effect>) -> bool {
         let replied = self.hosts_where(Contact::has_replied);
-        let expected = self.hosts_where(|one| !matches!(one.reply, Reply::Failed(_)));
         let Some(widening) = self.widening.as_deref_mut() else {
             return true;
         };
@@ -157,6 +164,11 @@ impl Read {
             };
             return true;
         }
+        let usable = self
+            .contacts
+            .iter()
+            .filter(|one| !matches!(one.reply, Reply::Failed(_)));
+        let expected: Hosts = usable.map(|one| one.replica.host_id).collect();
         let is_exhausted = expected.len() == replied.len() && self.spare.is_empty();
         if includes_session && requirement.is_adaptive && (widening.is_past_target || is_exhausted)
         {

@@ -105,7 +105,8 @@ impl SessionToken {
             cluster: decoder.tag()?,
             only: decoder.prefix_if(first & IS_PARTIAL != 0)?,
             is_full: first & IS_FULL != 0,
-            entries: Vec::new(),
+            // A typical entry has ten bytes, and the request adds one.
+            entries: Vec::with_capacity(ENTRIES_MAX.min(decoder.bytes.len() / 10 + 1)),
         };
         while !decoder.bytes.is_empty() {
             if token.entries.len() == ENTRIES_MAX {

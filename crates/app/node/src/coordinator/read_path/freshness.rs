@@ -1,22 +1,19 @@
-//! Bounded, adaptive and session reads. This module builds the `Requirement` of each read, runs the read, and accounts
+//! Bounded, adaptive and session reads. This module builds the `Requirement` of each read and accounts
 //! for the result in the error budget, the session and the metrics.
 
-use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader, StartedRead};
+use super::{ReadAnswer, ReadRequest, Reader};
 use crate::World;
 use crate::coordinator::session::{Session, check_format_level};
 use crate::metrics::BoundedRead;
-use futures_util::FutureExt;
-use quorate_cluster::{Keyspace, Metadata, ReplicaSet, check_staleness_bound};
-use quorate_coordinator::read::{Evidence, Input, ReplicaStatus, Requirement};
+use quorate_cluster::{Metadata, ReplicaSet, check_staleness_bound};
+use quorate_coordinator::read::{Evidence, Read, ReplicaStatus, Requirement};
 use quorate_coordinator::{ErrorBudget, Receipt};
 use quorate_data::{ReadCommand, ReadTarget};
 use quorate_lag::ReplicaLag;
 use quorate_types::session::Tag;
 use quorate_types::sync::lock;
-use quorate_types::{HostId, Monotonic, RequestError, TableId, TokenRange};
+use quorate_types::{ConsistencyLevel, HostId, Monotonic, RequestError, TableId, TokenRange};
 use smallvec::SmallVec;
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -78,6 +75,11 @@ impl Freshness {
         self.0.is_some()
     }
 
+    /// Returns the target latency of an adaptive read.
+    pub(super) fn target_latency(&self) -> Option<Duration> {
+        Some(self.0.as_ref()?.objective?.target_latency)
+    }
+
     fn page(&self) -> &Page {
         self.0
             .as_deref()
@@ -95,6 +97,19 @@ impl Freshness {
                 reader.with_budget(objective.table, |budget| budget.spend(reader.now()));
         }
         result.has_missed
+    }
+}
+
+impl ReadRequest {
+    /// Returns the level with which to plan a bounded or session read.
+    pub(super) fn level_in_session(&self, command: &ReadCommand) -> ConsistencyLevel {
+        let is_range = !matches!(command.target, ReadTarget::Partition(_));
+        self.freshness.page().session.read_level(
+            self.level,
+            &self.metadata,
+            command.table,
+            is_range,
+        )
     }
 }
 
@@ -209,79 +224,24 @@ impl<W: World> Reader<W> {
         Ok((reply, receipt.filter(|_| request.wants_receipt)))
     }
 
-    /// Like [`Self::read_part`], for a bounded or session read.
-    pub(super) async fn read_fresh_part(
-        &self,
-        request: &ReadRequest,
-        keyspace: &Keyspace,
-        replicas: &ReplicaSet,
-        command: ReadCommand,
-    ) -> Result<ReadAnswer, ReadAttemptError> {
-        let (page, range) = (request.freshness.page(), command.target.tokens());
-        let partition = matches!(command.target, ReadTarget::Partition(_)).then_some(range.end());
-        let StartedRead {
-            running,
-            local,
-            speculation_delay,
-            planned_after,
-        } = {
-            let level = page.session.read_level(
-                request.level,
-                &request.metadata,
-                command.table,
-                partition.is_none(),
-            );
-            let requirement = self.requirement(request, replicas, range)?;
-            self.start_read(
-                request,
-                level,
-                keyspace,
-                replicas,
-                command,
-                Some(requirement),
-            )?
-        };
-        let local = async {
-            if let Some(local) = local {
-                running.read_local_with_lag(local).await;
-            }
-        };
-        let target = async {
-            if let Some(objective) = page.objective {
-                let left = request
-                    .started
-                    .after(objective.target_latency)
-                    .since(self.now());
-                self.world().sleep(left).await;
-                running.on_input(Input::TargetPassed);
-            }
-        };
-        let (mut local, mut target) = (pin!(local.fuse()), pin!(target.fuse()));
-        let mut answered = pin!(running.answered(None, speculation_delay));
-        let answer = poll_fn(|context| {
-            // These two only send inputs to the state machine, which wakes this task when it has an answer.
-            let _ = local.as_mut().poll(context);
-            let answer = answered.as_mut().poll(context);
-            if answer.is_pending() {
-                let _ = target.as_mut().poll(context);
-            }
-            answer
-        })
-        .await;
-        if answer.is_ok() {
-            let machine = &running.lock().machine;
+    /// Adds an answered read to the session and the result of its page.
+    pub(super) fn record_fresh_read(&self, request: &ReadRequest, read: &Read) {
+        let page = request.freshness.page();
+        if page.session.is_active() {
+            let target = &read.first_command().target;
+            let partition =
+                matches!(target, ReadTarget::Partition(_)).then(|| target.tokens().end());
             page.session
-                .read(&self.inner().context, &request.metadata, partition, machine);
-            if let Some((evidence, _)) = machine.proven_staleness() {
-                let mut result = lock(&page.result);
-                result.evidence = result.evidence.max(Some(evidence));
-            }
+                .read(&self.inner().context, &request.metadata, partition, read);
         }
-        running.conclude(request, replicas, planned_after, answer)
+        if let Some((evidence, _)) = read.proven_staleness() {
+            let mut result = lock(&page.result);
+            result.evidence = result.evidence.max(Some(evidence));
+        }
     }
 
-    /// Returns the requirement of a read, with this node's estimates of the replicas' statuses.
-    fn requirement(
+    /// Returns the requirement of a read, with this node's own status and its estimates of the others.
+    pub(super) fn requirement(
         &self,
         request: &ReadRequest,
         replicas: &ReplicaSet,
@@ -300,11 +260,12 @@ impl<W: World> Reader<W> {
                 .dependencies(&request.metadata, table, range, replicas)?,
             statuses: SmallVec::new(),
         };
-        if replicas.is_natural(me) {
+        if replicas.contains(me) {
             requirement
                 .statuses
                 .push((me, self.status_of(me, self.replica_lag(table, range))));
-            if requirement.is_met_by(&[me])
+            if replicas.is_natural(me)
+                && requirement.is_met_by(&[me])
                 && !self.read_last().contains(&me)
                 && !self.fence().is_raised()
             {

@@ -13,8 +13,9 @@ use quorate_coordinator::read::{Effect, Input, Read};
 use quorate_data::{DataReply, Mutation, ReadCommand};
 use quorate_internode::{PeerReply, PeerRequest, RequestOwner};
 use quorate_lag::ReplicaLag;
+use quorate_types::session::Tag;
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, FailureReason, HostId, Monotonic};
+use quorate_types::{Deadline, FailureReason, HostId, Monotonic, ProtocolBug};
 use smallvec::SmallVec;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -32,8 +33,8 @@ pub(super) struct InFlightRead<W: World> {
     progress: Mutex<Progress>,
 }
 
-pub(super) struct Progress {
-    pub(super) machine: Read,
+struct Progress {
+    machine: Read,
     /// The encoded command, once it has been sent to a peer.
     encoded: Option<Bytes>,
     /// The round of the state machine to which `encoded` belongs.
@@ -106,7 +107,7 @@ impl<W: World> InFlightRead<W> {
 
     /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
     /// unanswered.
-    pub(super) fn lock(&self) -> MutexGuard<'_, Progress> {
+    fn lock(&self) -> MutexGuard<'_, Progress> {
         lock(&self.progress)
     }
 
@@ -120,21 +121,73 @@ impl<W: World> InFlightRead<W> {
         let local = local.map(|local| local.execute(&self.reader));
         let mut local = pin!(OptionFuture::from(local).fuse());
         let mut slow = pin!(OptionFuture::from(slow).fuse());
+        let mut is_first_wait = true;
         poll_fn(|context| {
             if let Poll::Ready(Some(input)) = local.as_mut().poll(context) {
-                self.on_input(input);
-            }
-            if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
-                self.on_input(Input::SpeculationDue);
+                if self.freshness.is_required() {
+                    self.on_planned_local_read(input);
+                } else {
+                    self.on_input(input);
+                }
             }
             let mut progress = self.lock();
             if let Some(answer) = progress.answer.take() {
                 return Poll::Ready(answer);
             }
             progress.waker = Some(context.waker().clone());
+            drop(progress);
+            // A read that the local replica answers at once registers no timer.
+            if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
+                self.on_input(Input::SpeculationDue);
+            }
+            if std::mem::take(&mut is_first_wait)
+                && let Some(target) = self.freshness.target_latency()
+            {
+                self.start_target_timer(target);
+            }
             Poll::Pending
         })
         .await
+    }
+
+    /// Handles the first local read of a bounded or session read. The status in its plan was taken before the rows,
+    /// and is valid unless the replica has been fenced since.
+    fn on_planned_local_read(self: &Arc<Self>, input: Input) {
+        let (reader, me, progress) = (&self.reader, self.reader.me(), self.lock());
+        let run = progress
+            .machine
+            .requirement()
+            .and_then(|it| it.status(me).run);
+        let command = progress.machine.command();
+        let late_lag = ProtocolBug::LagAfterRows.is_injected().then(|| {
+            (
+                me,
+                reader.replica_lag(command.table, command.target.tokens()),
+            )
+        });
+        drop(progress);
+        if run == Some(Tag::of_number(reader.run())) {
+            self.on_reply(input, late_lag);
+        } else {
+            self.on_input(Input::Failed(me, FailureReason::NodeDown));
+        }
+    }
+
+    /// Notifies the state machine when the target latency of an adaptive read has passed.
+    fn start_target_timer(self: &Arc<Self>, target: Duration) {
+        let (world, due) = (self.reader.world(), self.started.after(target));
+        if due < self.deadline.0 {
+            let (timer, running) = (
+                world.sleep(due.since(self.reader.now())),
+                Arc::downgrade(self),
+            );
+            world.spawn(async move {
+                timer.await;
+                if let Some(running) = running.upgrade() {
+                    running.on_input(Input::TargetPassed);
+                }
+            });
+        }
     }
 
     // R8 Return the rows and the receipt.
@@ -146,6 +199,9 @@ impl<W: World> InFlightRead<W> {
         planned_after: Duration,
         answer: Result<DataReply, AttemptError>,
     ) -> Result<ReadAnswer, ReadAttemptError> {
+        if self.freshness.is_required() && answer.is_ok() {
+            self.reader.record_fresh_read(request, &self.lock().machine);
+        }
         let describe = || {
             let answered_after = self.reader.now().since(request.started);
             receipt::describe(
@@ -180,7 +236,7 @@ impl<W: World> InFlightRead<W> {
     }
 
     #[inline]
-    pub(super) fn on_input(self: &Arc<Self>, input: Input) {
+    fn on_input(self: &Arc<Self>, input: Input) {
         self.on_reply(input, None);
     }
 
@@ -214,7 +270,7 @@ impl<W: World> InFlightRead<W> {
     }
 
     /// Reads the local replica, and passes its rows and its lag to the state machine.
-    pub(super) async fn read_local_with_lag(self: &Arc<Self>, local: LocalRead) {
+    async fn read_local_with_lag(self: &Arc<Self>, local: LocalRead) {
         let (reader, host) = (&self.reader, self.reader.me());
         let digested = local.is_digest.then(|| local.command.clone());
         let read = reader.replica().read_with_lag(local.command).await;
