@@ -103,6 +103,18 @@ fn bounded_and_session_reads_find_writes_that_their_replica_lacks() -> anyhow::R
         .await?;
         cluster.start(3)?;
         cluster.wait_until_ready().await?;
-        wait_for_single_replica_reads(cluster, &client).await
+        wait_for_single_replica_reads(cluster, &client).await?;
+
+        let response = client
+            .send("ALTER TABLE shop.items WITH consistency = {'max_staleness': '1s'}")
+            .await?;
+        let warnings = response.warnings.join("\n");
+        for expected in [
+            "removes 'min_write_level': 'QUORUM'",
+            "while one replica is down",
+        ] {
+            ensure!(warnings.contains(expected), "{warnings}");
+        }
+        Ok(())
     })
 }

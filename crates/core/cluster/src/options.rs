@@ -223,6 +223,11 @@ impl TableOptions {
             "speculative_retry" => {
                 self.speculative_retry = SpeculativeRetry::parse(property.text(name)?)?;
             }
+            _ if TableConsistency::KEYS.contains(&name) => {
+                return Err(Refused::Syntax(format!(
+                    "Unknown property '{name}'. Use consistency = {{'{name}': ...}}"
+                )));
+            }
             _ => return Err(Refused::SyntaxUnknownProperty(name.to_owned())),
         }
         Ok(())

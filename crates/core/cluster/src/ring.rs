@@ -1,6 +1,6 @@
 //! The token ring, and the replica sets that requests carry.
 
-use crate::{QuorumPolicy, ReplicationStrategy};
+use crate::{Node, QuorumPolicy, ReplicationStrategy};
 use quorate_types::{Endpoint, HostId, Token, TokenRange};
 use std::sync::Arc;
 
@@ -15,6 +15,17 @@ pub struct Replica {
     pub rack: Arc<str>,
     /// The node's internode address, as recorded in the metadata.
     pub address: Endpoint,
+}
+
+impl From<&Node> for Replica {
+    fn from(node: &Node) -> Self {
+        Self {
+            host_id: node.host_id,
+            datacenter: node.datacenter.as_str().into(),
+            rack: node.rack.as_str().into(),
+            address: node.internode.clone(),
+        }
+    }
 }
 
 /// The replicas of a token, in ring order. A clone updates one reference count, or two during a range movement.

@@ -32,6 +32,16 @@ impl TableConsistency {
     /// The name of the option in CQL.
     pub const NAME: &str = "consistency";
 
+    /// The keys of the option's map.
+    pub(crate) const KEYS: [&str; 6] = [
+        "min_write_level",
+        "min_read_level",
+        "read_quorum",
+        "max_staleness",
+        "target_latency",
+        "staleness_slo",
+    ];
+
     /// Parses the option. Keys that the map lacks are unset.
     pub fn from_map(map: &BTreeMap<String, String>) -> Result<Self, String> {
         let mut parsed = Self::default();
@@ -104,6 +114,35 @@ impl TableConsistency {
             .collect()
     }
 
+    /// Returns the warnings for a statement that replaces `old` by this option.
+    pub fn warnings(&self, old: &Self, strategy: &ReplicationStrategy) -> Vec<String> {
+        let (mut warnings, kept) = (Vec::new(), self.to_map());
+        let removed = old
+            .to_map()
+            .into_iter()
+            .filter(|(key, _)| !kept.contains_key(key));
+        let removed: Vec<_> = removed
+            .map(|(key, value)| format!("'{key}': '{value}'"))
+            .collect();
+        if !removed.is_empty() && !kept.is_empty() {
+            warnings.push(format!(
+                "The consistency option is replaced as a whole, so this statement removes {}",
+                removed.join(", ")
+            ));
+        }
+        if self != old
+            && self.max_staleness.is_some()
+            && strategy.total_factor() > 1
+            && self.policy(strategy).allows_single_copy()
+        {
+            warnings.push(
+                "With max_staleness, reads at every level fail with Unavailable while one replica is down, \
+                 unless the consistency option also has a min_write_level such as 'QUORUM'".to_owned(),
+            );
+        }
+        warnings
+    }
+
     /// Returns whether the option changes the number of replicas that a consistency level requires.
     #[inline]
     pub(crate) const fn has_policy(&self) -> bool {
@@ -171,6 +210,9 @@ fn datacenter_factors(strategy: &ReplicationStrategy) -> impl Iterator<Item = (&
 
 /// Checks that a staleness bound is between 1 ms and 24 hours.
 pub fn check_staleness_bound(bound: Duration) -> Result<Duration, String> {
+    if (STALENESS_MIN..=DURATION_MAX).contains(&bound) {
+        return Ok(bound);
+    }
     staleness_bound(as_cql(bound))
 }
 

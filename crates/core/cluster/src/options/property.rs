@@ -58,6 +58,11 @@ impl Property {
     pub fn map(&self, name: &str) -> Result<&BTreeMap<String, String>, Refused> {
         match self {
             Self::Map(map) => Ok(map),
+            Self::Text { .. } if name == crate::TableConsistency::NAME => {
+                Err(Refused::Syntax(format!(
+                    "Invalid value for property '{name}'. It should be a map such as {{'min_write_level': 'QUORUM'}}."
+                )))
+            }
             Self::Text { .. } => Err(Refused::Syntax(format!(
                 "Invalid value for property '{name}'. It should be a map."
             ))),

@@ -41,11 +41,7 @@ impl Parser<'_> {
         if allow_filtering {
             self.expect("FILTERING")?;
         }
-        let max_staleness = if self.accept_all(&["USING", "MAX_STALENESS"]) {
-            Some(self.staleness_bound()?)
-        } else {
-            None
-        };
+        let max_staleness = self.max_staleness()?;
         Ok(Box::new(Select {
             json,
             distinct,
@@ -61,6 +57,24 @@ impl Parser<'_> {
         }))
     }
 
+    /// `USING MAX_STALENESS bound`, if present.
+    fn max_staleness(&mut self) -> Parsed<Option<Expression>> {
+        if self.at("USING") && self.at_ahead(1, "STALENESS") {
+            return Err(self.reject("USING STALENESS is not a clause; write USING MAX_STALENESS"));
+        }
+        if !self.accept_all(&["USING", "MAX_STALENESS"]) {
+            return Ok(None);
+        }
+        let bound = self.staleness_bound()?;
+        if ["WHERE", "GROUP", "ORDER", "PER", "LIMIT", "ALLOW"]
+            .into_iter()
+            .any(|word| self.at(word))
+        {
+            return Err(self.reject("USING MAX_STALENESS must be the last clause"));
+        }
+        Ok(Some(bound))
+    }
+
     /// A duration literal or a marker. The planner checks the range.
     fn staleness_bound(&mut self) -> Parsed<Expression> {
         if let Some(marker) = self.marker()? {
@@ -68,7 +82,7 @@ impl Parser<'_> {
         }
         if self.kind(0) != Some(TokenKind::Duration) {
             return Err(self.reject(
-                "MAX_STALENESS requires a positive duration such as 200ms, or a bind marker",
+                "MAX_STALENESS requires a positive duration such as 200ms (a whole number and a unit, without quotes), or a bind marker",
             ));
         }
         self.literal().map(Expression::Literal)

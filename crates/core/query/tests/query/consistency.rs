@@ -79,7 +79,11 @@ fn views_follow_the_option_of_their_base_table() {
 fn invalid_consistency_options_are_rejected_with_their_cause() {
     let mut db = TestDb::with(&[TABLE]);
     for (option, cause) in [
-        ("'QUORUM'", "It should be a map"),
+        ("'QUORUM'", "It should be a map such as"),
+        (
+            "{} AND max_staleness = '1s'",
+            "Use consistency = {'max_staleness'",
+        ),
         (
             "{'write_quorum': 1}",
             "Unknown consistency option 'write_quorum'",
@@ -175,6 +179,8 @@ fn max_staleness_is_a_duration_literal_or_marker() {
     assert_eq!(bound("?", &[BoundValue::Unset]), Ok(None));
     for (refused, cause) in [
         (bound("0ms", &[]), "between 1ms and 24h"),
+        (bound("1s LIMIT 1", &[]), "must be the last clause"),
+        (bound("'1s'", &[]), "without quotes"),
         (bound("25h", &[]), "between 1ms and 24h"),
         (bound("200", &[]), "a positive duration such as 200ms"),
         (bound("-1s", &[]), "a positive duration such as 200ms"),

@@ -30,12 +30,7 @@ pub(super) fn describe(
             step("R8 answer", answered_after),
         ],
         min_level: replicas.minimum_level(Access::Read),
-        lag_held_back_by: holds_lag_back.map(|node| Replica {
-            host_id: node.host_id,
-            datacenter: node.datacenter.as_str().into(),
-            rack: node.rack.as_str().into(),
-            address: node.internode.clone(),
-        }),
+        lag_held_back_by: holds_lag_back.map(Replica::from),
         ..Receipt::new(request.metadata.epoch, request.level)
     }
 }

@@ -49,7 +49,10 @@ impl<W: World> LwtService<W> {
         match call.conclude(answer) {
             Ok(outcome) => Ok((outcome, receipt)),
             Err(error) => {
-                if let Some(receipt) = receipt {
+                if let Some(mut receipt) = receipt {
+                    for entry in &mut receipt.replicas {
+                        entry.asked |= call.tried.contains(&entry.replica.host_id);
+                    }
                     request.recorder.failed(|| *receipt);
                 }
                 Err(error)

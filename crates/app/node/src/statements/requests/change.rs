@@ -58,6 +58,9 @@ impl<W: World> Executor<W> {
             metadata = self.await_consistency(request, movement).await?;
         }
         let mut warnings = metadata.warnings(&change);
+        warnings.extend(
+            consistency_warnings(&request.metadata, &metadata, &change).unwrap_or_default(),
+        );
         warnings.extend(plan.warning().map(str::to_owned));
         let outcome = match schema_change(&change) {
             None => Outcome::Void,
@@ -109,6 +112,29 @@ impl<W: World> Executor<W> {
         }
         Ok(metadata)
     }
+}
+
+/// Returns the warnings about the consistency option of a created or altered table, even if it is still pending.
+fn consistency_warnings(
+    before: &Metadata,
+    after: &Metadata,
+    change: &Change,
+) -> Option<Vec<String>> {
+    let (Change::TableCreated { keyspace, name, .. } | Change::TableAltered { keyspace, name, .. }) =
+        change
+    else {
+        return None;
+    };
+    let option_in = |metadata: &Metadata| {
+        let table = metadata.table(keyspace, name).ok()?;
+        let pending = metadata
+            .movement
+            .as_ref()
+            .and_then(|movement| movement.consistency.get(&table.id));
+        Some(*pending.unwrap_or(&table.options.consistency))
+    };
+    let strategy = &after.keyspace(keyspace).ok()?.replication;
+    Some(option_in(after)?.warnings(&option_in(before).unwrap_or_default(), strategy))
 }
 
 /// Returns the IDs of a table and of the movement that changes its consistency option, if there is one.

@@ -112,6 +112,13 @@ impl<W: World> Executor<W> {
         } else {
             execution.finish()?
         };
+        if request.wants_receipt && receipt.is_none() && system_table.is_none() {
+            // The statement selects no partition, as with `IN ()`.
+            receipt = Some(Box::new(Receipt {
+                parts: 0,
+                ..Receipt::new(request.metadata.epoch, request.level)
+            }));
+        }
         Ok(response(rows, receipt, held))
     }
 

@@ -5,7 +5,7 @@ use crate::Scope;
 use quorate_types::ProtocolBug;
 use quorate_types::session::Tag;
 
-const UNAVAILABLE: &str = "Cannot achieve consistency level ONE";
+const UNAVAILABLE: &str = "Cannot achieve consistency level ONE: the read's max_staleness or session needs a replica that is down";
 
 fn run_of(name: char) -> Tag {
     Tag::of_number(name.into())
@@ -110,7 +110,7 @@ fn reported_lag_over_the_bound_widens_the_read() {
 fn unprovable_bound_fails_and_names_the_lagging_node() {
     let (mut read, _) = start(bounded([900; 3]), "c", command());
     assert_eq!(step(&mut read, input("a=7")), "");
-    assert!(step(&mut read, input("b#7")).ends_with(UNAVAILABLE));
+    assert!(step(&mut read, input("b#7")).contains(UNAVAILABLE));
     assert_eq!(read.lag_held_back_by(), Some(host('z')));
 }
 
@@ -179,7 +179,7 @@ fn session_read_needs_a_holder_a_quorum_or_a_small_lag() {
         play_with(session("c", [99; 3]), "c", "a=7"),
         "data? a; rows 7"
     );
-    assert!(play_with(session("c", [900; 3]), "c", "a=7 b#7").ends_with(UNAVAILABLE));
+    assert!(play_with(session("c", [900; 3]), "c", "a=7 b#7").contains(UNAVAILABLE));
     // Both holders have restarted.
     assert_eq!(
         play_with(session("xy", [900; 3]), "", "a=7 b#7"),
