@@ -128,7 +128,10 @@ fn delayed_replica_is_measured_and_its_effect_predicted() -> anyhow::Result<()> 
         )
         .await?;
         let legend = "after: write ONE, read ONE";
-        ensure!(text.contains(legend) && text.contains("2 in all"), "{text}");
+        ensure!(
+            text.contains(legend) && text.contains("join in dc1/rack1, dc1/rack2"),
+            "{text}"
+        );
         ensure!(std::fs::read_to_string(image)?.contains(legend));
 
         cluster.kill(3)?;

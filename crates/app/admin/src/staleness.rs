@@ -37,10 +37,10 @@ pub struct WhatIfArgs {
     #[arg(value_parser = parse_table)]
     pub table: Tables,
     /// Consistency level of reads (default: the level that is used most)
-    #[arg(long, value_name = "LEVEL")]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     pub read: Option<ConsistencyLevel>,
     /// Consistency level of writes (default: the level that is used most)
-    #[arg(long, value_name = "LEVEL")]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     pub write: Option<ConsistencyLevel>,
     /// Replication factor in each datacenter of the keyspace
     #[arg(long, value_name = "N")]
@@ -60,11 +60,25 @@ pub struct WhatIfArgs {
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct ReportArgs {
     /// Use the requests of this period, which is at most 1h
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = parse_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = parse_window)]
     pub window: u32,
     /// Also write the plot to this file
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
+}
+
+fn parse_window(text: &str) -> Result<u32, &'static str> {
+    parse_seconds(text).map_err(|_| "expected a period such as 30s, 15m or 1h")
+}
+
+fn parse_level(text: &str) -> Result<ConsistencyLevel, String> {
+    text.parse().map_err(|_| {
+        let levels = ConsistencyLevel::EVERY
+            .into_iter()
+            .filter(|level| !level.is_serial());
+        let names: Vec<_> = levels.map(ConsistencyLevel::name).collect();
+        format!("expected one of {}", names.join(", "))
+    })
 }
 
 fn parse_table(text: &str) -> Result<Tables, String> {
@@ -87,6 +101,7 @@ pub(crate) async fn measure(
         terminal::note("--svg plots one table; name it as KEYSPACE.TABLE");
         return Ok(ExitCode::from(REFUSED));
     }
+    let is_keyspace = table.is_empty();
     let window_secs = args.report.window;
     let request = proto::StalenessRequest {
         keyspace,
@@ -96,6 +111,13 @@ pub(crate) async fn measure(
     let mut service = rpc::connect_consistency(host, access).await?;
     let response = match service.staleness(request).await {
         Ok(response) => response.into_inner(),
+        Err(status) if is_keyspace && status.code() == tonic::Code::NotFound => {
+            terminal::note(&format!(
+                "{}; name a table as KEYSPACE.TABLE",
+                status.message()
+            ));
+            return Ok(ExitCode::from(REFUSED));
+        }
         Err(status) => return rpc::report_failure(&status, host, access),
     };
     terminal::print(&match output {

@@ -118,7 +118,7 @@ fn address(metadata: &Metadata, host: HostId) -> String {
     metadata
         .nodes
         .get(&host)
-        .map_or_else(|| host.to_string(), |node| node.internode.to_string())
+        .map_or_else(|| "new node".to_owned(), |node| node.internode.to_string())
 }
 
 pub(crate) fn addresses<'a>(

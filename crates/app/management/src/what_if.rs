@@ -120,7 +120,7 @@ fn ring_figures(forecast: &Forecast) -> Vec<Figure> {
         ),
         count(
             "ranges_without_bounded_reads",
-            "Ranges without bounded reads",
+            "Ranges where bounded reads fail",
             Some(forecast.unprovable_ranges as u32),
         ),
         count(
@@ -193,22 +193,22 @@ fn formula_figures(forecast: &Forecast) -> Vec<Figure> {
         ),
         probability(
             "random_miss",
-            "Random quorums miss one write",
+            "Random replicas miss the last write",
             miss.map(|[one, _]| one),
         ),
         probability(
             "random_miss_two",
-            "Random quorums miss two writes",
+            "Random replicas miss the last two",
             miss.map(|[_, two]| two),
         ),
         number(
             "relative_write_wait",
-            "Write wait, in mean reply times",
+            "Write latency relative to one replica",
             forecast.relative_write_wait,
         ),
         number(
             "losses_per_year",
-            "Losses of a replica set per year",
+            "Yearly chance of losing all copies",
             Some(forecast.losses_per_year),
         ),
     ]
@@ -236,13 +236,22 @@ fn assumptions(
         );
     }
     if table.options.consistency.max_staleness.is_some() {
-        sentences.push("The table has max_staleness, which the read figures ignore. Its reads use more replicas, or fail in the ranges without bounded reads.".to_owned());
+        sentences.push("The table has max_staleness, which the read figures ignore. Its reads use more replicas, or fail where no bound can be proven.".to_owned());
     }
-    if prediction.nodes_added > 0 {
+    if !prediction.nodes_added.is_empty() {
         sentences.push(format!(
-            "New nodes join the existing racks: {} in all.",
-            prediction.nodes_added
+            "New nodes join in {}.",
+            prediction.nodes_added.join(", ")
         ));
+    }
+    let options = table.options.consistency;
+    for (name, minimum) in [
+        ("min_write_level", options.min_write_level),
+        ("min_read_level", options.min_read_level),
+    ] {
+        sentences.extend(
+            minimum.map(|level| format!("The table's {name} raises lower levels to {level}.")),
+        );
     }
     let levels = [
         prediction.before.staleness.levels,
@@ -253,7 +262,7 @@ fn assumptions(
         .any(|levels| levels.read.is_datacenter_local() || levels.write.is_datacenter_local())
     {
         sentences.push(format!(
-            "The availability of local levels is that in {}.",
+            "LOCAL_* levels are evaluated in {}.",
             prediction.datacenter
         ));
     }

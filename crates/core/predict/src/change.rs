@@ -83,6 +83,17 @@ impl Change {
                 add_missing_nodes(replicas, &layout.strategy);
             }
         }
+        // An imaginary node fails with its rack or datacenter.
+        let failing: Vec<_> = layout
+            .imaginary_nodes(metadata)
+            .filter(|node| {
+                self.down.iter().any(|name| {
+                    *name == *node.datacenter || is_rack(name, &node.datacenter, &node.rack)
+                })
+            })
+            .map(|node| node.host_id)
+            .collect();
+        layout.down.extend(failing);
         let mut options = table.options.consistency;
         if let Some(size) = self.read_quorum {
             check_range("read quorum", size)?;
@@ -123,7 +134,9 @@ fn add_missing_nodes(replicas: &mut ReplicaSet, strategy: &ReplicationStrategy) 
     for (datacenter, factor) in groups {
         let mut existing = replicas.natural.to_vec();
         existing.retain(|replica| datacenter.is_none_or(|name| name == &*replica.datacenter));
-        existing.sort_by_key(|replica| replica.host_id);
+        existing.sort_by(|left, right| {
+            (&left.datacenter, &left.rack).cmp(&(&right.datacenter, &right.rack))
+        });
         let missing = (factor as usize).saturating_sub(existing.len());
         for neighbour in existing.iter().cycle().take(missing) {
             let host_id = HostId(Uuid::from_u128(u128::MAX - all.len() as u128));
@@ -136,11 +149,14 @@ fn add_missing_nodes(replicas: &mut ReplicaSet, strategy: &ReplicationStrategy) 
     replicas.natural = all.into();
 }
 
+fn is_rack(name: &str, datacenter: &str, rack: &str) -> bool {
+    name == rack || name == format!("{datacenter}/{rack}")
+}
+
 /// Returns the nodes of the datacenter with this name, or else those of the rack, or else the node.
 fn nodes_named(metadata: &Metadata, name: &str) -> Result<Vec<HostId>, InvalidChange> {
     let in_datacenter = |node: &Node| node.datacenter == name;
-    let in_rack =
-        |node: &Node| node.rack == name || format!("{}/{}", node.datacenter, node.rack) == name;
+    let in_rack = |node: &Node| is_rack(name, &node.datacenter, &node.rack);
     let is_node = |node: &Node| {
         let names = [
             node.internode.host.clone(),

@@ -1,5 +1,6 @@
 //! The replicas of a table, as they are or as they would be after a change.
 
+use crate::Levels;
 use quorate_cluster::{Metadata, Replica, ReplicaSet, ReplicationStrategy, TableSchema};
 use quorate_coordinator::BlockFor;
 use quorate_types::{ConsistencyLevel, HostId, Token, TokenRange};
@@ -44,6 +45,33 @@ impl Layout {
         self.ranges
             .iter()
             .flat_map(|(_, replicas)| replicas.natural.iter())
+    }
+
+    /// Returns the replicas that are not members of the cluster. Every range has the same ones.
+    pub(crate) fn imaginary_nodes<'a>(
+        &'a self,
+        metadata: &'a Metadata,
+    ) -> impl Iterator<Item = &'a Arc<Replica>> {
+        let replicas = self
+            .ranges
+            .iter()
+            .take(1)
+            .flat_map(|(_, replicas)| replicas.natural.iter());
+        replicas.filter(move |replica| !metadata.nodes.contains_key(&replica.host_id))
+    }
+
+    /// Returns the levels after the table's minimum levels have raised them.
+    pub(crate) fn effective(&self, levels: Levels) -> Option<Levels> {
+        let (_, replicas) = self.ranges.first()?;
+        let datacenter = &replicas.natural.first()?.datacenter;
+        Some(Levels {
+            write: self
+                .write_requirement(levels.write, replicas, datacenter)?
+                .level(),
+            read: self
+                .read_requirement(levels.read, replicas, datacenter)?
+                .level(),
+        })
     }
 
     /// Returns the members of a replica set that are up.

@@ -62,8 +62,10 @@ pub fn compare_levels(
     let others = pairs
         .into_iter()
         .map(|(write, read)| Levels { write, read });
+    let mut listed = BTreeSet::new();
     std::iter::once(used)
-        .chain(others.filter(|levels| *levels != used))
+        .chain(others)
+        .filter(|levels| listed.insert(layout.effective(*levels)))
         .map(|levels| replay.staleness(&layout, levels))
         .collect()
 }

@@ -24,8 +24,8 @@ pub struct Prediction {
     pub after: Forecast,
     /// The number of token ranges.
     pub ranges: u64,
-    /// The number of nodes that the cluster lacks for the new replication factor.
-    pub nodes_added: usize,
+    /// The rack of each node that the cluster lacks for the new replication factor.
+    pub nodes_added: Vec<String>,
     /// The datacenter in which the availability of local levels was computed.
     pub datacenter: Arc<str>,
 }
@@ -85,15 +85,14 @@ pub fn predict(
         read: change.read.unwrap_or(used.read),
     };
     let replay = Replay::new(metadata, &current, samples);
-    let hosts = changed.all_replicas().map(|replica| replica.host_id);
-    let added: BTreeSet<_> = hosts
-        .filter(|host| !metadata.nodes.contains_key(host))
-        .collect();
     Ok(Prediction {
         after: forecast(&replay, &changed, levels, datacenter)?,
         before: forecast(&replay, &current, used, datacenter)?,
         ranges: current.ranges.len() as u64,
-        nodes_added: added.len(),
+        nodes_added: changed
+            .imaginary_nodes(metadata)
+            .map(|node| format!("{}/{}", node.datacenter, node.rack))
+            .collect(),
         datacenter: Arc::clone(datacenter),
     })
 }

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The consistency levels of an application's reads and writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Levels {
     /// The level of writes.
     pub write: ConsistencyLevel,
@@ -53,7 +53,7 @@ impl Levels {
 /// The time after a write's answer during which a read misses the write.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Staleness {
-    /// The levels of the write and the read.
+    /// The levels of the write and the read, raised to the table's minimum levels.
     pub levels: Levels,
     /// The time for a read that contacts the slowest replicas that its level allows.
     pub worst_case: Durations,
@@ -265,7 +265,7 @@ impl<'a> Replay<'a> {
         }
         Staleness {
             always_intersects: always_intersects && expected.samples() > 0,
-            levels,
+            levels: layout.effective(levels).unwrap_or(levels),
             worst_case,
             expected,
         }

@@ -271,7 +271,10 @@ fn added_replicas_are_drawn_from_their_own_datacenter() {
         ..levels(LocalQuorum, All)
     };
     let prediction = Fixture::with_two_datacenters().predict(&change).unwrap();
-    assert_eq!((prediction.nodes_added, prediction.after.replicas), (8, 14));
+    assert_eq!(
+        (prediction.nodes_added.len(), prediction.after.replicas),
+        (8, 14)
+    );
     assert_eq!(prediction.after.write_latency.quantile(1.0), Some(2));
 }
 
@@ -330,6 +333,20 @@ fn local_levels_move_to_a_surviving_datacenter() {
         ),
         ("dc2", 0)
     );
+}
+
+#[test]
+fn added_node_fails_with_its_rack() {
+    for (name, down) in [("b", 2), ("c", 1), ("10.0.0.2", 1), ("dc1", 5)] {
+        let change = Change {
+            replication_factor: Some(5),
+            down: vec![name.to_owned()],
+            ..Change::default()
+        };
+        let prediction = Fixture::with_slow_replica().predict(&change).unwrap();
+        assert_eq!(prediction.nodes_added, ["dc1/a", "dc1/b"]);
+        assert_eq!(prediction.after.down.len(), down, "{name}");
+    }
 }
 
 #[test]

@@ -106,6 +106,14 @@ impl Plot {
         format!("{}%", self.top * interval as f64 / INTERVALS as f64)
     }
 
+    /// Returns whether any curve rises above zero.
+    pub(super) fn has_stale_reads(&self) -> bool {
+        self.series
+            .iter()
+            .flat_map(|series| &series.points)
+            .any(|point| point.1 > 0.0)
+    }
+
     /// Draws the plot in ASCII, within 80 columns.
     pub(super) fn to_text(&self) -> String {
         let mut text = format!("{}\n", self.title);

@@ -42,7 +42,7 @@ fn staleness_report_has_figures_and_a_plot_within_80_columns() {
     let text = text::staleness(&response, 900);
     for part in [
         "p50 300 ms, p99 1.50 s, max unbounded",
-        "30%  < 3.0%  measured",
+        "30%   < 3.0%  measured",
         "30% |*****",
         " 0% |ooooo",
         "*o*o",
@@ -84,5 +84,6 @@ fn rounding_keeps_small_differences_visible() {
     ] {
         assert_eq!(text::probability(share, None), expected);
     }
+    assert_eq!(text::probability(0.0, Some(1.0)), "none seen");
     assert_eq!(text::duration(250.0), "0.25 ms");
 }

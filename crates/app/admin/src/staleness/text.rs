@@ -11,7 +11,10 @@ use quorate_table::plain;
 use std::collections::BTreeSet;
 
 const NO_VALUE: &str = "-";
-const DEFINITION: &str = "Staleness is the time from the answer to a write until a replica has it.";
+/// With fewer sampled writes, the absence of stale reads says little.
+const SAMPLES_MIN: u64 = 30;
+const DEFINITION: &str =
+    "Staleness is how long a replica lacks a write after the client got its answer.";
 
 pub(super) fn staleness(response: &proto::StalenessResponse, window_secs: u32) -> String {
     let mut paragraphs = match response.tables.as_slice() {
@@ -48,7 +51,11 @@ fn overview(tables: &[Table], window_secs: u32) -> Vec<String> {
             p50,
             p99,
             max,
-            format!("{stale} of {reads}"),
+            if reads == 0 {
+                NO_VALUE.to_owned()
+            } else {
+                format!("{stale} of {reads}")
+            },
         ]
     });
     vec![
@@ -90,8 +97,18 @@ fn details(table: &Table, window_secs: u32) -> Vec<String> {
         plain(header, replicas),
         levels(&table.levels),
     ];
-    paragraphs.extend(Plot::of_levels(table).as_ref().map(Plot::to_text));
-    paragraphs.push(history(table.history.unwrap_or_default()));
+    paragraphs.extend(
+        Plot::of_levels(table)
+            .filter(Plot::has_stale_reads)
+            .as_ref()
+            .map(Plot::to_text),
+    );
+    paragraphs.extend(
+        table
+            .history
+            .filter(|history| history.reads > 0)
+            .map(history),
+    );
     paragraphs
 }
 
@@ -103,7 +120,7 @@ fn levels(curves: &[proto::StalenessCurve]) -> String {
         ("1 ms", Right),
         ("10 ms", Right),
         ("100 ms", Right),
-        ("1 s", Right),
+        ("1000 ms", Right),
         ("Basis", Left),
     ];
     let rows = curves.iter().map(|curve| {
@@ -134,7 +151,7 @@ fn levels(curves: &[proto::StalenessCurve]) -> String {
         ]
     });
     format!(
-        "Stale reads by the time since the write (the most used levels first)\n{}",
+        "Stale reads by the time since the write\n(the most used levels first; levels below the table's minimum are omitted)\n{}",
         plain(header, rows)
     )
 }
@@ -145,9 +162,6 @@ fn history(history: History) -> String {
         history.stale, history.reads
     );
     match history {
-        History { reads: 0, .. } => {
-            "Sampled history: no reads; `history_sample_rate` sets how many are kept".to_owned()
-        }
         History { stale: 0, .. } => counts,
         _ => format!(
             "{counts}; largest age {}, most versions missed {}",
@@ -170,13 +184,21 @@ pub(super) fn what_if(table: &str, response: &proto::WhatIfResponse, window_secs
         comparison(&before, &after),
         rack_losses(&before, &after, response.ranges),
     ];
-    paragraphs.extend(Plot::of_change(table, response).as_ref().map(Plot::to_text));
+    paragraphs.extend(
+        Plot::of_change(table, response)
+            .filter(Plot::has_stale_reads)
+            .as_ref()
+            .map(Plot::to_text),
+    );
     let assumptions: Vec<_> = response
         .assumptions
         .iter()
         .map(|text| printable(text))
         .collect();
-    paragraphs.push(format!("Assumptions:\n- {}", assumptions.join("\n- ")));
+    paragraphs.push(format!(
+        "Unmarked figures are measured, or counted from the ring. Assumptions:\n- {}",
+        assumptions.join("\n- ")
+    ));
     paragraphs.extend(missing_nodes(&response.unreachable));
     join(&paragraphs)
 }
@@ -227,7 +249,7 @@ fn figure(figure: &Figure) -> [String; 3] {
     [
         printable(&figure.label),
         value,
-        basis(figure.is_measured).to_owned(),
+        if figure.is_measured { "" } else { basis(false) }.to_owned(),
     ]
 }
 
@@ -257,10 +279,15 @@ fn name_of(table: &Table) -> String {
 }
 
 fn heading(table: &str, writes: u64, reads: u64, window_secs: u32) -> String {
-    format!(
+    let heading = format!(
         "{table}, last {}. Sampled writes: {writes}, reads: {reads}",
         Seconds(window_secs.into())
-    )
+    );
+    if writes < SAMPLES_MIN {
+        return heading
+            + "\nToo few samples: it takes about 300 writes to detect 1% of stale reads.";
+    }
+    heading
 }
 
 fn missing_nodes(addresses: &[String]) -> Option<String> {
@@ -300,6 +327,7 @@ pub(super) fn duration(micros: f64) -> String {
 /// Formats a probability. An event that occurred in no sample is shown as less likely than the detection limit.
 pub(super) fn probability(value: f64, detection_limit: Option<f64>) -> String {
     match detection_limit {
+        Some(limit) if value <= 0.0 && limit >= 0.5 => "none seen".to_owned(),
         Some(limit) if value <= 0.0 && limit > 0.0 => format!("< {}", percent(limit)),
         _ => percent(value),
     }
