@@ -77,7 +77,7 @@ compare: setup ## Quorate and Cassandra under the same requests (about 90 minute
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
 		cargo bench --profile dev -p quorate-benches --bench compare'
 
-soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to (up to an hour on two processors)
+soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to
 	@$(IN_ENV) scripts/soak.sh $(or $(SEEDS),10000..20000)
 
 fuzz: setup ## the codec of the native protocol against a minute of malformed input per target
