@@ -55,7 +55,7 @@ impl<'a, W: World> Sources<'a, W> {
             .collect()
     }
 
-    /// Returns whether replicas that are healthy and have no corrupt file hold every quorum write.
+    /// Returns whether replicas that are healthy and have no corrupt file hold every quorum write that has another copy.
     pub(super) fn allow_discarding(&self) -> bool {
         let classify = |host| {
             if self.context.has_condition(host, Condition::CorruptFile) {
@@ -64,10 +64,12 @@ impl<'a, W: World> Sources<'a, W> {
                 source_of(self.context, host)
             }
         };
-        let is_alone_or_covered = |replicas, quorum, sources: &[Source]| {
-            sources.is_empty() || sources_cover_quorums(replicas, quorum, sources)
+        let are_enough = |replicas, quorum, sources: &[Source]| {
+            // No other replicas cover a write quorum of one, so waiting for more than all of them would never end.
+            sources.iter().all(|source| *source == Source::Healthy)
+                || sources_cover_quorums(replicas, quorum, sources)
         };
-        self.others().next().is_some() && self.satisfy(is_alone_or_covered, classify)
+        self.others().next().is_some() && self.satisfy(are_enough, classify)
     }
 
     fn others(&self) -> impl Iterator<Item = HostId> {
