@@ -27,6 +27,7 @@ const REFERENCES_MAX: usize = 128;
 
 /// The reason why a session token cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum TokenError {
     /// The bytes are not a token.
     #[error("the session token is malformed: {0}")]
