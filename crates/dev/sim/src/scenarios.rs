@@ -109,6 +109,8 @@ pub enum Scenario {
     HolderLosesPower,
     /// Writes with W = 1 are followed by serial reads, and by a change to R = 1.
     WriteQuorumIsOne,
+    /// With W = 1, the only replica that has a write finds a corrupt file elsewhere in the table.
+    OnlyHolderIsCorrupt,
     /// A write reaches a quorum of the old size, but not of the new one.
     WriteDuringQuorumChange,
     /// The receipts of a quorum write and a later quorum read are checked offline.
@@ -235,6 +237,7 @@ impl Scenario {
             Self::BudgetRunsOut => runner.budget_runs_out().await,
             Self::SessionReadsSlices => runner.session_reads_slices().await,
             Self::HolderLosesPower => runner.holder_loses_power().await,
+            Self::OnlyHolderIsCorrupt => runner.only_holder_is_corrupt().await,
             Self::WriteQuorumIsOne => runner.write_quorum_is_one().await,
             Self::WriteDuringQuorumChange => runner.write_during_quorum_change().await,
             Self::HistoryIsCheckedOffline => runner.history_is_checked_offline().await,

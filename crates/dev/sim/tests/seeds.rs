@@ -46,6 +46,9 @@ const CLAIMS: &[&str] = &[
     "eventual",
     "atomic_batch",
     "superseded",
+    "hinted",
+    "unsynced",
+    "min_read_level",
     "min_write_level",
     "counter read",
     "replica lag",
@@ -143,7 +146,7 @@ fn check_seeds(seeds: &[u64]) {
 /// A lost replica can interrupt a view build for the rest of a run. No read can then repair the view.
 #[test]
 fn replicas_of_an_unbuilt_view_may_differ() {
-    check_seeds(&[11_974, 14_059]);
+    check_seeds(&[106, 116]);
 }
 
 #[test]
@@ -207,20 +210,25 @@ fn most_restores_succeed() {
     );
 }
 
-/// Returns the seed that is tried first for an injected bug, because it was the first to catch it.
+/// Returns the seed that is tried first for an injected bug, because it is known to catch it.
 ///
 /// A change to the nodes or the simulator can change what a seed does. The test then searches the other
 /// seeds, which takes longer. `quorate-sim --inject BUG --seeds 0..200` shows the current ones.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::DropIdempotencyKeys => 4,
-        InjectedBug::TakeOldPlans | InjectedBug::KeepRanges => 5,
+        InjectedBug::KeepShardId => 1,
+        InjectedBug::LosePromises | InjectedBug::ManifestWithoutData => 3,
+        InjectedBug::DropIdempotencyKeys | InjectedBug::SkipIndexCandidates => 4,
+        InjectedBug::TakeOldPlans | InjectedBug::KeepRanges | InjectedBug::SkipDrain => 5,
         InjectedBug::DeleteViewEntriesNow => 6,
-        InjectedBug::SkipIndexCandidates | InjectedBug::HideCorruptFile => 8,
+        InjectedBug::HideCorruptFile => 8,
+        InjectedBug::DateWritesEarly
+        | InjectedBug::ArchiveNoWrites
+        | InjectedBug::ExportAfterTruncation => 9,
+        InjectedBug::CountAllDatacenters => 10,
+        InjectedBug::SkipReadRepair => 11,
         InjectedBug::DropHints => 28,
-        InjectedBug::SkipReadRepair => 31,
         InjectedBug::OverlookWrites => 49,
-        InjectedBug::LosePromises => 79,
         _ => 0,
     }
 }

@@ -31,7 +31,7 @@ pub struct TunedPlan {
 impl Plan {
     /// Adds the tuned workload to half of the plans.
     pub(super) fn with_drawn_tuning(mut self) -> Self {
-        // This stream selects none of the seeds that tests name for other purposes.
+        // This stream selects none of the seeds that tests name for clones and full disks.
         let rng = &mut Rng::stream(self.seed, "tuning", 12);
         if !rng.chance(0.5) {
             return self;

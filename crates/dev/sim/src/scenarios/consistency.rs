@@ -19,6 +19,7 @@ use quorate_lag::{LagRequest, Wire};
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel::{self, One, Quorum, Serial, Two};
 use quorate_types::sync::lock;
+use quorate_types::{Token, TokenRange};
 use std::time::Duration;
 
 const CELL: Register = cell(0, 0);
@@ -173,6 +174,7 @@ impl ScenarioRunner {
         delivery::check_all_lags(&self.0);
         delivery::verify(&self.0, 1, false, REQUEST_TIMEOUT).await?;
         self.0.network().drop_if(|_, _, _| false);
+        delivery::verify(&self.0, 1, true, REQUEST_TIMEOUT).await?;
         operator::check_recovery(&self.0).await?;
         Ok(self.false_claims())
     }
@@ -325,6 +327,25 @@ impl ScenarioRunner {
             self.send(0, read(cell(key as i64, 0), Quorum)).await?;
         }
         Ok(self.false_claims())
+    }
+
+    /// Also counts the row if it is lost, which the receipt checker would excuse.
+    pub(super) async fn only_holder_is_corrupt(&self) -> Result<usize, String> {
+        self.create_tuned(&format!("'read_quorum': {NODES}"))
+            .await?;
+        self.write_to_one_replica().await?;
+        self.0.network().drop_if(|_, _, _| false);
+        self.0.corrupt_table(0, 0, TokenRange::only(Token::MAX));
+        until(
+            &self.0,
+            CLIENT_TIMEOUT,
+            "the table is not rebuilt",
+            check_converged,
+        )
+        .await?;
+        self.sleep(REQUEST_TIMEOUT).await;
+        let rows = self.query(1, select(CELL).text, Quorum).await?;
+        Ok(self.false_claims() + rows.abs_diff(1))
     }
 
     pub(super) async fn write_during_quorum_change(&self) -> Result<usize, String> {
