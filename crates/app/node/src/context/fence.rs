@@ -21,7 +21,7 @@ use quorate_gossip::{Generation, Lineage, Progress};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
 use quorate_types::sync::lock;
-use quorate_types::{Ballot, Epoch, FailureReason, HostId, TableId, TokenRange};
+use quorate_types::{Ballot, Epoch, FailureReason, HostId, RequestError, TableId, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -221,6 +221,16 @@ impl Fence {
             .is_none_or(|checked| checked.binary_search(&peer).is_ok())
     }
 
+    /// Returns whether this node is fenced, or has restarted and reached no peer. Only a peer can tell it that
+    /// its data directory is an old copy.
+    pub(crate) fn may_be_outdated(&self) -> bool {
+        self.checked_peers
+            .load()
+            .as_deref()
+            .is_some_and(Vec::is_empty)
+            || self.is_raised()
+    }
+
     pub(crate) fn mark_checked(&self, peer: HostId) {
         if !self.has_checked(peer) {
             self.checked_peers.rcu(|checked| {
@@ -296,6 +306,17 @@ fn log_fence(reason: &str) {
 impl<W: World> NodeContext<W> {
     pub(crate) fn fence(&self) -> &Fence {
         &self.inner().fence
+    }
+
+    /// Fails if the peers follow a clone of this node. They ask only the clone about undelivered writes, so a
+    /// write through this process could break a staleness bound.
+    #[inline]
+    pub(crate) fn check_not_superseded(&self) -> Result<(), RequestError> {
+        if self.fence().is_raised() && self.gossip().is_superseded() {
+            let message = "this node accepts no writes while another process runs with its host id; use another node";
+            return Err(RequestError::Overloaded(message.to_owned()));
+        }
+        Ok(())
     }
 
     /// Fails if **FN1** or **FN2** forbids answering a peer's request.

@@ -16,7 +16,7 @@ pub struct ReplicaStatus {
     pub held_back_by: Option<HostId>,
     /// The replica's run. It loses no data while this stays the same.
     pub run: Option<Tag>,
-    /// Whether a restart may have lost an unsynced part of its commit log, and no repair has followed.
+    /// Whether it may have restarted without the end of its commit log, or from an old copy of its data.
     pub may_have_lost_writes: bool,
 }
 

@@ -295,7 +295,9 @@ impl<W: World> Reader<W> {
             held_back_by: reported.held_back_by,
             run: Some(Tag::of_number(reported.run)),
             // After a crash, a replica has no lag until it has been repaired.
-            may_have_lost_writes: reported.lag.is_none() && !self.syncs_before_ack(host),
+            may_have_lost_writes: reported.lag.is_none()
+                && (!self.syncs_before_ack(host)
+                    || host == self.me() && self.fence().may_be_outdated()),
         }
     }
 }

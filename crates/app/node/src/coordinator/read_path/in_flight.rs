@@ -230,7 +230,8 @@ impl<W: World> InFlightRead<W> {
             Ok(reply) if !request.wants_receipt => Ok((reply, None)),
             Ok(reply) => {
                 let mut receipt = Box::new(describe());
-                receipt.guarantees = receipt::guarantees(request, replicas, &self.lock().machine);
+                receipt.guarantees =
+                    receipt::guarantees(&self.reader, request, replicas, &self.lock().machine);
                 Ok((reply, Some(receipt)))
             }
             Err(AttemptError::Failed(error)) => {

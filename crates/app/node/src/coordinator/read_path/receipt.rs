@@ -1,6 +1,8 @@
 //! Builds the receipt of a read from the replicas that really replied.
 
 use super::ReadRequest;
+use crate::World;
+use crate::context::NodeContext;
 use quorate_cluster::{Access, Replica, ReplicaSet};
 use quorate_coordinator::read::Read;
 use quorate_coordinator::{Guarantee, Guarantees, Receipt, Step};
@@ -36,14 +38,22 @@ pub(super) fn describe(
 }
 
 /// Returns the guarantees of an answered read.
-pub(super) fn guarantees(request: &ReadRequest, replicas: &ReplicaSet, read: &Read) -> Guarantees {
+pub(super) fn guarantees<W: World>(
+    node: &NodeContext<W>,
+    request: &ReadRequest,
+    replicas: &ReplicaSet,
+    read: &Read,
+) -> Guarantees {
     let holders = read.holders();
     let of = |included: &[HostId]| {
+        // A replica that may have been restored from an old copy cannot stand for the others.
+        let is_doubtful =
+            included == [node.me()] && replicas.natural.len() > 1 && node.fence().may_be_outdated();
         Guarantees::of_read(
             &request.metadata,
             request.table.id,
             replicas,
-            included,
+            if is_doubtful { &[] } else { included },
             &holders,
         )
     };
