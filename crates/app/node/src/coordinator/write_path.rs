@@ -391,6 +391,7 @@ impl<W: World> Writer<W> {
                 return Err(error);
             }
         };
+        self.check_not_superseded()?;
         self.hint_store().refuse_when_hints_overflow(&plan)?;
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
