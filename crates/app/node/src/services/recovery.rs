@@ -187,6 +187,10 @@ impl<W: World> Recovery<W> {
     async fn rebuild(&mut self, table: TableId) {
         let service = self.service.clone();
         self.salvage(table).await;
+        if !service.engine().corrupt_tables().contains(&table) {
+            // The table was truncated or dropped meanwhile.
+            return;
+        }
         let name = service
             .peek()
             .table_by_id(table)
