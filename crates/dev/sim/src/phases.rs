@@ -308,7 +308,7 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>, stopped: A
 }
 
 /// Spawns a task, and returns a channel that signals its completion.
-fn joined(
+pub(crate) fn joined(
     cluster: &Cluster,
     task: impl Future<Output = ()> + Send + 'static,
 ) -> tokio::sync::oneshot::Receiver<()> {
@@ -387,7 +387,8 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
             .map_err(|why| format!("without faults, {why}"))?;
     }
     new_table_works(cluster).await?;
-    // That proposal may have completed a crashed node's, which may start a range movement.
+    // Creating the table also commits any metadata change that a crashed node left unfinished. That change
+    // can start a range movement, so wait again.
     until(cluster, limit, what, check_converged).await?;
     let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
     tuned::operator::check_recovery(cluster).await?;

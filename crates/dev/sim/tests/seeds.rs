@@ -150,6 +150,33 @@ fn a_range_movement_syncs_periodic_logs() {
     check_seeds(&[11_060]);
 }
 
+/// These runs have a late range movement, replicas with different deletion times, a file ingestion, and a
+/// view that lags behind its table.
+#[test]
+fn checkers_accept_rare_but_correct_runs() {
+    check_seeds(&[10_227, 10_371, 12_473, 14_211]);
+}
+
+#[test]
+fn writes_through_a_superseded_process_break_no_staleness_bound() {
+    check_seeds(&[16_259]);
+}
+
+#[test]
+fn a_restored_node_without_peers_claims_no_freshness() {
+    check_seeds(&[18_046]);
+}
+
+#[test]
+fn the_final_checks_wait_for_a_pending_decommission() {
+    check_seeds(&[18_074]);
+}
+
+#[test]
+fn a_corrupt_table_is_not_rebuilt_after_its_truncation() {
+    check_seeds(&[19_931]);
+}
+
 /// A lost replica can interrupt a view build for the rest of a run. No read can then repair the view.
 #[test]
 fn replicas_of_an_unbuilt_view_may_differ() {

@@ -1,12 +1,13 @@
 //! Checks repair watermarks. When a repair records a watermark, every replica must have all data that any of
 //! them had when the repair began, unless it has changed since. Only then is it safe to purge tombstones.
 
-use super::Violation;
+use super::{Violation, full_scan};
 use crate::plan::NodeIndex;
 use quorate_data::memory::MemoryTable;
-use quorate_data::{DataReply, Mutation, PartitionData, ReadCommand, ReadTarget, RowDigest};
-use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
+use quorate_data::{DataReply, Mutation, PartitionData, RowDigest};
+use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// A replica. The index distinguishes a clone from its original.
 pub type Process = (HostId, NodeIndex);
@@ -137,13 +138,7 @@ fn digest(table: TableId, partitions: &[PartitionData]) -> RowDigest {
         partitions: partitions.to_vec(),
         ..DataReply::default()
     };
-    let everything = ReadTarget::Range(TokenRange::FULL);
-    reply.digest(&ReadCommand::all_of(
-        (table, Epoch::NONE),
-        everything,
-        NowInSeconds(0),
-        0,
-    ))
+    reply.digest(&full_scan(table, 0, Duration::ZERO))
 }
 
 #[cfg(test)]

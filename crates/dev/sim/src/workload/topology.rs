@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::executor::Group;
 use crate::history::WriteOutcome;
+use crate::phases::joined;
 use crate::plan::{NodeIndex, replication};
 use crate::rng::Rng;
 use crate::workload::schema::{CLIENT_TIMEOUT, statement};
@@ -28,7 +29,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
     let mut rng = Rng::stream(plan.seed, "topology", 0);
     let mut late = plan.initial_nodes()..plan.nodes;
     let mut dead = None;
-    let mut has_left = false;
+    let mut decommission = None;
     let executor = cluster.executor();
     loop {
         let pause = Duration::from_micros(rng.exponential(PAUSE_MICROS) as u64);
@@ -43,12 +44,11 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                     cluster.start(next, false);
                 }
             }
-            3 if !has_left && plan.nodes > 3 && plan.can_spare(node) => {
-                has_left = true;
-                let (cluster, asked) = (cluster.clone(), rng.index(plan.nodes));
-                executor.spawn(Group::WORLD, async move {
-                    remove_node(&cluster, asked, node, false).await;
-                });
+            3 if decommission.is_none() && plan.nodes > 3 && plan.can_spare(node) => {
+                let (shared, asked) = (cluster.clone(), rng.index(plan.nodes));
+                decommission = Some(joined(&cluster, async move {
+                    remove_node(&shared, asked, node, false).await;
+                }));
             }
             // Seeds must stay alive, so that new nodes can find the cluster. In a run with a disaster, two
             // replicas would be lost.
@@ -76,6 +76,10 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
             6 => change_layout(&cluster, node, LayoutChange::Rebalance).await,
             _ => {}
         }
+    }
+    // A request that is still pending could start a movement during the final checks.
+    if let Some(request) = decommission {
+        drop(request.await);
     }
     while let Some(node) = dead
         && !cluster.has_left(node)

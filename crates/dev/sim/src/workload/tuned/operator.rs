@@ -1,6 +1,6 @@
 //! The operator of the tuned keyspace creates its tables, changes their options and runs `admin verify`.
 
-use super::{KEYSPACE, ROWS_TABLE, SUMS_TABLE, cell, select};
+use super::{KEYSPACE, ROWS_TABLE, SUMS_TABLE, VIEW, cell, select};
 use crate::cluster::Cluster;
 use crate::plan::{NodeIndex, TunedPlan, replication};
 use crate::rng::Rng;
@@ -85,9 +85,10 @@ pub(crate) async fn create(
         "CREATE INDEX ON tuned.rows (v) USING 'sai'".to_owned(),
     ];
     if tuned.has_view {
-        let view = "CREATE MATERIALIZED VIEW tuned.by_row AS SELECT * FROM tuned.rows \
-                    WHERE ck IS NOT NULL AND pk IS NOT NULL PRIMARY KEY (ck, pk)";
-        texts.push(view.to_owned());
+        texts.push(format!(
+            "CREATE MATERIALIZED VIEW {VIEW} AS SELECT * FROM tuned.rows \
+             WHERE ck IS NOT NULL AND pk IS NOT NULL PRIMARY KEY (ck, pk)"
+        ));
     }
     for text in texts {
         let asked = |node| execute(node, false, text.clone(), Vec::new(), Options::default());
