@@ -1,0 +1,103 @@
+//! Reads `system_schema` and `system_auth` from the source and the target.
+
+use futures_util::TryStreamExt;
+use quorate_cassandra::{Error, ErrorKind, Page, Session};
+use quorate_client::{Client, ConsistencyLevel, Query};
+use quorate_migrate::schema::{AuthCatalog, Catalog, Row};
+
+/// Reads tables of `system_schema` for a keyspace, or for one of its tables.
+pub(super) async fn source_catalog(
+    source: &Session,
+    keyspace: &str,
+    system_tables: &[&'static str],
+    table: Option<&str>,
+) -> Result<Catalog, Error> {
+    let mut catalog = Catalog::new(keyspace);
+    for &name in system_tables {
+        let rows = json_rows(source.query(&catalog.query(name, table)).await);
+        catalog.add(
+            name,
+            if name == Catalog::MASKS {
+                optional(rows)
+            } else {
+                rows
+            }?,
+        );
+    }
+    Ok(catalog)
+}
+
+pub(super) async fn source_roles(source: &Session) -> Result<AuthCatalog, Error> {
+    let read = async |keyspace: &str, table: &str| {
+        let cql = format!("SELECT JSON * FROM {keyspace}.{table}");
+        // LOCAL_QUORUM can fail, because `system_auth` need not have replicas in every datacenter.
+        json_rows(source.query_at(&cql, ConsistencyLevel::Quorum).await)
+    };
+    // Recent releases of ScyllaDB keep roles in the keyspace `system`.
+    let keyspace = if optional(read("system", "roles").await)?.is_empty() {
+        "system_auth"
+    } else {
+        "system"
+    };
+    let mut catalog = AuthCatalog {
+        roles: read(keyspace, "roles").await?,
+        permissions: read(keyspace, "role_permissions").await?,
+        unsupported: Vec::new(),
+    };
+    for table in [
+        "network_permissions",
+        "cidr_permissions",
+        "identity_to_role",
+    ] {
+        catalog
+            .unsupported
+            .extend(optional(read(keyspace, table).await)?);
+    }
+    Ok(catalog)
+}
+
+fn json_rows(result: Result<Page, Error>) -> Result<Vec<Row>, Error> {
+    let values = result?.rows.into_iter().flatten();
+    let rows: Result<_, _> = values
+        .map(|json| Row::parse(&json.unwrap_or_default()))
+        .collect();
+    rows.map_err(|error| Error {
+        kind: ErrorKind::Protocol,
+        message: format!("a system table returned invalid JSON: {error}"),
+    })
+}
+
+/// Treats a table that the source's release does not have as empty.
+fn optional(rows: Result<Vec<Row>, Error>) -> Result<Vec<Row>, Error> {
+    match rows {
+        Err(error) if error.kind == ErrorKind::Invalid => Ok(Vec::new()),
+        other => other,
+    }
+}
+
+pub(super) async fn target_catalog(client: &Client, keyspace: &str) -> anyhow::Result<Catalog> {
+    let mut catalog = Catalog::new(keyspace);
+    for name in Catalog::SHAPE_TABLES
+        .into_iter()
+        .chain(Catalog::OTHER_TABLES)
+    {
+        let rows = target_rows(client, &catalog.query(name, None)).await?;
+        catalog.add(name, rows);
+    }
+    Ok(catalog)
+}
+
+pub(super) async fn target_roles(client: &Client) -> anyhow::Result<AuthCatalog> {
+    Ok(AuthCatalog {
+        roles: target_rows(client, "SELECT JSON * FROM system_auth.roles").await?,
+        permissions: target_rows(client, "SELECT JSON * FROM system_auth.role_permissions").await?,
+        unsupported: Vec::new(),
+    })
+}
+
+async fn target_rows(client: &Client, cql: &str) -> anyhow::Result<Vec<Row>> {
+    let rows: Vec<_> = client.rows(Query::new(cql)).try_collect().await?;
+    rows.iter()
+        .map(|row| Ok(Row::parse(row.get::<String>(0_usize)?.as_bytes())?))
+        .collect()
+}

@@ -1,0 +1,52 @@
+//! Executes statements on metadata in memory, with the code that a node uses.
+
+use quorate_cluster::{Change, Level, Metadata, Node, NodeState};
+use quorate_query::{Plan, prepare};
+use quorate_types::{Endpoint, HostId, Token};
+use uuid::Uuid;
+
+/// Returns metadata without nodes or schema.
+pub(super) fn empty() -> Metadata {
+    let mut metadata = Metadata::empty("import");
+    metadata.level = Level::NEWEST;
+    metadata
+}
+
+/// Adds a placeholder node, because a keyspace can name only datacenters that have one.
+pub(super) fn add_datacenter(metadata: &mut Metadata, name: &str) {
+    if metadata.datacenters().contains(name) {
+        return;
+    }
+    let number = metadata.nodes.len() as u16 + 1;
+    let address = Endpoint {
+        host: "import.invalid".to_owned(),
+        port: number,
+    };
+    let node = Node {
+        host_id: HostId(Uuid::from_u128(number.into())),
+        internode: address.clone(),
+        client: address,
+        native: None,
+        datacenter: name.to_owned(),
+        rack: "rack1".to_owned(),
+        state: NodeState::Normal,
+        tokens: [Token::new(number.into())].into(),
+        build: Level::NEWEST.build(env!("CARGO_PKG_VERSION")),
+    };
+    metadata.nodes.insert(node.host_id, node);
+}
+
+/// Executes a statement and returns whether it changed anything. A new table or view gets `id`.
+pub(super) fn execute(metadata: &mut Metadata, cql: &str, id: Uuid) -> Result<bool, String> {
+    let prepared = prepare(cql, metadata, None).map_err(|error| error.to_string())?;
+    let transformation = match prepared.plan {
+        Plan::Schema(plan) => plan.transformation(id, 0),
+        Plan::Roles(plan) => plan.transformation(None),
+        _ => return Err(format!("{} is not a definition", prepared.kind)),
+    };
+    let (next, change) = metadata
+        .apply(&transformation)
+        .map_err(|error| error.to_string())?;
+    *metadata = next;
+    Ok(change != Change::None)
+}

@@ -1,0 +1,234 @@
+//! Tests with catalogs that a Quorate node cannot produce as a source.
+
+use super::*;
+use quorate_cluster::Resource;
+use quorate_types::Permission;
+
+fn row(json: &str) -> Row {
+    Row::parse(json.as_bytes()).unwrap()
+}
+
+fn keyspace(factors: &str) -> Catalog {
+    let mut catalog = Catalog::new("ks");
+    let json = format!(
+        r#"{{"durable_writes": true, "replication": {{"class": "NetworkTopologyStrategy", {factors}}}}}"#
+    );
+    catalog.add("keyspaces", vec![row(&json)]);
+    catalog
+}
+
+/// Returns a keyspace with the table `t`, which has the key `k` and these columns as name, kind and type.
+fn with_table(attributes: &str, columns: &[[&str; 3]]) -> Catalog {
+    let mut catalog = keyspace(r#""dc1": "1""#);
+    let id = Uuid::from_u128(7);
+    catalog.add(
+        "tables",
+        vec![row(&format!(
+            r#"{{"table_name": "t", "id": "{id}", {attributes}}}"#
+        ))],
+    );
+    for [name, kind, cql_type] in [["k", "partition_key", "int"]].iter().chain(columns) {
+        let json = format!(
+            r#"{{"table_name": "t", "column_name": "{name}", "kind": "{kind}", "type": "{cql_type}"}}"#
+        );
+        catalog.add("columns", vec![row(&json)]);
+    }
+    catalog
+}
+
+const REGULAR: &str = r#""flags": ["compound"]"#;
+const VALUE: [&str; 3] = ["v", "regular", "int"];
+
+fn target() -> Target {
+    Target {
+        nodes: [("dc1".to_owned(), 1)].into(),
+        ..Target::default()
+    }
+}
+
+fn planned(catalog: Catalog) -> ImportPlan {
+    plan(
+        &[catalog],
+        &target(),
+        Selection::default(),
+        &Replication::default(),
+    )
+    .unwrap()
+}
+
+#[track_caller]
+fn assert_findings(findings: &[Finding], expected: &[&str]) {
+    assert_eq!(findings.len(), expected.len(), "{findings:?}");
+    for (Finding { object, message }, part) in findings.iter().zip(expected) {
+        assert!(
+            format!("{object}: {message}").contains(part),
+            "{part}: {findings:?}"
+        );
+    }
+}
+
+#[test]
+fn hidden_columns_of_compact_tables_are_left_out() {
+    let columns = [
+        ["a", "static", "int"],
+        ["column1", "clustering", "text"],
+        ["value", "regular", "blob"],
+    ];
+    assert_eq!(
+        planned(with_table(r#""flags": []"#, &columns)).schema_steps[1].cql,
+        "CREATE TABLE IF NOT EXISTS ks.t (k int, a int, PRIMARY KEY ((k))) WITH COMPACT STORAGE"
+    );
+    let columns = [["c", "clustering", "int"], ["value", "regular", "empty"]];
+    let dense = planned(with_table(r#""flags": ["dense"]"#, &columns));
+    assert!(dense.tables[0].schema.is_compact);
+    assert_eq!(dense.tables[0].schema.columns().len(), 2);
+    let super_columns = planned(with_table(r#""flags": ["super"]"#, &[VALUE]));
+    assert_findings(&super_columns.findings.blockers, &["super column"]);
+}
+
+#[test]
+fn unsupported_options_and_masks_fall_back_to_defaults() {
+    let options = r#""flags": ["compound"], "cdc": true, "compaction": {"class": "DateTieredCompactionStrategy"},
+        "speculative_retry": "99PERCENTILE", "read_repair_chance": 0.1, "default_time_to_live": 60"#;
+    let mut catalog = with_table(options, &[VALUE]);
+    catalog.add(Catalog::MASKS, vec![row(r#"{"table_name": "t", "column_name": "v", "function_keyspace": "ks", "function_name": "f"}"#)]);
+    let plan = planned(catalog);
+    assert_findings(
+        &plan.findings.approximations,
+        &["mask of column v", "option cdc", "option compaction"],
+    );
+    let table = &plan.tables[0].schema;
+    assert_eq!(table.options.default_time_to_live, 60);
+    assert!(table.regulars()[0].mask.is_some());
+}
+
+#[test]
+fn unsupported_objects_block_until_they_are_excluded() {
+    let mut catalog = with_table(REGULAR, &[VALUE]);
+    for (system_table, json) in [
+        (
+            "types",
+            r#"{"type_name": "u", "field_names": ["a"], "field_types": ["'com.example.Type'"]}"#,
+        ),
+        ("functions", r#"{"function_name": "f", "language": "java"}"#),
+        (
+            "indexes",
+            r#"{"table_name": "t", "index_name": "i", "options": {"target": "v", "class_name": "com.example.Index"}}"#,
+        ),
+        ("triggers", r#"{"table_name": "t", "trigger_name": "g"}"#),
+    ] {
+        catalog.add(system_table, vec![row(json)]);
+    }
+    assert_findings(
+        &planned(catalog.clone()).findings.blockers,
+        &[
+            "type ks.u",
+            "language is java",
+            "com.example.Index",
+            "--exclude ks.g",
+        ],
+    );
+    let excluded = ["u", "ks.f", "i", "g"].map(str::to_owned);
+    let selection = Selection {
+        tables: &[],
+        excluded: &excluded,
+    };
+    let plan = plan(&[catalog], &target(), selection, &Replication::default()).unwrap();
+    assert_eq!((plan.findings, plan.tables.len()), (Findings::default(), 1));
+}
+
+#[test]
+fn replication_must_fit_the_target() {
+    let renames = Replication {
+        renames: [("east".to_owned(), "dc1".to_owned())].into(),
+        replacement: None,
+    };
+    for (factors, blockers) in [
+        (r#""east": "1", "west": "0""#, &[][..]),
+        (r#""west": "1""#, &["--rename-datacenter west="][..]),
+        (r#""east": "3""#, &["replication factor is 3"][..]),
+        (r#""east": "1", "dc1": "1""#, &["would be named dc1"][..]),
+    ] {
+        let plan = plan(
+            &[keyspace(factors)],
+            &target(),
+            Selection::default(),
+            &renames,
+        )
+        .unwrap();
+        assert_findings(&plan.findings.blockers, blockers);
+    }
+    assert_eq!(Replication::parse("3").unwrap()["replication_factor"], "3");
+    for invalid in ["0", "", "three", "{'dc1': 1} AND durable_writes = false"] {
+        assert!(Replication::parse(invalid).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn shape_changes_with_columns_but_not_with_options() {
+    let table = planned(with_table(REGULAR, &[VALUE])).tables.remove(0);
+    for (catalog, change) in [
+        (
+            with_table(r#""flags": ["compound"], "comment": "new""#, &[VALUE]),
+            None,
+        ),
+        (with_table(REGULAR, &[]), Some("column v was dropped")),
+        (
+            with_table(REGULAR, &[VALUE, ["w", "regular", "int"]]),
+            Some("column w was added"),
+        ),
+        (Catalog::new("ks"), Some("the table was dropped")),
+    ] {
+        let shape = catalog.shape(&table.schema);
+        assert_eq!(table.shape.change_to(&shape).as_deref(), change);
+        assert_eq!(shape.digest() == table.fingerprint(), change.is_none());
+    }
+}
+
+#[test]
+fn disk_space_blocks_only_if_compression_cannot_help() {
+    for (needed, expected) in [(100, (0, 0)), (200, (0, 1)), (500, (1, 0))] {
+        let mut findings = Findings::default();
+        findings.review_disk_space(needed, 100);
+        assert_eq!(
+            (findings.blockers.len(), findings.approximations.len()),
+            expected
+        );
+    }
+}
+
+#[test]
+fn role_details_that_are_not_imported_are_reported() {
+    let source = AuthCatalog {
+        roles: vec![row(
+            r#"{"role": "app", "can_login": true, "salted_hash": "$6$secret"}"#,
+        )],
+        permissions: vec![
+            row(
+                r#"{"role": "app", "resource": "data/ks/t", "permissions": ["SELECT", "TRUNCATE"]}"#,
+            ),
+            row(r#"{"role": "app", "resource": "mbean", "permissions": ["SELECT"]}"#),
+        ],
+        unsupported: vec![
+            row(r#"{"role": "app", "dcs": ["east"]}"#),
+            row(r#"{"role": "app", "dcs": []}"#),
+        ],
+    };
+    let mut plan = planned(with_table(REGULAR, &[VALUE]));
+    plan.add_roles(&source, &AuthCatalog::default());
+    assert_findings(
+        &plan.findings.approximations,
+        &[
+            "no password hash",
+            "TRUNCATE",
+            "mbean",
+            "datacenters (east)",
+        ],
+    );
+    assert_eq!(
+        plan.metadata
+            .authorize("app", Permission::Select, &Resource::table("ks", "t")),
+        Ok(())
+    );
+    assert!(!format!("{plan:?}").contains("secret"));
+}
