@@ -1,25 +1,30 @@
-//! COPY: loads a file into a table, and exports a table as CSV.
+//! COPY: loads a file into a table, and exports a table as CSV, JSON Lines or Parquet.
 //!
 //! ```text
 //!   FROM  source ─▶ decode ─▶ layout (from a sample) ─▶ input: csv or json records
+//!         or dataset ─▶ parquet: records
 //!           ─▶ row, values ─▶ reader: batches ─▶ load: writes, retries ─▶ outcome
-//!   TO    token ranges ─▶ concurrent pages ─▶ values ─▶ CSV ─▶ file
+//!   TO    token ranges ─▶ concurrent pages ─▶ encode ─▶ file
 //! ```
 
 mod command;
 mod csv;
+mod dataset;
 mod decode;
+mod encode;
 mod escape_detection;
 mod escapes;
 mod from;
 mod header;
 mod input;
 mod json;
+mod json_writer;
 mod layout;
 mod load;
 mod open;
 mod options;
 mod outcome;
+mod parquet;
 mod progress;
 mod reader;
 mod record;
@@ -57,7 +62,11 @@ impl Session {
     pub(crate) async fn copy(&mut self, command: CopyCommand) -> Result<(), ShellError> {
         // The source is opened first, so that inline data is discarded after any later error.
         let source = match command.direction {
-            Direction::From => Some(Source::open(command.file.as_deref(), self.is_piped)?),
+            Direction::From => Some(Source::open(
+                command.file.as_deref(),
+                command.options.format,
+                self.is_piped,
+            )?),
             Direction::To => None,
         };
         let _cancel = source.as_ref().and_then(Source::cancel_on_drop);

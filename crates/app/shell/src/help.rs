@@ -20,11 +20,11 @@ const TOPICS: [(&str, &str); 50] = [
         "COPY",
         "COPY table [(column, …)] FROM 'file' | STDIN [WITH option = value [AND …]]\n\
          COPY table [(column, …)] TO 'file' | STDOUT [WITH option = value [AND …]]\n\
-         Imports or exports CSV data.\n\
+         Imports or exports CSV, JSON Lines or Parquet: FORMAT = 'csv' | 'jsonl' | 'parquet'.\n\
          Common options: HEADER, DELIMITER, QUOTE, ESCAPE, NULL, DATETIMEFORMAT, DECIMALSEP, THOUSANDSSEP,\n\
-         BOOLSTYLE, NUMPROCESSES, MAXATTEMPTS, REPORTFREQUENCY, ENCODING, ESCAPEFORMULAS.\n\
+         BOOLSTYLE, NUMPROCESSES, MAXATTEMPTS, REPORTFREQUENCY, ENCODING, ESCAPEFORMULAS, FORMAT.\n\
          COPY FROM: SKIPROWS, MAXROWS, SKIPCOLS, MAXPARSEERRORS, MAXINSERTERRORS, ERRFILE, CHUNKSIZE,\n\
-         MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME, FORMAT, TRIM.\n\
+         MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME, TRIM.\n\
          COPY TO: PAGESIZE, BEGINTOKEN, ENDTOKEN.\n\
          COPY FROM detects the delimiter, encoding, header and quoting style; options override this.\n\
          Without a column list, it takes the column names from the header.\n\

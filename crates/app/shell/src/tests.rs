@@ -293,6 +293,7 @@ impl Table {
                 Some(Statement::Cql(_)) => return Ok(column_kinds(&[("k", "partition_key")])),
                 other => panic!("{other:?}"),
             },
+            Request::Load(_) => panic!("unexpected load"),
             Request::Batch(batch) => batch
                 .statements
                 .iter()

@@ -86,13 +86,17 @@ fn parse(text: &str) -> Result<CopyCommand, ParseError> {
             "expected the end of COPY, got '{piece}'"
         )));
     }
+    let mut options = CopyOptions::new(direction, &options).map_err(ParseError::Invalid)?;
+    options
+        .choose_format(direction, file.as_deref())
+        .map_err(ParseError::Invalid)?;
     Ok(CopyCommand {
         keyspace,
         table,
         columns,
         direction,
         file,
-        options: CopyOptions::new(direction, &options).map_err(ParseError::Invalid)?,
+        options,
     })
 }
 

@@ -29,7 +29,10 @@ const UNSUPPORTED: [(&[u8], &str); 8] = [
     ),
     (b"\xfd7zXZ\0", "compressed with xz. Decompress it first"),
     (b"BZh91AY&SY", "compressed with bzip2. Decompress it first"),
-    (b"PAR1\x15", "in Parquet format. Convert it to CSV"),
+    (
+        b"PAR1\x15",
+        "in Parquet format, which only COPY FROM reads, and only from a regular file that is not gzipped",
+    ),
     (b"\xff\xfe\0\0", "encoded in UTF-32. Convert it to UTF-8"),
     (b"\0\0\xfe\xff", "encoded in UTF-32. Convert it to UTF-8"),
 ];

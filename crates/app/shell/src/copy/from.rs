@@ -4,7 +4,7 @@
 //! alone and without a timestamp, and a row with an unknown outcome goes to the error file.
 
 use super::load::{Loader, WriteResult};
-use super::open::{open, warning};
+use super::open::warning;
 use super::options::CopyOptions;
 use super::outcome::Outcome;
 use super::progress::Progress;
@@ -64,8 +64,9 @@ impl Session {
         let resumed = self.resumed_records(&options, checkpoint.as_ref(), &checkpoint_file)?;
 
         let (size, position) = (source.bytes(), Arc::new(AtomicU64::new(0)));
-        let read = source.into_read(Arc::clone(&position));
-        let opening = tokio::task::spawn_blocking(move || open(read, &command, &known));
+        let (files, counter) = (source.files(), Arc::clone(&position));
+        let opening =
+            tokio::task::spawn_blocking(move || source.into_records(counter, &command, &known));
         let opened = opening.await.map_err(|error| task_failed(&error))?;
         let opened = opened.map_err(|reason| ShellError::Command(unreadable(&reason)))?;
         let writes = self
@@ -124,7 +125,7 @@ impl Session {
         )
         .await?;
         let read_error = reading.await.map_err(|error| task_failed(&error))?.err();
-        self.report(outcome, read_error.as_deref().map(unreadable), first)
+        self.report(outcome, read_error.as_deref().map(unreadable), first, files)
     }
 
     /// Prepares the statements and announces the load.
@@ -190,6 +191,7 @@ impl Session {
         mut outcome: Outcome,
         read_error: Option<String>,
         skipped: u64,
+        files: usize,
     ) -> Result<(), ShellError> {
         outcome.progress.finish();
         outcome.rejects.flush()?;
@@ -215,7 +217,7 @@ impl Session {
         }
         // Scripts written for cqlsh match this line.
         self.output.message(&format!(
-            "{} rows imported from 1 files in {:.3} seconds ({skipped} skipped).",
+            "{} rows imported from {files} files in {:.3} seconds ({skipped} skipped).",
             outcome.imported,
             outcome.progress.elapsed().as_secs_f64()
         ))?;

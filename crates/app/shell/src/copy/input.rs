@@ -7,7 +7,7 @@ use super::csv::Syntax;
 use super::decode::SAMPLE_BYTES;
 use super::escape_detection::Trials;
 use super::json::JsonLines;
-use super::record::{Record, Step, count_lines};
+use super::record::{Record, RecordSource, Step, count_lines};
 use quorate_client::REQUEST_BYTES_MAX;
 use std::io;
 use std::io::BufRead;
@@ -92,7 +92,7 @@ pub(super) struct Records {
     awaits_backslash: bool,
     has_doubled_quote: bool,
     /// A warning from the detection, until the caller takes it.
-    pub(super) warning: Option<String>,
+    warning: Option<String>,
 }
 
 impl Records {
@@ -105,46 +105,6 @@ impl Records {
             line: 1,
             has_doubled_quote: false,
             warning: None,
-        }
-    }
-
-    /// Returns the next record. After an error, no more records can be read.
-    pub(super) fn next(&mut self) -> Result<Option<Record>, String> {
-        loop {
-            let (input, is_end) = (self.buffer.pending(), self.buffer.is_end());
-            let step = match &self.parser {
-                Parser::Csv(syntax) => syntax.parse(input, is_end, self.line),
-                Parser::Json(json) => json.parse(input, is_end, self.line),
-            };
-            let examined = match &step {
-                Step::Record(record, _) => record.raw.as_slice(),
-                Step::Fatal(_) | Step::Incomplete => input,
-                Step::Skip(_) | Step::End => &[],
-            };
-            if self.awaits_backslash && examined.contains(&b'\\') {
-                self.detect_escapes()?;
-                continue;
-            }
-            match step {
-                Step::Record(record, length) => {
-                    self.has_doubled_quote |= record.has_doubled_quote;
-                    self.consume(length);
-                    return Ok(Some(record));
-                }
-                Step::Skip(length) => self.consume(length),
-                Step::Incomplete => {
-                    if !self.buffer.grow()? {
-                        return Err(format!(
-                            "the record that begins in line {} is longer than {} MiB. A closing \
-                             quote may be missing.",
-                            self.line,
-                            RECORD_BYTES_MAX >> 20
-                        ));
-                    }
-                }
-                Step::Fatal(message) => return Err(message),
-                Step::End => return Ok(None),
-            }
         }
     }
 
@@ -185,5 +145,50 @@ impl Records {
             .warning
             .map(|warning| format!("line {}: {warning}", self.line));
         Ok(())
+    }
+}
+
+impl RecordSource for Records {
+    fn next(&mut self) -> Result<Option<Record>, String> {
+        loop {
+            let (input, is_end) = (self.buffer.pending(), self.buffer.is_end());
+            let step = match &self.parser {
+                Parser::Csv(syntax) => syntax.parse(input, is_end, self.line),
+                Parser::Json(json) => json.parse(input, is_end, self.line),
+            };
+            let examined = match &step {
+                Step::Record(record, _) => record.raw.as_slice(),
+                Step::Fatal(_) | Step::Incomplete => input,
+                Step::Skip(_) | Step::End => &[],
+            };
+            if self.awaits_backslash && examined.contains(&b'\\') {
+                self.detect_escapes()?;
+                continue;
+            }
+            match step {
+                Step::Record(record, length) => {
+                    self.has_doubled_quote |= record.has_doubled_quote;
+                    self.consume(length);
+                    return Ok(Some(record));
+                }
+                Step::Skip(length) => self.consume(length),
+                Step::Incomplete => {
+                    if !self.buffer.grow()? {
+                        return Err(format!(
+                            "the record that begins in line {} is longer than {} MiB. A closing \
+                             quote may be missing.",
+                            self.line,
+                            RECORD_BYTES_MAX >> 20
+                        ));
+                    }
+                }
+                Step::Fatal(message) => return Err(message),
+                Step::End => return Ok(None),
+            }
+        }
+    }
+
+    fn take_warning(&mut self) -> Option<String> {
+        self.warning.take()
     }
 }

@@ -34,6 +34,10 @@ impl JsonLines {
             .and_then(Result::ok)
             .is_some_and(|key| is_column(&key))
         {
+            // The first line may continue beyond the sample.
+            if input.starts_with(b"{") && line_length(input) == input.len() {
+                return Ok(true);
+            }
             return Err(
                 "the file is JSON, but its first line is not one complete object. COPY \
                 reads JSON Lines, with one object on each line; jq -c '.[]' converts an array. \
@@ -85,19 +89,27 @@ impl JsonLines {
             }
         }
         for value in values {
-            match value.map(RawValue::get) {
+            match value {
                 None => record.push_field(b"", Form::Missing),
-                Some("null") => record.push_field(b"", Form::Null),
-                Some(json) if json.starts_with('"') => {
-                    let text: String =
-                        serde_json::from_str(json).map_err(|error| invalid(&error))?;
-                    record.push_field(text.as_bytes(), Form::Json);
-                }
-                Some(json) => record.push_field(json.as_bytes(), Form::Json),
+                Some(value) => push_value(RawValue::get(value).as_bytes(), record)?,
             }
         }
         Ok(())
     }
+}
+
+/// Appends a valid JSON value to a record as a field.
+pub(super) fn push_value(json: &[u8], record: &mut Record) -> Result<(), String> {
+    match json {
+        b"null" => record.push_field(b"", Form::Null),
+        [b'"', text @ .., b'"'] if !text.contains(&b'\\') => record.push_field(text, Form::Json),
+        [b'"', ..] => {
+            let text: String = serde_json::from_slice(json).map_err(|error| invalid(&error))?;
+            record.push_field(text.as_bytes(), Form::Json);
+        }
+        _ => record.push_field(json, Form::Json),
+    }
+    Ok(())
 }
 
 fn members_of(line: &[u8]) -> Result<BTreeMap<String, &RawValue>, String> {

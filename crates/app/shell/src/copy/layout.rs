@@ -95,7 +95,10 @@ impl Layout {
 }
 
 /// Returns the targets of the column list, or of all columns if there is no list.
-fn positional_targets(command: &CopyCommand, names: &Names) -> Result<Vec<Target>, String> {
+pub(super) fn positional_targets(
+    command: &CopyCommand,
+    names: &Names,
+) -> Result<Vec<Target>, String> {
     let all: Vec<String> = names
         .columns
         .iter()

@@ -4,7 +4,7 @@ use super::CopyCommand;
 use super::decode::{SAMPLE_BYTES, decode};
 use super::input::{Buffer, Parser, Records};
 use super::layout::Layout;
-use super::record::Record;
+use super::record::{Record, RecordSource};
 use super::row::Converter;
 use super::table::Column;
 use crate::format::Dialect;
@@ -13,7 +13,7 @@ use std::io::Read;
 
 /// An input whose next record is the first data record.
 pub(super) struct Opened {
-    pub(super) records: Records,
+    pub(super) records: Box<dyn RecordSource>,
     pub(super) converter: Converter,
     pub(super) header: Option<Record>,
     /// The special characters of the file, for the error file.
@@ -67,7 +67,7 @@ pub(super) fn open(
     let mut messages = layout.notes;
     messages.extend(layout.warnings.iter().map(|text| warning(text)));
     Ok(Opened {
-        records,
+        records: Box::new(records),
         converter: layout.converter,
         header: layout.header,
         dialect,

@@ -7,7 +7,7 @@ use super::escapes::Escapes;
 use super::separators::Separators;
 use crate::format::Dialect;
 use encoding_rs::{Encoding, UTF_8};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The DATETIMEFORMAT for a spreadsheet's serial numbers: days since 1899-12-30.
@@ -37,12 +37,15 @@ pub(super) enum FileFormat {
     Cqlsh,
     /// JSON Lines.
     Json,
+    Parquet,
 }
 
 /// The options of one COPY.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CopyOptions {
     pub(super) format: Option<FileFormat>,
+    /// A specified option that applies only to CSV.
+    pub(super) csv_option: Option<&'static str>,
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) header: Option<bool>,
     pub(super) delimiter: Option<u8>,
@@ -96,6 +99,7 @@ impl Default for CopyOptions {
     fn default() -> Self {
         Self {
             format: None,
+            csv_option: None,
             encoding: None,
             header: None,
             delimiter: None,
@@ -131,7 +135,7 @@ impl Default for CopyOptions {
 }
 
 /// The options of both directions.
-const BOTH: [&str; 15] = [
+const BOTH: [&str; 16] = [
     "BOOLSTYLE",
     "DATETIMEFORMAT",
     "DECIMALSEP",
@@ -139,6 +143,7 @@ const BOTH: [&str; 15] = [
     "ENCODING",
     "ESCAPE",
     "ESCAPEFORMULAS",
+    "FORMAT",
     "HEADER",
     "MAXATTEMPTS",
     "NULL",
@@ -149,11 +154,10 @@ const BOTH: [&str; 15] = [
     "THOUSANDSSEP",
 ];
 
-const FROM: [&str; 15] = [
+const FROM: [&str; 14] = [
     "CHUNKSIZE",
     "COMMENT",
     "ERRFILE",
-    "FORMAT",
     "INGESTRATE",
     "MAXBATCHSIZE",
     "MAXINSERTERRORS",
@@ -168,6 +172,22 @@ const FROM: [&str; 15] = [
 ];
 
 const TO: [&str; 3] = ["BEGINTOKEN", "ENDTOKEN", "PAGESIZE"];
+
+/// The options that describe the syntax of CSV.
+const CSV_SYNTAX: [&str; 9] = [
+    "DECIMALSEP",
+    "DELIMITER",
+    "ESCAPE",
+    "ESCAPEFORMULAS",
+    "NULL",
+    "NULLVAL",
+    "QUOTE",
+    "THOUSANDSSEP",
+    "TRIM",
+];
+
+/// The options that apply to an import of any format, but only to an export of CSV.
+const CSV_NOTATION: [&str; 2] = ["BOOLSTYLE", "DATETIMEFORMAT"];
 
 /// Returns the names of the options of a direction.
 pub(crate) fn option_names(direction: Direction) -> impl Iterator<Item = &'static str> {
@@ -200,6 +220,13 @@ impl CopyOptions {
                 .map_err(|expected| format!("{name} must be {expected}, not '{value}'"))?;
         }
         let is_given = |wanted: &str| given.iter().any(|(name, _)| name == wanted);
+        let notation = CSV_NOTATION
+            .into_iter()
+            .filter(|_| direction == Direction::To);
+        options.csv_option = CSV_SYNTAX
+            .into_iter()
+            .chain(notation)
+            .find(|name| is_given(name));
         if let Some(separators) = &mut options.separators
             && separators.thousands == Some('.')
             && !is_given("DECIMALSEP")
@@ -212,6 +239,44 @@ impl CopyOptions {
         }
         options.check(direction)?;
         Ok(options)
+    }
+
+    /// Takes the format from the file's extension unless it is specified, and checks it.
+    pub(super) fn choose_format(
+        &mut self,
+        direction: Direction,
+        file: Option<&Path>,
+    ) -> Result<(), String> {
+        let extension = file
+            .and_then(|file| file.extension()?.to_str())
+            .map(str::to_ascii_lowercase);
+        self.format = self.format.or(match (extension.as_deref(), direction) {
+            (Some("parquet"), _) => Some(FileFormat::Parquet),
+            (Some("jsonl" | "ndjson"), Direction::To) => Some(FileFormat::Json),
+            _ => None,
+        });
+        match (direction, self.format) {
+            (Direction::From, Some(FileFormat::Parquet)) if file.is_none() => {
+                Err("Parquet cannot be read from STDIN. Specify a file.".to_owned())
+            }
+            (Direction::To, Some(FileFormat::Cqlsh)) => {
+                Err("FORMAT = 'cqlsh' is available only in COPY FROM".to_owned())
+            }
+            (Direction::To, _) if !self.is_csv() => self.check_without_csv(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether an export writes CSV.
+    pub(super) const fn is_csv(&self) -> bool {
+        !matches!(self.format, Some(FileFormat::Json | FileFormat::Parquet))
+    }
+
+    /// Fails if an option that applies only to CSV is specified.
+    pub(super) fn check_without_csv(&self) -> Result<(), String> {
+        self.csv_option.map_or(Ok(()), |name| {
+            Err(format!("{name} can be used only with CSV"))
+        })
     }
 
     /// Checks the combination of options.
@@ -338,8 +403,9 @@ fn file_format(value: &str) -> Result<FileFormat, &'static str> {
     match value.to_ascii_lowercase().as_str() {
         "csv" => Ok(FileFormat::Csv),
         "cqlsh" => Ok(FileFormat::Cqlsh),
-        "json" => Ok(FileFormat::Json),
-        _ => Err("csv, cqlsh or json"),
+        "json" | "jsonl" => Ok(FileFormat::Json),
+        "parquet" => Ok(FileFormat::Parquet),
+        _ => Err("csv, cqlsh, jsonl or parquet"),
     }
 }
 
@@ -475,7 +541,7 @@ mod tests {
             (
                 "FORMAT",
                 "xml",
-                "FORMAT must be csv, cqlsh or json, not 'xml'",
+                "FORMAT must be csv, cqlsh, jsonl or parquet, not 'xml'",
             ),
             (
                 "DELIMITER",

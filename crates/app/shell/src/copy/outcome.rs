@@ -43,7 +43,7 @@ impl Outcome {
         for (row, reason) in result.failed {
             self.insert_errors += 1;
             self.rejects
-                .add(row.index, &row.raw, &format!("line {}: {reason}", row.line))?;
+                .add(row.index, &row.raw, &format!("{}: {reason}", row.position))?;
             self.prefix.complete(row.index);
         }
         Ok(())

@@ -11,9 +11,8 @@
 //! * **CS3** Memory use does not depend on the size of the file. It is bounded by the maximum size
 //!   of a record while parsing, and by [`BYTES_IN_FLIGHT_MAX`] for rows that are being written.
 
-use super::input::Records;
 use super::options::CopyOptions;
-use super::record::Record;
+use super::record::{Position, Record, RecordSource};
 use super::row::Converter;
 use super::table::Writes;
 use quorate_client::{PreparedStatement, REQUEST_BYTES_MAX, Token, Values};
@@ -37,7 +36,7 @@ const ROW_BYTES: usize = 256;
 pub(super) struct ImportRow {
     /// The position among the data records, starting at 0.
     pub(super) index: u64,
-    pub(super) line: u64,
+    pub(super) position: Position,
     /// The text of the record, for the error file.
     pub(super) raw: Vec<u8>,
     pub(super) values: Values,
@@ -107,7 +106,7 @@ impl Events {
 
 /// The input and settings of the reader thread.
 pub(super) struct Reader {
-    pub(super) records: Records,
+    pub(super) records: Box<dyn RecordSource>,
     pub(super) converter: Converter,
     pub(super) writes: Writes,
     pub(super) options: CopyOptions,
@@ -123,7 +122,7 @@ impl Reader {
         let mut rate_limiter = RateLimiter::new(self.options.ingest_rate);
         let mut result = Ok(());
         let mut ready = Vec::new();
-        for index in 0..self.wanted.end {
+        for index in self.records.skip(self.wanted.start)..self.wanted.end {
             let record = match self.records.next() {
                 Ok(Some(record)) => record,
                 Ok(None) => break,
@@ -136,7 +135,7 @@ impl Reader {
                 continue;
             }
             let event = self.convert(index, record, clock.next(), &mut groups);
-            ready.extend(self.records.warning.take().map(Event::Warning));
+            ready.extend(std::iter::from_fn(|| self.records.take_warning()).map(Event::Warning));
             ready.extend(self.converter.warnings.drain(..).map(Event::Warning));
             ready.extend(event);
             if (index + 1).is_multiple_of(self.options.chunk_rows as u64) {
@@ -183,7 +182,7 @@ impl Reader {
         let write = self.writes.get(row.is_static_only);
         let row = ImportRow {
             index,
-            line: record.line,
+            position: record.position(),
             raw: record.raw,
             values: Values::Positional(write.bind(row.values, timestamp)),
             is_static_only: row.is_static_only,

@@ -1,6 +1,39 @@
 //! One record of an input file, split into fields but not yet converted to values.
 
 use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+/// The records of an input.
+pub(super) trait RecordSource: Send {
+    /// Returns the next record. After an error, no more records can be read.
+    fn next(&mut self) -> Result<Option<Record>, String>;
+
+    /// Skips the first `count` records if that is possible without reading them. Returns the index of
+    /// the next record.
+    fn skip(&mut self, _count: u64) -> u64 {
+        0
+    }
+
+    /// Returns a warning that has not been returned before.
+    fn take_warning(&mut self) -> Option<String>;
+}
+
+/// The position of a record, for messages.
+#[derive(Debug)]
+pub(super) struct Position {
+    number: u64,
+    file: Option<Arc<str>>,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.file {
+            Some(file) => write!(f, "'{file}', row {}", self.number),
+            None => write!(f, "line {}", self.number),
+        }
+    }
+}
 
 /// The notation of a field, which decides whether the field can mean null.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,11 +50,13 @@ pub(super) enum Form {
     Missing,
 }
 
-/// A CSV record or a line of JSON.
+/// A CSV record, a line of JSON or a row of a Parquet file.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Record {
-    /// The number of its first line, starting at 1.
+    /// The number of its first line or its row, starting at 1.
     pub(super) line: u64,
+    /// The name of its file, if that is a Parquet file.
+    pub(super) file: Option<Arc<str>>,
     /// Its text in the file, without the line end.
     pub(super) raw: Vec<u8>,
     /// A syntax error that affects only this record.
@@ -56,6 +91,13 @@ impl Record {
             content: Vec::with_capacity(128),
             ends: Vec::with_capacity(16),
             ..Self::default()
+        }
+    }
+
+    pub(super) fn position(&self) -> Position {
+        Position {
+            number: self.line,
+            file: self.file.clone(),
         }
     }
 

@@ -137,7 +137,7 @@ impl Converter {
         warnings: &mut Vec<(usize, Warning, &'r str)>,
     ) -> Result<Row, String> {
         self.check_shape(record)
-            .map_err(|problem| format!("line {}: {problem}", record.line))?;
+            .map_err(|problem| format!("{}: {problem}", record.position()))?;
         let mut values = Vec::with_capacity(self.columns.len());
         for (target, (content, form)) in self.targets.iter().zip(record.fields()) {
             let Target::Column(index) = *target else {
@@ -223,8 +223,9 @@ impl Converter {
         });
         match missing {
             Some((column, _)) => Err(format!(
-                "line {}: the key column {} is empty",
-                record.line, column.name
+                "{}: the key column {} is empty",
+                record.position(),
+                column.name
             )),
             None => Ok(is_static_only),
         }
@@ -235,5 +236,5 @@ const INVALID_ENCODING: &str = "the text is not valid in the expected encoding, 
     default. Specify the encoding of the file, for example ENCODING = 'cp1252'.";
 
 fn location(record: &Record, column: &Column) -> String {
-    format!("line {}, column {}", record.line, column.name)
+    format!("{}, column {}", record.position(), column.name)
 }

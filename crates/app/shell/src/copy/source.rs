@@ -1,7 +1,11 @@
-//! The source of COPY FROM: a file, or standard input up to a line that contains only `\.`.
+//! The source of COPY FROM: a file, a directory, or standard input up to a line that contains only `\.`.
 
 use super::command::reads_stdin;
 use super::input::RECORD_BYTES_MAX;
+use super::open::{Opened, open};
+use super::options::FileFormat;
+use super::table::Column;
+use super::{CopyCommand, dataset, parquet};
 use crate::errors::ShellError;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fs::File;
@@ -32,13 +36,22 @@ pub(super) enum Source {
         path: PathBuf,
         bytes: u64,
     },
+    Parquet {
+        parts: Vec<dataset::Part>,
+        path: PathBuf,
+        bytes: u64,
+    },
     Stdin(DataLines<StdinLines>),
 }
 
 impl Source {
     /// Opens a file or standard input. `is_script` is true if the script is also read from
     /// standard input.
-    pub(super) fn open(path: Option<&Path>, is_script: bool) -> Result<Self, ShellError> {
+    pub(super) fn open(
+        path: Option<&Path>,
+        format: Option<FileFormat>,
+        is_script: bool,
+    ) -> Result<Self, ShellError> {
         let Some(path) = path else {
             return Ok(Self::Stdin(DataLines::new(StdinLines {
                 is_script,
@@ -53,6 +66,16 @@ impl Source {
         };
         let file = File::open(path).map_err(open_error)?;
         let metadata = file.metadata().map_err(open_error)?;
+        let is_detected =
+            format.is_none() && (metadata.is_dir() || quorate_parquet::is_parquet(&file));
+        if is_detected || format == Some(FileFormat::Parquet) {
+            let parts = dataset::list(path).map_err(open_error)?;
+            return Ok(Self::Parquet {
+                bytes: parts.iter().map(|part| part.bytes).sum(),
+                path: std::path::absolute(path).map_err(open_error)?,
+                parts,
+            });
+        }
         if metadata.is_dir() {
             return Err(open_error(io::ErrorKind::IsADirectory.into()));
         }
@@ -66,7 +89,7 @@ impl Source {
     /// Returns a guard that cancels reading from the terminal when COPY ends or is interrupted.
     pub(super) fn cancel_on_drop(&self) -> Option<CancelOnDrop> {
         match self {
-            Self::File { .. } => None,
+            Self::File { .. } | Self::Parquet { .. } => None,
             Self::Stdin(data) => Some(CancelOnDrop(Arc::clone(&data.lines.is_cancelled))),
         }
     }
@@ -74,7 +97,7 @@ impl Source {
     /// Returns the size of a file.
     pub(super) const fn bytes(&self) -> Option<u64> {
         match self {
-            Self::File { bytes, .. } => Some(*bytes),
+            Self::File { bytes, .. } | Self::Parquet { bytes, .. } => Some(*bytes),
             Self::Stdin(_) => None,
         }
     }
@@ -82,16 +105,32 @@ impl Source {
     /// Returns the absolute path of a file.
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
-            Self::File { path, .. } => Some(path),
+            Self::File { path, .. } | Self::Parquet { path, .. } => Some(path),
             Self::Stdin(_) => None,
         }
     }
 
-    /// Returns the bytes of the source. For a file, `position` counts the bytes read.
-    pub(super) fn into_read(self, position: Arc<AtomicU64>) -> Box<dyn Read + Send> {
+    /// Returns the number of files.
+    pub(super) const fn files(&self) -> usize {
         match self {
-            Self::File { file, .. } => Box::new(CountingFile { file, position }),
-            Self::Stdin(data) => Box::new(data),
+            Self::Parquet { parts, .. } => parts.len(),
+            Self::File { .. } | Self::Stdin(_) => 1,
+        }
+    }
+
+    /// Starts reading records, which blocks. For files, `position` counts the bytes read.
+    pub(super) fn into_records(
+        self,
+        position: Arc<AtomicU64>,
+        command: &CopyCommand,
+        table: &[Column],
+    ) -> Result<Opened, String> {
+        match self {
+            Self::File { file, .. } => {
+                open(Box::new(CountingFile { file, position }), command, table)
+            }
+            Self::Parquet { parts, .. } => parquet::open(parts, position, command, table),
+            Self::Stdin(data) => open(Box::new(data), command, table),
         }
     }
 }
@@ -266,7 +305,7 @@ mod tests {
 
     #[test]
     fn missing_file_error_has_the_path() {
-        let error = Source::open(Some(Path::new("/nowhere/x.csv")), false)
+        let error = Source::open(Some(Path::new("/nowhere/x.csv")), None, false)
             .err()
             .unwrap();
         assert!(

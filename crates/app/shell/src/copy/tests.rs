@@ -119,11 +119,8 @@ fn read_rows(
             Err(error) => loaded.errors.push(error),
         }
     }
-    let warnings = opened
-        .records
-        .warning
-        .iter()
-        .chain(&opened.converter.warnings);
+    let pending = opened.records.take_warning();
+    let warnings = pending.iter().chain(&opened.converter.warnings);
     loaded.messages.extend(warnings.map(|text| warning(text)));
     Ok(())
 }

@@ -2,13 +2,14 @@
 //!
 //! Partitions appear in no particular order. The rows of a partition are in clustering order.
 
+use super::encode::{Encoder, Page};
+use super::open::warning;
 use super::options::CopyOptions;
 use super::progress::{Point, Progress};
 use super::retry::{backoff, is_transient};
-use super::values::Notation;
 use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
-use crate::format::{escape_controls, write_record};
+use crate::format::escape_controls;
 use crate::session::Session;
 use quorate_client::{
     Client, ClientError, ColumnKind, PreparedStatement, QueryResult, RequestOptions, Values,
@@ -26,8 +27,8 @@ const RANGES_PER_WORKER: u32 = 8;
 
 /// A message from a worker.
 enum WorkerMessage {
-    /// Rows as CSV.
-    Rows { text: Vec<u8>, rows: u64 },
+    /// A page and its number of rows.
+    Rows { page: Page, rows: u64 },
     /// A range is done.
     Range,
 }
@@ -68,6 +69,16 @@ impl Session {
             .iter()
             .map(|column| column.name.clone())
             .collect();
+        let is_repeated = |name: &&String| columns.iter().filter(|other| other == name).count() > 1;
+        if let Some(name) = columns
+            .iter()
+            .find(is_repeated)
+            .filter(|_| !options.is_csv())
+        {
+            return Err(ShellError::command(format!(
+                "column {name} is listed twice"
+            )));
+        }
         let starting = format!(
             "\nStarting copy of {table} with columns [{}].",
             columns.join(", ")
@@ -78,20 +89,16 @@ impl Session {
                 ShellError::command(format!("could not open '{path}' for writing: {error}"))
             })?;
             self.output.message(&starting)?;
+            if options.format.is_none() && path.extension().is_some_and(|end| end == "json") {
+                let text = "the file is written as CSV. For JSON Lines, specify FORMAT = 'jsonl'.";
+                self.output.note(&warning(text))?;
+            }
             Some(BufWriter::with_capacity(1 << 20, file))
         } else {
             // Only data goes to standard output.
             self.output.note(&escape_controls(&starting))?;
             None
         };
-        let notation = Notation::new(&options);
-        let mut header = Vec::new();
-        if options.header == Some(true) {
-            let names = columns
-                .into_iter()
-                .map(|name| Some(notation.write_text(name)));
-            write_record(&mut header, names, b"", options.dialect());
-        }
         let export = Export {
             client: client.clone(),
             request: RequestOptions {
@@ -101,21 +108,21 @@ impl Session {
                 coordinator: None,
                 ..self.request_options()
             },
-            notation,
+            encoder: Encoder::new(statement.result_columns(), &options),
+            table,
             statement,
             options,
             ranges,
             next: AtomicU64::new(0),
             retries: AtomicU64::new(0),
         };
-        self.export(Arc::new(export), &header, file).await
+        self.export(Arc::new(export), file).await
     }
 
     /// Runs the workers and writes their rows.
     async fn export(
         &mut self,
         export: Arc<Export>,
-        header: &[u8],
         mut file: Option<BufWriter<File>>,
     ) -> Result<(), ShellError> {
         let total = export.parts();
@@ -138,12 +145,24 @@ impl Session {
                 out.write_all(text)
             }
         };
-        write(writer(&mut self.output, &mut file), header)?;
+        let failed = |cause: String| export.failure(&cause);
+        let mut parquet = export.encoder.parquet_writer().map_err(failed)?;
+        if is_terminal && parquet.is_some() {
+            return Err(export.failure("Parquet cannot be written to a terminal"));
+        }
+        write(
+            writer(&mut self.output, &mut file),
+            &export.encoder.header(),
+        )?;
         while let Some(piece) = pieces.recv().await {
             match piece {
-                WorkerMessage::Rows { text, rows } => {
+                WorkerMessage::Rows { page, rows } => {
+                    let bytes = export
+                        .encoder
+                        .output(page, parquet.as_mut())
+                        .map_err(failed)?;
                     point.rows += rows;
-                    write(writer(&mut self.output, &mut file), &text)?;
+                    write(writer(&mut self.output, &mut file), &bytes)?;
                 }
                 WorkerMessage::Range => point.position += 1,
             }
@@ -153,8 +172,16 @@ impl Session {
         while let Some(ended) = workers.join_next().await {
             ended.map_err(|error| ShellError::command(error.to_string()))??;
         }
-        writer(&mut self.output, &mut file).flush()?;
         progress.finish();
+        // A failed export gets no footer, so no reader can mistake it for a complete one.
+        if let Some(parquet) = parquet {
+            self.warn_of_empty_values(&parquet)?;
+            let bytes = parquet
+                .finish()
+                .map_err(|error| failed(error.to_string()))?;
+            write(writer(&mut self.output, &mut file), &bytes)?;
+        }
+        writer(&mut self.output, &mut file).flush()?;
         let text = format!(
             "{} rows exported to 1 files in {:.3} seconds.",
             point.rows,
@@ -164,6 +191,20 @@ impl Session {
             self.output.message(&text)?;
         } else {
             self.output.note(&text)?;
+        }
+        Ok(())
+    }
+
+    fn warn_of_empty_values(
+        &mut self,
+        parquet: &quorate_parquet::Writer,
+    ) -> Result<(), ShellError> {
+        for (column, count) in parquet.empty_values() {
+            let text = format!(
+                "{count} empty values in column {column} were written as null, because Parquet \
+                 cannot store them. CSV and JSON Lines keep them."
+            );
+            self.output.note(&escape_controls(&warning(&text)))?;
         }
         Ok(())
     }
@@ -184,7 +225,9 @@ struct Export {
     client: Client,
     statement: PreparedStatement,
     request: RequestOptions,
-    notation: Notation,
+    encoder: Encoder,
+    /// The qualified name of the table.
+    table: String,
     options: Arc<CopyOptions>,
     /// Token ranges, each without its lower bound. If empty, one query reads the whole table.
     ranges: Vec<(i64, i64)>,
@@ -199,7 +242,7 @@ impl Export {
     }
 
     /// Claims and reads ranges until none is left.
-    async fn work(&self, pieces: &mpsc::Sender<WorkerMessage>) -> Result<(), ClientError> {
+    async fn work(&self, pieces: &mpsc::Sender<WorkerMessage>) -> Result<(), ShellError> {
         loop {
             let part = self.next.fetch_add(1, Ordering::Relaxed);
             if part >= self.parts() {
@@ -214,8 +257,11 @@ impl Export {
             loop {
                 let page = self.page(&values, paging_state, part).await?;
                 let piece = WorkerMessage::Rows {
-                    text: self.text(&page),
                     rows: page.rows.len() as u64,
+                    page: self
+                        .encoder
+                        .prepare(page.rows)
+                        .map_err(|cause| self.failure(&cause))?,
                 };
                 if pieces.send(piece).await.is_err() {
                     return Ok(());
@@ -260,19 +306,8 @@ impl Export {
         }
     }
 
-    fn text(&self, page: &QueryResult) -> Vec<u8> {
-        let mut text = Vec::with_capacity(page.rows.len() * 64);
-        for row in &page.rows {
-            let values = row.values().iter().zip(self.statement.result_columns());
-            let fields = values.map(|(value, column)| self.notation.write(&column.cql_type, value));
-            write_record(
-                &mut text,
-                fields,
-                self.options.null.as_bytes(),
-                self.options.dialect(),
-            );
-        }
-        text
+    fn failure(&self, cause: &str) -> ShellError {
+        ShellError::command(format!("could not export {}: {cause}", self.table))
     }
 }
 

@@ -189,5 +189,7 @@ fn json_lines_are_read_by_key() {
     load(table, "{\"k\": 1, \"x\": 2}", "").fails(&[], "SKIPCOLS = 'x'");
     load(table, "{\"k\": 1, \"x\": 2}", "WITH SKIPCOLS = 'x'").gives(&["1|<null>|<null>"]);
     load(table, format!("{data}{{\"k\": 3,}}"), "").fails(&rows, "line 4: invalid JSON");
+    let long = format!("{{\"k\": 1{}}}\n", " ".repeat(4 * SAMPLE_BYTES));
+    load(table, long, "").gives(&["1|<null>|<null>"]);
     load(table, "[\n  {\"k\": 1}\n]", HEADER).fails(&[], "JSON Lines");
 }

@@ -46,6 +46,7 @@ async fn run_script(script: impl AsRef<[u8]>) -> Run {
         let statement = match request {
             Request::Prepare(prepare) => return Ok(Response::Prepare(prepared(&prepare.cql))),
             Request::Execute(execute) => execute.statement.clone().unwrap(),
+            Request::Load(_) => panic!("unexpected load"),
             Request::Batch(_) => panic!("unexpected batch"),
         };
         log.lock().unwrap().push(match statement {

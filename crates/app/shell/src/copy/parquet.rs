@@ -1,0 +1,250 @@
+//! Reads Parquet files as the records of COPY FROM.
+//!
+//! Each row becomes the record of a line of JSON. Values are therefore checked and converted as in the
+//! other formats, and the error file is JSON Lines that can be corrected and loaded.
+
+use super::CopyCommand;
+use super::dataset::Part;
+use super::header::{Names, Target};
+use super::json::push_value;
+use super::json_writer::JsonWriter;
+use super::layout::positional_targets;
+use super::open::Opened;
+use super::record::{Form, Record, RecordSource};
+use super::row::Converter;
+use super::table::Column;
+use super::values::{Notation, excerpt};
+use quorate_client::ColumnKind;
+use quorate_parquet::{Datum, Reader};
+use quorate_value::Value;
+use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The start of the name under which pandas stores an unnamed index.
+const PANDAS_INDEX: &str = "__index_level_";
+
+/// Checks the footer and columns of every file, so that a bad one is found before any row is written.
+/// `position` receives an estimate of the bytes read.
+pub(super) fn open(
+    parts: Vec<Part>,
+    position: Arc<AtomicU64>,
+    command: &CopyCommand,
+    table: &[Column],
+) -> Result<Opened, String> {
+    let options = &command.options;
+    options.check_without_csv()?;
+    let names = Names {
+        columns: table.to_vec(),
+        skipped: options.skip_columns.clone(),
+    };
+    let mut targets = positional_targets(command, &names)?;
+    targets.retain(|target| *target != Target::Skipped);
+    let converter = Converter::new(table, targets.clone(), Notation::new(options));
+    let mapping = Mapping {
+        names,
+        targets,
+        columns: converter.columns.clone(),
+        has_column_list: command.columns.is_some(),
+    };
+    for part in &parts {
+        mapping.open(part)?;
+    }
+    let records = ParquetRecords {
+        mapping,
+        parts: parts.into_iter(),
+        current: None,
+        rows_to_skip: 0,
+        finished_bytes: 0,
+        position,
+        warned: Vec::new(),
+    };
+    Ok(Opened {
+        records: Box::new(records),
+        converter,
+        header: None,
+        dialect: options.dialect(),
+        skip_rows: options.skip_rows,
+        messages: Vec::new(),
+    })
+}
+
+/// The origin of a loaded column's values in one file.
+enum Origin {
+    /// The next selected column of the reader.
+    File,
+    Directory(Datum),
+    Missing,
+}
+
+/// Matches the columns of files with those of the table.
+struct Mapping {
+    names: Names,
+    /// The loaded columns, and the target of each in `names`.
+    columns: Vec<Column>,
+    targets: Vec<Target>,
+    has_column_list: bool,
+}
+
+impl Mapping {
+    fn open(&self, part: &Part) -> Result<OpenPart, String> {
+        let name: Arc<str> = part.path.display().to_string().into();
+        let located = |error: &dyn std::fmt::Display| format!("'{name}': {error}");
+        let file = File::open(&part.path).map_err(|error| located(&error))?;
+        let mut reader = Reader::open(file).map_err(|error| located(&error))?;
+        let origins = self
+            .origins(part, &mut reader)
+            .map_err(|error| located(&error))?;
+        Ok(OpenPart {
+            name,
+            bytes: part.bytes,
+            reader,
+            origins,
+        })
+    }
+
+    /// Finds each loaded column, and selects it in the reader.
+    fn origins(&self, part: &Part, reader: &mut Reader) -> Result<Vec<Origin>, String> {
+        let in_file = self.resolve(reader.names().iter())?;
+        let in_path = self.resolve(part.constants.iter().map(|(name, _)| name))?;
+        let mut origins = Vec::new();
+        for (column, target) in self.columns.iter().zip(&self.targets) {
+            let find = |targets: &[Target]| targets.iter().position(|other| other == target);
+            origins.push(if let Some(index) = find(&in_file) {
+                reader.select(index).map_err(|error| error.to_string())?;
+                Origin::File
+            } else if let Some((_, text)) =
+                find(&in_path).and_then(|index| part.constants.get(index))
+            {
+                Origin::Directory(
+                    text.clone()
+                        .map(Value::Text)
+                        .map_or(Datum::Null, Datum::Scalar),
+                )
+            } else if self.is_required(column) {
+                return Err(format!("the file lacks the column {}", column.name));
+            } else {
+                Origin::Missing
+            });
+        }
+        Ok(origins)
+    }
+
+    fn is_required(&self, column: &Column) -> bool {
+        let has_static = self
+            .columns
+            .iter()
+            .any(|other| other.kind == ColumnKind::Static);
+        self.has_column_list
+            || column.kind == ColumnKind::PartitionKey
+            || (column.kind == ColumnKind::Clustering && !has_static)
+    }
+
+    fn resolve<'n>(&self, names: impl Iterator<Item = &'n String>) -> Result<Vec<Target>, String> {
+        let mut targets = Vec::new();
+        for name in names {
+            let target = self.names.resolve(name);
+            let is_ignored = self.has_column_list || name.starts_with(PANDAS_INDEX);
+            let name = excerpt(name);
+            if matches!(target, Target::Unknown | Target::Unnamed) && !is_ignored {
+                return Err(format!(
+                    "the table has no column {name}. To ignore it, specify SKIPCOLS = {name}, or \
+                     list the columns to load after the table name."
+                ));
+            }
+            if self.targets.contains(&target) && targets.contains(&target) {
+                return Err(format!("the file has the column {name} twice"));
+            }
+            targets.push(target);
+        }
+        Ok(targets)
+    }
+}
+
+struct OpenPart {
+    name: Arc<str>,
+    bytes: u64,
+    reader: Reader,
+    origins: Vec<Origin>,
+}
+
+impl OpenPart {
+    fn read(&mut self, columns: &[Column]) -> Result<Option<Record>, String> {
+        let row = self.reader.read();
+        let Some(row) = row.map_err(|error| format!("'{}', {error}", self.name))? else {
+            return Ok(None);
+        };
+        let mut record = Record::new(self.reader.position());
+        record.file = Some(Arc::clone(&self.name));
+        let (mut json, mut row) = (JsonWriter::default(), row.iter());
+        json.text.push(b'{');
+        for (column, origin) in columns.iter().zip(&self.origins) {
+            let datum = match origin {
+                Origin::File => row.next(),
+                Origin::Directory(datum) => Some(datum),
+                Origin::Missing => None,
+            };
+            match datum {
+                Some(datum) => push_value(
+                    json.member(&column.name, datum, Some(&column.cql_type)),
+                    &mut record,
+                )?,
+                None => record.push_field(b"", Form::Missing),
+            }
+            if let Some(mismatch) = json.mismatch.take() {
+                record.error = Some(format!("column {}: {mismatch}", column.name));
+            }
+        }
+        json.text.push(b'}');
+        record.raw = json.text;
+        Ok(Some(record))
+    }
+}
+
+struct ParquetRecords {
+    mapping: Mapping,
+    parts: std::vec::IntoIter<Part>,
+    current: Option<OpenPart>,
+    rows_to_skip: u64,
+    finished_bytes: u64,
+    position: Arc<AtomicU64>,
+    /// The columns whose truncated timestamps have been reported.
+    warned: Vec<String>,
+}
+
+impl RecordSource for ParquetRecords {
+    fn next(&mut self) -> Result<Option<Record>, String> {
+        loop {
+            if let Some(part) = &mut self.current {
+                if let Some(record) = part.read(&self.mapping.columns)? {
+                    let share = part.reader.position() as f64 / part.reader.rows() as f64;
+                    let bytes = self.finished_bytes + (part.bytes as f64 * share) as u64;
+                    self.position.store(bytes, Ordering::Relaxed);
+                    return Ok(Some(record));
+                }
+                self.finished_bytes += part.bytes;
+            }
+            let Some(part) = self.parts.next() else {
+                return Ok(None);
+            };
+            let reader = &mut self.current.insert(self.mapping.open(&part)?).reader;
+            reader.seek(self.rows_to_skip);
+            self.rows_to_skip -= reader.position();
+        }
+    }
+
+    fn skip(&mut self, count: u64) -> u64 {
+        self.rows_to_skip = count;
+        count
+    }
+
+    fn take_warning(&mut self) -> Option<String> {
+        let mut columns = self.current.as_ref()?.reader.truncated_columns();
+        let name = columns.find(|name| !self.warned.iter().any(|warned| warned == name))?;
+        self.warned.push(name.to_owned());
+        Some(format!(
+            "column {name} has timestamps that are truncated to milliseconds. Rows whose keys \
+             differ by less than that overwrite each other."
+        ))
+    }
+}
