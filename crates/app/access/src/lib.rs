@@ -61,6 +61,13 @@ pub struct AccessArgs {
 #[derive(Clone)]
 pub struct Secret(String);
 
+impl Secret {
+    /// Returns the text.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
 impl fmt::Debug for Secret {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Secret")

@@ -137,7 +137,7 @@ fn read_part(reader: &mut Reader, depth_left: usize) -> Result<CqlType, Protocol
     Ok(match code {
         CUSTOM => {
             let class = reader.string()?;
-            parse_class(&class).ok_or(ProtocolViolation::UnsupportedType(class))?
+            parse_class(&class, depth_left).ok_or(ProtocolViolation::UnsupportedType(class))?
         }
         LIST => CqlType::list(read_part(reader, depth_left)?),
         SET => CqlType::set(read_part(reader, depth_left)?),
@@ -170,20 +170,80 @@ fn read_part(reader: &mut Reader, depth_left: usize) -> Result<CqlType, Protocol
     })
 }
 
-/// Parses a Cassandra class name. Only scalars and vectors of scalars are supported.
-fn parse_class(class: &str) -> Option<CqlType> {
+/// Parses a Cassandra class name. The elements of a vector can be of any type.
+fn parse_class(class: &str, depth_left: usize) -> Option<CqlType> {
     let class = class.strip_prefix(CLASSES).unwrap_or(class);
-    if let Some(vector) = class.strip_prefix("VectorType(") {
-        let (element, dimensions) = vector.strip_suffix(')')?.rsplit_once(',')?;
-        let element = element.trim();
-        let element = element.strip_prefix(CLASSES).unwrap_or(element);
-        let dimensions = dimensions.trim().parse().ok()?;
-        return Some(CqlType::vector(scalar_of_class(element)?, dimensions));
-    }
-    scalar_of_class(class).map(CqlType::Scalar)
+    let Some((name, rest)) = class.split_once('(') else {
+        return scalar_of_class(class).map(CqlType::Scalar);
+    };
+    let depth_left = depth_left.checked_sub(1)?;
+    let part = |class: &str| parse_class(class, depth_left);
+    let arguments = class_arguments(rest.strip_suffix(')')?);
+    Some(match (name, arguments.as_slice()) {
+        ("VectorType", [element, dimensions]) => {
+            CqlType::vector(part(element)?, dimensions.parse().ok()?)
+        }
+        ("FrozenType", [inner]) => part(inner)?,
+        ("ListType", [element]) => CqlType::list(part(element)?),
+        ("SetType", [element]) => CqlType::set(part(element)?),
+        ("MapType", [key, value]) => CqlType::map(part(key)?, part(value)?),
+        ("TupleType", components) => CqlType::tuple(
+            components
+                .iter()
+                .copied()
+                .map(part)
+                .collect::<Option<Vec<_>>>()?,
+        ),
+        ("UserType", [keyspace, name, fields @ ..]) => {
+            let fields = fields.iter().map(|field| {
+                let (name, class) = field.split_once(':')?;
+                Some((hex_name(name)?, part(class)?.frozen()))
+            });
+            CqlType::UserType(Arc::new(UserType {
+                keyspace: (*keyspace).to_owned(),
+                name: hex_name(name)?,
+                fields: fields.collect::<Option<_>>()?,
+            }))
+        }
+        _ => return None,
+    })
+}
+
+/// Splits the arguments of a class at the commas outside parentheses.
+fn class_arguments(text: &str) -> Vec<&str> {
+    let mut depth = 0;
+    let is_separator = |character: char| {
+        depth += i32::from(character == '(') - i32::from(character == ')');
+        character == ',' && depth == 0
+    };
+    text.split(is_separator).map(str::trim).collect()
+}
+
+/// Decodes the name of a user type or field from hexadecimal digits.
+fn hex_name(hex: &str) -> Option<String> {
+    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    String::from_utf8((0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
 }
 
 fn scalar_of_class(name: &str) -> Option<Scalar> {
     let mut every = Scalar::EVERY.into_iter();
     every.find(|scalar| class_name(*scalar) == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn vectors_of_composite_types_round_trip_through_their_class() {
+        let map = CqlType::map(Scalar::Text, CqlType::list(Scalar::Int));
+        let user_type = CqlType::UserType(Arc::new(UserType {
+            keyspace: "k".to_owned(),
+            name: "u,(".to_owned(),
+            fields: vec![("é".to_owned(), map.frozen())],
+        }));
+        let vector = CqlType::vector(CqlType::tuple([user_type, CqlType::set(Scalar::Date)]), 2);
+        assert_eq!(parse_class(&class(&vector), 3), None);
+        assert_eq!(parse_class(&class(&vector), DEPTH_MAX), Some(vector));
+    }
 }

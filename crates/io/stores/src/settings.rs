@@ -17,7 +17,7 @@ use std::sync::Arc;
 const INSTANCE_METADATA: &str = "http://169.254.169.254";
 
 /// The location, keys and credentials of a repository.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RepositorySettings {
     url: String,
@@ -45,6 +45,15 @@ enum Location<'a> {
 }
 
 impl RepositorySettings {
+    /// Returns the settings of a repository in the directory with this absolute path.
+    pub fn directory(path: &str, key_files: Vec<PathBuf>) -> Self {
+        Self {
+            url: format!("file://{path}"),
+            key_files,
+            ..Self::default()
+        }
+    }
+
     /// Checks the settings without reading any file.
     pub fn validate(&self) -> Result<(), SettingsError> {
         self.location().map(drop)
