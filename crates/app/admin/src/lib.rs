@@ -62,9 +62,9 @@ mod report;
 mod restart;
 mod rpc;
 mod staleness;
-mod terminal;
+pub mod terminal;
 mod text;
-mod units;
+pub mod units;
 mod verify;
 
 #[cfg(test)]

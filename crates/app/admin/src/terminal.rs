@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 
 /// Prints the result of a command.
-pub(crate) fn print(text: &str) -> io::Result<()> {
+pub fn print(text: &str) -> io::Result<()> {
     match io::stdout().write_all(printable_lines(text.trim_end()).as_bytes()) {
         // The reader, such as `head`, closed the pipe early.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -18,13 +18,13 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
 }
 
 /// Prints one escaped line to standard error, on a best-effort basis.
-pub(crate) fn note(line: &str) {
+pub fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{}", printable(line));
 }
 
 /// Escapes control characters and bidirectional controls as `\uXXXX`. This is JSON's notation, so it can also be
 /// applied to compact JSON, in which `serde_json` escapes only the C0 controls.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     escape(&text.replace('\n', r"\u000a")).into_owned()
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn printable_lines(text: &str) -> String {
 }
 
 /// Formats a table with escaped cells, so that each row is one line.
-pub(crate) fn table<const N: usize>(
+pub fn table<const N: usize>(
     header: [(&str, Alignment); N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {

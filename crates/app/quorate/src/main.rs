@@ -47,6 +47,8 @@ enum Command {
     Shell(quorate_shell::ShellArgs),
     /// Inspect and manage a cluster (the equivalent of nodetool)
     Admin(quorate_admin::AdminArgs),
+    /// Import data from another database
+    Import(Box<quorate_import::ImportArgs>),
     /// Run a local cluster for development and testing
     Dev(dev::DevArgs),
     /// Check a backup without a running cluster
@@ -75,6 +77,7 @@ fn main() -> ExitCode {
         Command::Serve(args) => serve::run(&args),
         Command::Shell(args) => run(quorate_shell::run(args)),
         Command::Admin(args) => run(quorate_admin::run(args)),
+        Command::Import(args) => run(quorate_import::run(*args)),
         Command::Dev(args) => run(dev::run(args)),
         Command::VerifyBackup(args) => run(verify_backup::run(args)),
         Command::Completions { shell } => manual::print_completions(shell),

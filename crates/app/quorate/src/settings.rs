@@ -43,13 +43,15 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// Minimum of `memory_bytes`. With less, a node would constantly reject requests.
 const MEMORY_BYTES_MIN: usize = 256 << 20;
 /// Environment variables with the prefix that are not node settings.
-const ENVIRONMENT_OTHERS: [&str; 9] = [
+const ENVIRONMENT_OTHERS: [&str; 11] = [
     "QUORATE_CONFIG",
     "QUORATE_HOST",
     "QUORATE_CACHE",
     "QUORATE_BIN",
     "QUORATE_USERNAME",
     "QUORATE_PASSWORD",
+    "QUORATE_FROM_USERNAME",
+    "QUORATE_FROM_PASSWORD",
     "QUORATE_TLS_AUTHORITY",
     "QUORATE_TLS_CERTIFICATE",
     "QUORATE_TLS_KEY",

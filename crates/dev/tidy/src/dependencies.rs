@@ -111,6 +111,17 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-frame", &["quorate-types", "quorate-value"]),
+    (
+        "quorate-migrate",
+        &[
+            "quorate-types",
+            "quorate-value",
+            "quorate-data",
+            "quorate-cluster",
+            "quorate-cql",
+            "quorate-query",
+        ],
+    ),
     // io: each crate owns one external resource
     ("quorate-commitlog", &["quorate-types", "quorate-random"]),
     (
@@ -142,6 +153,17 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("quorate-native", &["core/*", "quorate-net"]),
     ("quorate-http", &["quorate-net"]),
     ("quorate-wasm", &["quorate-types", "quorate-query"]),
+    (
+        "quorate-cassandra",
+        &[
+            "quorate-types",
+            "quorate-value",
+            "quorate-frame",
+            "quorate-ring",
+            "quorate-net",
+        ],
+    ),
+    ("quorate-parquet", &["quorate-value"]),
     // app: services and programs; the node uses the engine only through a trait
     (
         "quorate-node",
@@ -178,6 +200,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-access",
             "quorate-client",
             "quorate-mock",
+            "quorate-parquet",
             "quorate-table",
         ],
     ),
@@ -202,6 +225,19 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-node",
             "quorate-management",
             "quorate-admin",
+        ],
+    ),
+    (
+        "quorate-import",
+        &[
+            "core/*",
+            "quorate-cassandra",
+            "quorate-repository",
+            "quorate-stores",
+            "quorate-access",
+            "quorate-admin",
+            "quorate-client",
+            "quorate-table",
         ],
     ),
     ("quorate", &["core/*", "io/*", "app/*"]),

@@ -1,0 +1,181 @@
+//! The progress of one table's copy.
+
+use bytes::Bytes;
+use quorate_migrate::Estimates;
+use quorate_types::{Token, TokenRange};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+
+/// Statistics of the rows that were read from the source.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Counts {
+    pub(crate) rows: u64,
+    pub(crate) bytes: u64,
+    pub(crate) rejected: u64,
+    pub(crate) estimates: Estimates,
+}
+
+impl AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.bytes += other.bytes;
+        self.rejected += other.rejected;
+        self.estimates += other.estimates;
+    }
+}
+
+/// The remaining work for a table. The ranges do not depend on the source's ring once they have been chosen.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct TableState {
+    /// The table's definition in the source and its ID in the target. The progress is valid only for these.
+    identity: String,
+    is_started: bool,
+    pub(crate) counters_corrected: bool,
+    /// The ranges that are unfinished or have rejected rows, by their start.
+    ranges: BTreeMap<i64, RangeState>,
+    /// The sum of all other ranges.
+    completed: Counts,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct RangeState {
+    end: i64,
+    /// The last token that was read. It is used only to display the progress.
+    token: Option<i64>,
+    paging_state: Option<Vec<u8>>,
+    is_finished: bool,
+    counts: Counts,
+}
+
+impl RangeState {
+    fn ending_at(end: i64) -> Self {
+        Self {
+            end,
+            ..Self::default()
+        }
+    }
+}
+
+impl TableState {
+    /// Discards the progress if it belongs to another identity, and returns whether there was any.
+    pub(crate) fn set_identity(&mut self, identity: String) -> bool {
+        self.identity != identity
+            && std::mem::replace(
+                self,
+                Self {
+                    identity,
+                    ..Self::default()
+                },
+            )
+            .is_started
+    }
+
+    /// Returns the ranges to read in this run, each with the token that it has reached. A new table gets `all`. If an
+    /// earlier run finished the table, the ranges with rejected rows are read again.
+    pub(crate) fn begin(&mut self, all: &[TokenRange]) -> Vec<(TokenRange, i64)> {
+        if !self.is_started {
+            self.is_started = true;
+            self.ranges = all
+                .iter()
+                .map(|range| (range.start(), RangeState::ending_at(range.end().value())))
+                .collect();
+        } else if self.ranges.values().all(|range| range.is_finished) {
+            for range in self.ranges.values_mut() {
+                *range = RangeState::ending_at(range.end);
+                self.counters_corrected = false;
+            }
+        }
+        let unfinished = self.ranges.iter().filter(|(_, range)| !range.is_finished);
+        unfinished
+            .filter_map(|(&start, range)| {
+                Some((
+                    TokenRange::new(start, Token::new(range.end))?,
+                    range.token.unwrap_or(start),
+                ))
+            })
+            .collect()
+    }
+
+    /// Returns the paging state at which a range continues, and the number of rows before it.
+    pub(crate) fn cursor(&self, range: TokenRange) -> (Option<Bytes>, u64) {
+        let state = self.ranges.get(&range.start());
+        state.map_or((None, 0), |state| {
+            (
+                state.paging_state.clone().map(Bytes::from),
+                state.counts.rows,
+            )
+        })
+    }
+
+    /// Records a stored page. The last page of a range has no paging state.
+    pub(crate) fn advance(
+        &mut self,
+        range: TokenRange,
+        token: Option<i64>,
+        paging_state: Option<&[u8]>,
+        counts: Counts,
+    ) {
+        let Some(state) = self.ranges.get_mut(&range.start()) else {
+            return;
+        };
+        state.token = token.or(state.token);
+        state.paging_state = paging_state.map(<[u8]>::to_vec);
+        state.is_finished = paging_state.is_none();
+        state.counts += counts;
+        if state.is_finished && state.counts.rejected == 0 {
+            self.completed += state.counts;
+            self.ranges.remove(&range.start());
+        }
+    }
+
+    /// Returns the statistics of all runs.
+    pub(crate) fn counts(&self) -> Counts {
+        let mut total = self.completed;
+        for range in self.ranges.values() {
+            total += range.counts;
+        }
+        total
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_migrate::scan::split_ring;
+
+    #[test]
+    fn unfinished_ranges_resume_and_rejected_rows_are_retried_afterwards() {
+        let page = |rejected| Counts {
+            rows: 10,
+            rejected,
+            ..Counts::default()
+        };
+        let all = split_ring(&[TokenRange::FULL], 3);
+        let mut table = TableState::default();
+        assert!(!table.set_identity("a".to_owned()));
+        assert_eq!(table.begin(&all).len(), 3);
+        table.advance(all[0], None, None, page(0));
+        table.advance(all[1], Some(7), Some(b"next"), page(0));
+        table.advance(all[2], None, None, page(1));
+
+        let mut table: TableState =
+            serde_json::from_str(&serde_json::to_string(&table).unwrap()).unwrap();
+        assert!(!table.set_identity("a".to_owned()));
+        assert_eq!(table.begin(&[TokenRange::FULL]), [(all[1], 7)]);
+        assert_eq!(
+            table.cursor(all[1]),
+            (Some(Bytes::from_static(b"next")), 10)
+        );
+        table.advance(all[1], None, None, page(0));
+        assert_eq!((table.counts().rows, table.counts().rejected), (40, 1));
+
+        assert_eq!(table.begin(&all), [(all[2], all[2].start())]);
+        table.advance(all[2], None, None, page(0));
+        assert_eq!((table.counts().rows, table.counts().rejected), (40, 0));
+        assert_eq!(table.begin(&all), []);
+
+        assert!(table.set_identity("b".to_owned()));
+        assert_eq!(table.begin(&all).len(), 3);
+    }
+}

@@ -1,0 +1,287 @@
+//! Reads the token ranges of a source table in parallel, with retries, a rate limit and bounded memory.
+
+use crate::context::Context;
+use crate::schema::ensure_unchanged;
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_cassandra::{Error, ErrorKind, Page, PageRequest, Statement};
+use quorate_migrate::Layout;
+use quorate_migrate::scan::{ScanLimits, split_ring};
+use quorate_migrate::schema::SourceTable;
+use quorate_types::TokenRange;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+/// The intended size of a page, including [`VALUE_OVERHEAD`] for each value.
+const PAGE_BYTES: u64 = 2 << 20;
+/// The approximate memory that a value needs in addition to its bytes, once decoded and converted.
+const VALUE_OVERHEAD: usize = 64;
+/// The largest response that is accepted, except for a single row.
+const RESPONSE_BYTES_MAX: u32 = 4 << 20;
+/// The number of ranges per concurrent reader, so that all readers finish at about the same time.
+const RANGES_PER_READER: usize = 4;
+/// The source computes TTLs when it begins a page and `now()` for each row, so a slow page makes expiry times late.
+const FRESH_PAGE_LATENCY: Duration = Duration::from_millis(1_500);
+const SCHEMA_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A scan of one table of the source.
+pub(crate) struct Scanner<'a> {
+    cx: &'a Context,
+    table: &'a SourceTable,
+    layout: Layout,
+    statement: Statement,
+    limits: Cell<ScanLimits>,
+    /// One permit per concurrent reader. After timeouts, each request takes several.
+    requests: Semaphore,
+    /// The single permit to hold a row larger than [`RESPONSE_BYTES_MAX`]. A range keeps it until it requests its next
+    /// page or ends.
+    large_row: Arc<Semaphore>,
+    large_row_holder: RefCell<Option<(TokenRange, OwnedSemaphorePermit)>>,
+    /// Whether the last page was a large row. Refusing a response costs a connection, so the next request expects one too.
+    expects_large_row: Cell<bool>,
+}
+
+impl<'a> Scanner<'a> {
+    /// Prepares a scan. `cql` is the table's [`Layout::range_query`].
+    pub(crate) async fn new(
+        cx: &'a Context,
+        table: &'a SourceTable,
+        cql: &str,
+    ) -> anyhow::Result<Self> {
+        let statement = cx.source.prepare(&table.schema.keyspace, cql).await;
+        let statement = statement
+            .with_context(|| format!("cannot read {} from the source", table.schema.full_name()));
+        // At a low rate, each reader still completes a page about once a second.
+        let page_bytes = cx.throttle.rate.map_or(PAGE_BYTES, |rate| {
+            PAGE_BYTES.min(rate / cx.concurrency as u64)
+        });
+        Ok(Self {
+            cx,
+            table,
+            layout: Layout::new(table),
+            statement: explain_schema_change(cx, table, statement).await?,
+            limits: Cell::new(ScanLimits::new(cx.page_size, page_bytes as usize)),
+            requests: Semaphore::new(cx.concurrency),
+            large_row: Arc::new(Semaphore::new(1)),
+            large_row_holder: RefCell::new(None),
+            expects_large_row: Cell::new(false),
+        })
+    }
+
+    /// Returns ranges that cover the ring.
+    pub(crate) fn ranges(&self) -> Vec<TokenRange> {
+        split_ring(
+            &self.cx.source.cluster().ranges(),
+            self.cx.concurrency * RANGES_PER_READER,
+        )
+    }
+
+    /// Returns the current page size.
+    pub(crate) fn page_rows(&self) -> u32 {
+        self.limits.get().page_rows()
+    }
+
+    /// Calls `read` for all ranges of the ring, as [`Self::resume`] does.
+    pub(crate) async fn for_each_range<F: Future<Output = anyhow::Result<()>>>(
+        &self,
+        verb: &str,
+        read: impl Fn(TokenRange) -> F,
+    ) -> anyhow::Result<()> {
+        let positions: Vec<_> = self
+            .ranges()
+            .into_iter()
+            .map(|range| (range, range.start()))
+            .collect();
+        self.resume(verb, &positions, read).await
+    }
+
+    /// Calls `read` concurrently for the given ranges, each of which has already been read up to a token, and displays the
+    /// progress. Fails at the first error, or if the table's definition changes in the source.
+    pub(crate) async fn resume<F: Future<Output = anyhow::Result<()>>>(
+        &self,
+        verb: &str,
+        positions: &[(TokenRange, i64)],
+        read: impl Fn(TokenRange) -> F,
+    ) -> anyhow::Result<()> {
+        let (cx, read) = (self.cx, &read);
+        cx.progress
+            .begin(verb, &self.table.schema.full_name(), positions);
+        let scan = stream::iter(positions).map(Ok).try_for_each_concurrent(
+            cx.concurrency,
+            |&(range, _)| async move {
+                Box::pin(read(range)).await?;
+                self.release_large_row(range);
+                anyhow::Ok(())
+            },
+        );
+        let result = tokio::select! {
+            biased;
+            never = cx.progress.display() => match never {},
+            result = self.watch_schema() => result,
+            result = scan => result,
+        };
+        explain_schema_change(cx, self.table, result).await?;
+        ensure_unchanged(cx, self.table).await
+    }
+
+    /// Runs until the table's definition changes. An added column causes no error in the scan itself.
+    async fn watch_schema(&self) -> anyhow::Result<()> {
+        loop {
+            tokio::time::sleep(SCHEMA_CHECK_INTERVAL).await;
+            ensure_unchanged(self.cx, self.table).await?;
+        }
+    }
+
+    /// Returns the page of `range` that follows `state`.
+    pub(crate) async fn page(
+        &self,
+        range: TokenRange,
+        state: Option<Bytes>,
+    ) -> anyhow::Result<Page> {
+        self.fresh_page(range, state, |_| false).await
+    }
+
+    /// Like [`Self::page`], but reads a slow page up to two more times if it contains TTLs.
+    pub(crate) async fn fresh_page(
+        &self,
+        range: TokenRange,
+        state: Option<Bytes>,
+        has_ttls: impl Fn(&Page) -> bool,
+    ) -> anyhow::Result<Page> {
+        let mut rereads = 0;
+        let page = loop {
+            let limits = self.limits.get();
+            let (page, latency) = Box::pin(self.fetch(range, state.clone())).await?;
+            self.cx.throttle.consume(page.bytes).await;
+            if latency <= FRESH_PAGE_LATENCY || rereads == 2 || !has_ttls(&page) {
+                break page;
+            }
+            self.limits.update(|current| current.after_timeout(limits));
+            rereads += 1;
+        };
+        self.cx.progress.advance(
+            range,
+            self.position(range, &page),
+            page.rows.len(),
+            page.bytes,
+        );
+        Ok(page)
+    }
+
+    /// Returns the token up to which `range` has been read after `page`, if the page shows it.
+    pub(crate) fn position(&self, range: TokenRange, page: &Page) -> Option<i64> {
+        match page.paging_state {
+            Some(_) => self.layout.token(page.rows.last()?),
+            None => Some(range.end().value()),
+        }
+    }
+
+    /// Reads a page with retries. Also returns the latency of the successful request.
+    async fn fetch(
+        &self,
+        range: TokenRange,
+        paging_state: Option<Bytes>,
+    ) -> anyhow::Result<(Page, Duration)> {
+        self.release_large_row(range);
+        let bounds = [range.start(), range.end().value()];
+        let mut request = PageRequest {
+            values: bounds
+                .map(|token| Bytes::copy_from_slice(&token.to_be_bytes()))
+                .into(),
+            page_size: u32::MAX,
+            paging_state,
+            token: Some(range.end()),
+            bytes_max: RESPONSE_BYTES_MAX,
+        };
+        if self.expects_large_row.get() {
+            request.page_size = 1;
+            self.fit_response(range, &mut request).await?;
+        }
+        let mut backoff = self.cx.backoff();
+        loop {
+            let permits = self
+                .limits
+                .get()
+                .slowdown_factor()
+                .min(self.cx.concurrency as u32);
+            let permits = self.requests.acquire_many(permits).await?;
+            let (used, started) = (self.limits.get(), Instant::now());
+            request.page_size = request.page_size.clamp(1, used.page_rows());
+            let result = self.cx.source.page(&self.statement, &request).await;
+            drop(permits);
+            match result {
+                Ok(page) => {
+                    let bytes = page.bytes + page.rows.len() * page.columns.len() * VALUE_OVERHEAD;
+                    self.limits
+                        .update(|limits| limits.after_page(page.rows.len(), bytes));
+                    self.expects_large_row
+                        .set(page.bytes > RESPONSE_BYTES_MAX as usize);
+                    return Ok((page, started.elapsed()));
+                }
+                Err(error)
+                    if error.kind == ErrorKind::TooLarge
+                        && request.bytes_max == RESPONSE_BYTES_MAX =>
+                {
+                    self.limits.update(|limits| limits.after_overflow(used));
+                    self.fit_response(range, &mut request).await?;
+                }
+                Err(error) => {
+                    if matches!(error.kind, ErrorKind::Timeout | ErrorKind::ReadFailure) {
+                        self.limits.update(|limits| limits.after_timeout(used));
+                        // Other ranges can raise the shared limit again before the retry.
+                        request.page_size /= 2;
+                    }
+                    let action = format!(
+                        "reading token range {range} of {} from the source",
+                        self.table.schema.full_name()
+                    );
+                    backoff.wait(&action, error).await?;
+                }
+            }
+        }
+    }
+
+    /// Changes a request whose response was too large: it asks for fewer rows, or accepts one large row.
+    async fn fit_response(
+        &self,
+        range: TokenRange,
+        request: &mut PageRequest,
+    ) -> anyhow::Result<()> {
+        if request.page_size > 1 {
+            request.page_size /= 8;
+        } else {
+            let permit = self.large_row.clone().acquire_owned().await?;
+            self.large_row_holder.replace(Some((range, permit)));
+            request.bytes_max = PageRequest::default().bytes_max;
+        }
+        Ok(())
+    }
+
+    fn release_large_row(&self, range: TokenRange) {
+        self.large_row_holder
+            .borrow_mut()
+            .take_if(|(holder, _)| *holder == range);
+    }
+}
+
+/// Replaces an error of the source with a description of the schema change that caused it, if there was one.
+async fn explain_schema_change<T>(
+    cx: &Context,
+    table: &SourceTable,
+    result: anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let cause = result
+        .as_ref()
+        .err()
+        .and_then(anyhow::Error::downcast_ref::<Error>);
+    if cause
+        .is_some_and(|cause| matches!(cause.kind, ErrorKind::Invalid | ErrorKind::SchemaChanged))
+    {
+        ensure_unchanged(cx, table).await?;
+    }
+    result
+}

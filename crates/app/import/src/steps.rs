@@ -1,0 +1,273 @@
+//! The sequence of steps in each mode of `quorate import cassandra`.
+
+use crate::args::CassandraArgs;
+use crate::checkpoint::{Checkpoint, Clusters, TableState};
+use crate::context::Context;
+use crate::copy::{self, TableReport, copy_table};
+use crate::output::{Output, Status};
+use crate::sink::ClusterSink;
+use crate::{check, schema, to_backup, verify};
+use anyhow::{Context as _, ensure};
+use quorate_cassandra::Session;
+use quorate_client::{Access, Client, HostId};
+use quorate_migrate::Layout;
+use quorate_migrate::schema::SourceTable;
+use std::path::Path;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use uuid::Uuid;
+
+/// The time limit for a new table to appear in the driver's view of the target.
+const SCHEMA_VIEW_TIMEOUT: Duration = Duration::from_secs(30);
+
+enum Destination<'a> {
+    Cluster(Client, Box<Access>),
+    Backup(&'a Path),
+}
+
+/// Connects, and runs the selected mode until it ends or a signal arrives.
+pub(crate) async fn run(args: &CassandraArgs, output: &mut Output) -> anyhow::Result<Status> {
+    let source = args.source.connect(args.copy.retry_for()).await?;
+    let destination = if let Some(directory) = &args.mode.to_backup {
+        Destination::Backup(directory)
+    } else {
+        let access = args.target.access.access()?;
+        let client = args.target.connect(access.clone()).await?;
+        ensure_distinct(&source, &client)?;
+        Destination::Cluster(client, Box::new(access))
+    };
+    // Signals keep their default action until the password prompts are over.
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
+    tokio::select! {
+        status = Box::pin(run_mode(args, source, &destination, output)) => status,
+        _ = interrupt.recv() => Ok(Status::Interrupted),
+        _ = terminate.recv() => Ok(Status::Interrupted),
+    }
+}
+
+/// Fails if the source is the target. Loading a table into itself would duplicate the elements of its lists.
+fn ensure_distinct(source: &Session, target: &Client) -> anyhow::Result<()> {
+    let mut ids = source
+        .cluster()
+        .nodes
+        .iter()
+        .filter_map(|node| node.host_id);
+    ensure!(
+        ids.all(|id| target.cluster().node(HostId(id)).is_none()),
+        "--from and --host lead to the same cluster"
+    );
+    Ok(())
+}
+
+async fn run_mode(
+    args: &CassandraArgs,
+    source: Session,
+    destination: &Destination<'_>,
+    output: &mut Output,
+) -> anyhow::Result<Status> {
+    let target = match destination {
+        Destination::Cluster(client, access) => Some((client, &**access)),
+        Destination::Backup(_) => None,
+    };
+    let schema = schema::read(&source, target.map(|(client, _)| client), &args.schema).await?;
+    // The check uses the target only for its disk space, which must not prevent a verification.
+    let report = check::run(
+        &source,
+        target.filter(|_| !args.mode.verify),
+        &schema,
+        &args.schema,
+    )
+    .await?;
+    if report.has_blockers() || !args.mode.verify {
+        output.add("check", &report)?;
+    }
+    if report.has_blockers() {
+        return Ok(Status::Blocked);
+    }
+    if args.mode.check {
+        return Ok(Status::Ok);
+    }
+    let cx = &Context::new(args, source, schema);
+    for table in &cx.schema.tables {
+        let estimate = check::estimate(&cx.source, table).await;
+        cx.progress.plan(
+            table.schema.full_name(),
+            estimate.map_or(0, |size| size.bytes),
+        );
+    }
+    let mut steps = Steps { cx, args, output };
+    let status = match destination {
+        Destination::Backup(directory) => {
+            let tables = Box::pin(to_backup::run(
+                cx,
+                directory,
+                &args.backup,
+                args.copy.restart,
+            ))
+            .await?;
+            steps.report_copy(tables)?
+        }
+        Destination::Cluster(client, _) if args.mode.verify => {
+            schema::require_in_target(&cx.schema)?;
+            let boundary =
+                Checkpoint::read_boundary(&args.copy.checkpoint, &steps.clusters(client))?;
+            steps.verify(client, boundary).await?
+        }
+        Destination::Cluster(client, _) => Box::pin(steps.import(client)).await?,
+    };
+    schema::ensure_no_new_tables(cx, &cx.schema, &args.schema).await?;
+    Ok(status)
+}
+
+/// The steps that follow a successful check.
+struct Steps<'a> {
+    cx: &'a Context,
+    args: &'a CassandraArgs,
+    output: &'a mut Output,
+}
+
+impl Steps<'_> {
+    async fn import(&mut self, client: &Client) -> anyhow::Result<Status> {
+        let (cx, args) = (self.cx, self.args);
+        let has_tables = cx.schema.missing_tables.len() < cx.schema.tables.len();
+        if has_tables && !args.mode.schema_only && !args.copy.checkpoint.exists() {
+            cx.progress.note(&format!(
+                "warning: the target already has selected tables, but there is no checkpoint {}. All rows are copied, which can undo changes made only in the target.",
+                args.copy.checkpoint.display()
+            ));
+        }
+        // The boundary is saved before the tables exist, and thus before any dual write.
+        let checkpoint = Checkpoint::open(
+            &args.copy.checkpoint,
+            self.clusters(client),
+            cx.now().await?,
+        )?;
+        let created = schema::create(cx, client, &cx.schema.schema_steps).await?;
+        self.output
+            .add_created("schema", "Schema objects", created)?;
+        let copied = if args.mode.schema_only {
+            Status::Ok
+        } else {
+            self.copy(client, &checkpoint).await?
+        };
+        // Views would slow the copy down, and permissions can refer to views.
+        let created = schema::create(cx, client, &cx.schema.view_steps).await?;
+        self.output
+            .add_created("views", "Materialized views", created)?;
+        let created = schema::create(cx, client, &cx.schema.role_steps).await?;
+        self.output
+            .add_created("roles", "Roles and grants", created)?;
+        if args.mode.schema_only || args.mode.no_verify {
+            return Ok(copied);
+        }
+        let verified = self.verify(client, Some(checkpoint.boundary())).await?;
+        Ok(if copied == Status::Ok {
+            verified
+        } else {
+            copied
+        })
+    }
+
+    async fn copy(&mut self, client: &Client, checkpoint: &Checkpoint) -> anyhow::Result<Status> {
+        let cx = self.cx;
+        self.discard_stale_progress(client, checkpoint).await?;
+        let mut tables = Vec::new();
+        for table in &cx.schema.tables {
+            let name = table.schema.full_name();
+            let sink = ClusterSink::new(cx, client, table, Layout::new(table).column_names());
+            tables
+                .push(copy_table(cx, table, checkpoint.boundary(), &sink, Some(checkpoint)).await?);
+            if table.schema.is_counter()
+                && !checkpoint.table(&name, |state| state.counters_corrected)
+            {
+                Box::pin(verify::correct_counters(
+                    cx,
+                    client,
+                    table,
+                    &self.args.verification,
+                ))
+                .await?;
+                checkpoint.table(&name, |state| state.counters_corrected = true);
+            }
+        }
+        checkpoint.save()?;
+        // A table can also change after its own copy, while later tables are copied.
+        for table in &cx.schema.tables {
+            schema::ensure_unchanged(cx, table).await?;
+        }
+        self.report_copy(tables)
+    }
+
+    async fn discard_stale_progress(
+        &self,
+        client: &Client,
+        checkpoint: &Checkpoint,
+    ) -> anyhow::Result<()> {
+        for table in &self.cx.schema.tables {
+            let name = table.schema.full_name();
+            if self.args.copy.restart {
+                checkpoint.table(&name, |state| *state = TableState::default());
+            }
+            let id = target_id(client, table)
+                .await
+                .with_context(|| format!("table {name} does not exist in the target"))?;
+            if checkpoint.table(&name, |state| {
+                state.set_identity(format!("{} {id}", table.fingerprint()))
+            }) {
+                self.cx.progress.note(&format!("{name} was altered or recreated since the last run, so it is copied from the beginning"));
+            }
+        }
+        checkpoint.save()
+    }
+
+    fn report_copy(&mut self, tables: Vec<TableReport>) -> anyhow::Result<Status> {
+        let report = copy::Report::new(tables, &self.cx.rejects.path);
+        self.output.add("copy", &report)?;
+        Ok(if report.is_clean() {
+            Status::Ok
+        } else {
+            Status::Rejected
+        })
+    }
+
+    async fn verify(&mut self, client: &Client, boundary: Option<i64>) -> anyhow::Result<Status> {
+        let (cx, args) = (self.cx, self.args);
+        let report = Box::pin(verify::run(
+            cx,
+            client,
+            &cx.schema.tables,
+            boundary,
+            args.mode.fix,
+            &args.verification,
+        ))
+        .await?;
+        self.output.add("verify", &report)?;
+        Ok(if report.is_clean() {
+            Status::Ok
+        } else {
+            Status::Different
+        })
+    }
+
+    fn clusters(&self, client: &Client) -> Clusters {
+        Clusters {
+            source: self.cx.source.cluster().name.clone(),
+            target: client.cluster().cluster_name.clone(),
+        }
+    }
+}
+
+/// Returns the ID that a table has in the target.
+async fn target_id(client: &Client, table: &SourceTable) -> Option<Uuid> {
+    let (keyspace, name) = (&table.schema.keyspace, &table.schema.name);
+    let mut views = client.cluster_changes();
+    let appeared = views.wait_for(|view| view.table(keyspace, name).is_some());
+    let view = tokio::time::timeout(SCHEMA_VIEW_TIMEOUT, appeared)
+        .await
+        .ok()?
+        .ok()?;
+    view.table(keyspace, name).map(|table| table.id)
+}

@@ -1,0 +1,152 @@
+//! Divides a table scan into token ranges, and adapts its requests to the rows and to the source's load.
+
+use quorate_types::{Token, TokenRange};
+
+/// The number of token ranges above which adjacent ones are merged, to keep checkpoints small.
+const RANGES_MAX: usize = 4_096;
+/// The size of the first page, when the size of the rows is still unknown.
+const FIRST_PAGE_ROWS: u32 = 100;
+/// The number of consecutive pages after which one slowdown is undone.
+const RECOVERY_PAGES: u32 = 16;
+
+/// Divides the consecutive ranges of a ring so that none is wider than one `parts`th of the ring.
+pub fn split_ring(ring: &[TokenRange], parts: usize) -> Vec<TokenRange> {
+    let groups = ring.chunks(ring.len().div_ceil(RANGES_MAX).max(1));
+    let merged =
+        groups.filter_map(|group| TokenRange::new(group.first()?.start(), group.last()?.end()));
+    let split = |range: TokenRange| {
+        let count = ((range.fraction() * parts as f64).ceil() as i128).max(1);
+        let (start, end) = (i128::from(range.start()), i128::from(range.end().value()));
+        let bound = move |index: i128| (start + (end - start) * index / count) as i64;
+        (0..count)
+            .filter_map(move |index| TokenRange::new(bound(index), Token::new(bound(index + 1))))
+    };
+    merged.flat_map(split).collect()
+}
+
+/// The page size and concurrency of a scan.
+///
+/// A failure is reported together with the limits that its request used, so that concurrent failures reduce the limits
+/// only once.
+#[derive(Debug, Clone, Copy)]
+pub struct ScanLimits {
+    rows_max: u32,
+    page_bytes: usize,
+    /// The number of rows that is expected to fit in `page_bytes`.
+    rows: u32,
+    /// The number of times that the page size and the concurrency are halved because of timeouts.
+    slowdown: u32,
+    successes: u32,
+}
+
+impl ScanLimits {
+    /// Returns limits that aim for pages of `page_bytes`, with at most `rows_max` rows.
+    pub fn new(rows_max: u32, page_bytes: usize) -> Self {
+        Self {
+            rows_max,
+            page_bytes,
+            rows: rows_max.min(FIRST_PAGE_ROWS),
+            slowdown: 0,
+            successes: 0,
+        }
+    }
+
+    /// Returns the size of the next page.
+    pub fn page_rows(self) -> u32 {
+        (self.rows >> self.slowdown).max(1)
+    }
+
+    /// Returns the factor by which the concurrency is reduced.
+    pub const fn slowdown_factor(self) -> u32 {
+        1 << self.slowdown
+    }
+
+    /// Adapts to a page that was read.
+    #[must_use]
+    pub fn after_page(mut self, rows: usize, bytes: usize) -> Self {
+        if let Some(row_bytes) = bytes.checked_div(rows) {
+            let growth = if self.slowdown == 0 { 4 } else { 1 };
+            let most = self.rows.saturating_mul(growth).min(self.rows_max);
+            self.rows = (self.page_bytes / row_bytes.max(1))
+                .min(most as usize)
+                .max(1) as u32;
+        }
+        self.successes = (self.successes + 1) % RECOVERY_PAGES;
+        if self.successes == 0 {
+            self.slowdown = self.slowdown.saturating_sub(1);
+        }
+        self
+    }
+
+    /// Halves the page size and the concurrency after a timeout.
+    #[must_use]
+    pub fn after_timeout(mut self, used: Self) -> Self {
+        // Beyond this, both are already one.
+        let most = used.rows.max(256).ilog2();
+        self.slowdown = self.slowdown.max((used.slowdown + 1).min(most));
+        self.rows = self.rows.min(used.rows);
+        self.successes = 0;
+        self
+    }
+
+    /// Reduces the page size after a response that was too large to accept.
+    #[must_use]
+    pub fn after_overflow(mut self, used: Self) -> Self {
+        self.rows = self.rows.min(used.rows / 8).max(1);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn split_and_merged_ranges_cover_the_ring_exactly_once() {
+        let lopsided = [
+            TokenRange::only(Token::MIN),
+            TokenRange::new(Token::MIN.value(), Token::MAX).unwrap(),
+        ];
+        for ring in [
+            vec![TokenRange::FULL],
+            lopsided.to_vec(),
+            split_ring(&[TokenRange::FULL], 10_001),
+        ] {
+            let ranges = split_ring(&ring, 7);
+            assert!((7..=RANGES_MAX).contains(&ranges.len()));
+            let end = ranges.iter().try_fold(i64::MIN, |at, range| {
+                (range.start() == at).then_some(range.end().value())
+            });
+            assert_eq!(end, Some(i64::MAX));
+        }
+    }
+
+    #[test]
+    fn page_size_follows_the_size_of_the_rows() {
+        let first = ScanLimits::new(5_000, 1_000_000);
+        let steady = |row_bytes| {
+            (0..5)
+                .fold(first, |limits, _| limits.after_page(1, row_bytes))
+                .page_rows()
+        };
+        assert_eq!([10, 1_000, 9_000_000].map(steady), [5_000, 1_000, 1]);
+        assert_eq!(first.after_page(0, 50).page_rows(), 100);
+        assert_eq!(first.after_overflow(first).page_rows(), 12);
+    }
+
+    #[test]
+    fn concurrent_timeouts_halve_the_limits_once_and_successes_restore_them() {
+        let sizes = |limits: ScanLimits| (limits.page_rows(), limits.slowdown_factor());
+        let first = ScanLimits::new(100, 1_000_000);
+        assert_eq!(
+            sizes(first.after_timeout(first).after_timeout(first)),
+            (50, 2)
+        );
+        let slowest = (0..100).fold(first, |limits, _| limits.after_timeout(limits));
+        assert_eq!(sizes(slowest), (1, 256));
+        assert_eq!(
+            sizes((0..200).fold(slowest, |limits, _| limits.after_page(1, 10))),
+            (100, 1)
+        );
+    }
+}
