@@ -12,7 +12,7 @@ use crate::settings::Settings;
 use crate::statement::{Form, Overrides};
 use crate::watch::Subscription;
 use crate::{
-    Batch, BoundStatement, ClientError, ClusterView, Failure, Operation, Outcome,
+    Batch, BoundStatement, ClientError, ClusterView, ColumnKind, Failure, Operation, Outcome,
     PreparedStatement, Query, QueryResult, RequestOptions, Response, Row, Statement, Values,
     convert, proto, watch,
 };
@@ -21,7 +21,8 @@ use futures_util::Stream;
 use proto::execute_request::Statement as StatementKind;
 use proto::session_request::Request;
 use proto::session_response::Response as Reply;
-use quorate_types::{ConsistencyLevel, RequestError};
+use quorate_types::{ConsistencyLevel, RequestError, Token};
+use quorate_value::partition_key;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -177,7 +178,7 @@ impl Client {
         };
         match self.inner.run(&mut job, &mut Attempts::default()).await? {
             Reply::Prepare(response) => Ok(convert::prepared(cql.to_owned(), keyspace, response)?),
-            Reply::Execute(_) | Reply::Error(_) => Err(unexpected_response()),
+            Reply::Execute(_) | Reply::Load(_) | Reply::Error(_) => Err(unexpected_response()),
         }
     }
 
@@ -273,6 +274,40 @@ impl Client {
             prefers_leader: prepared.iter().any(|statement| statement.is_conditional()),
             prepared,
         })
+    }
+
+    /// Sends a bulk load, preferably to a replica of its first row. Like the messages that it takes and returns, this
+    /// method is not part of the driver's stable API.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    #[doc(hidden)]
+    pub async fn load(
+        &self,
+        request: proto::LoadRequest,
+    ) -> Result<proto::LoadResponse, ClientError> {
+        if self.inner.has_old_node.load(Ordering::Relaxed) {
+            return Err(ClientError::InvalidArgument(
+                "a node runs a release without bulk loads; upgrade all nodes".to_owned(),
+            ));
+        }
+        let keyspace = request.keyspace.clone();
+        let mut job = Job {
+            partition: first_token(&self.cluster(), &request)
+                .map(|token| (keyspace.as_str(), token)),
+            level: request.consistency().level(),
+            request: Request::Load(request),
+            prefers_leader: false,
+            idempotent: true,
+            reads: false,
+            prepared: Vec::new(),
+            coordinator: None,
+            timeout: self.inner.settings.request_timeout,
+        };
+        match self.inner.run(&mut job, &mut Attempts::default()).await? {
+            Reply::Load(response) => Ok(response),
+            Reply::Execute(_) | Reply::Prepare(_) | Reply::Error(_) => Err(unexpected_response()),
+        }
     }
 
     /// Executes a SELECT and returns a stream of its rows. Pages are fetched on demand. Each page is a
@@ -451,7 +486,7 @@ impl Client {
             Reply::Execute(response) => {
                 Response::from_proto(response, position).map_err(ClientError::from)
             }
-            Reply::Prepare(_) | Reply::Error(_) => Err(unexpected_response()),
+            Reply::Prepare(_) | Reply::Load(_) | Reply::Error(_) => Err(unexpected_response()),
         }
         .inspect_err(|_| attempts.record_lost_response())?;
         if let Some(keyspace) = &result.keyspace_changed {
@@ -469,6 +504,24 @@ impl Client {
         let arrived = views.wait_for(|view| view.epoch >= epoch);
         let _ = tokio::time::timeout(VIEW_WAIT_MAX, arrived).await;
     }
+}
+
+/// Returns the token of the first row of a bulk load.
+fn first_token(cluster: &ClusterView, request: &proto::LoadRequest) -> Option<Token> {
+    let columns = &cluster.table(&request.keyspace, &request.table)?.columns;
+    let count = columns
+        .iter()
+        .filter(|column| column.kind == ColumnKind::PartitionKey)
+        .count();
+    let key: Vec<&[u8]> = request
+        .rows
+        .first()?
+        .key
+        .iter()
+        .take(count)
+        .map(|value| &value[..])
+        .collect();
+    Some(Token::of_key(&partition_key(&key).ok()?))
 }
 
 fn unexpected_response() -> ClientError {

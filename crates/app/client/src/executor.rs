@@ -67,12 +67,12 @@ pub(crate) struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Returns the request's options, or `None` if it prepares a statement.
+    /// Returns the request's options, or `None` if it prepares a statement or loads rows.
     pub(crate) fn options(&mut self) -> Option<&mut proto::Options> {
         match &mut self.request {
             Request::Execute(request) => request.options.as_mut(),
             Request::Batch(request) => request.options.as_mut(),
-            Request::Prepare(_) => None,
+            Request::Prepare(_) | Request::Load(_) => None,
         }
     }
 
@@ -80,7 +80,7 @@ impl Job<'_> {
         let options = match &self.request {
             Request::Execute(request) => request.options.as_ref(),
             Request::Batch(request) => request.options.as_ref(),
-            Request::Prepare(_) => None,
+            Request::Prepare(_) | Request::Load(_) => None,
         };
         options.is_some_and(|options| options.session_token.is_some())
     }
@@ -127,6 +127,7 @@ impl Inner {
             Request::Execute(request) => request.encoded_len(),
             Request::Prepare(request) => request.encoded_len(),
             Request::Batch(request) => request.encoded_len(),
+            Request::Load(request) => request.encoded_len(),
         };
         // Allow for the request ID and the enclosing message. An oversized message would break the
         // stream for all requests that share it.
@@ -348,7 +349,7 @@ async fn prepare_again(
         };
         let id = match node.call(&Request::Prepare(prepare)).await {
             Ok(Response::Prepare(prepared)) => prepared.id,
-            Ok(Response::Execute(_) | Response::Error(_)) => continue,
+            Ok(Response::Execute(_) | Response::Load(_) | Response::Error(_)) => continue,
             Err(CallError::Refused(error, _)) => {
                 let decision = retries.decide(&error, true);
                 return Err((CallError::Refused(error, None), decision));
@@ -385,7 +386,7 @@ fn replace_statement_id(request: &mut Request, old: &Bytes, new: &Bytes) {
                 }
             }
         }
-        Request::Prepare(_) => {}
+        Request::Prepare(_) | Request::Load(_) => {}
     }
 }
 

@@ -67,7 +67,7 @@ fn prepared() -> Action {
 fn answer(request: &Request) -> Action {
     match request {
         Request::Prepare(_) => prepared(),
-        Request::Execute(_) | Request::Batch(_) => void(),
+        _ => void(),
     }
 }
 
@@ -184,10 +184,8 @@ async fn unprepared_statement_is_prepared_again() {
                 known.insert(node);
                 prepared()
             }
-            Request::Execute(_) | Request::Batch(_) if known.contains(&node) => void(),
-            Request::Execute(_) | Request::Batch(_) => {
-                Action::Refuse(RequestError::Unprepared(Bytes::from_static(&[7; 16])))
-            }
+            _ if known.contains(&node) => void(),
+            _ => Action::Refuse(RequestError::Unprepared(Bytes::from_static(&[7; 16]))),
         }
     });
     let client = client(&cluster).await;
@@ -211,9 +209,7 @@ async fn unprepared_statement_is_prepared_again() {
 async fn repeated_unprepared_error_fails_without_looping() {
     let cluster = MockCluster::start(1, |_, request| match request {
         Request::Prepare(_) => prepared(),
-        Request::Execute(_) | Request::Batch(_) => {
-            Action::Refuse(RequestError::Unprepared(Bytes::from_static(&[7; 16])))
-        }
+        _ => Action::Refuse(RequestError::Unprepared(Bytes::from_static(&[7; 16]))),
     });
     let client = client(&cluster).await;
     let statement = insert(&client).await;
@@ -480,9 +476,7 @@ async fn no_idempotent_statement_fails_in_a_rolling_restart() {
                 Duration::from_millis(2),
                 Response::Execute(proto::ExecuteResponse::default()),
             ),
-            Request::Execute(_) | Request::Batch(_) => {
-                Action::Refuse(RequestError::Unprepared(Bytes::from_static(&[7; 16])))
-            }
+            _ => Action::Refuse(RequestError::Unprepared(Bytes::from_static(&[7; 16]))),
         }
     });
     let client = client(&cluster).await;

@@ -35,7 +35,8 @@ use quorate_internode::{
 };
 use quorate_repair::RepairTotals;
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Frontend, Login, Options, PreparedStatement, Response,
+    Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, PreparedStatement,
+    Response,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, RequestError};
@@ -405,6 +406,13 @@ impl<W: World> Frontend for Node<W> {
         request: Batch,
     ) -> impl Future<Output = Result<Response, Failure>> + Send {
         self.0.executor.batch_reported(request)
+    }
+
+    fn load_rows(
+        &self,
+        request: Load,
+    ) -> impl Future<Output = Result<Loaded, RequestError>> + Send {
+        self.0.executor.load_rows(request)
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {

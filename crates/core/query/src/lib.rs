@@ -26,7 +26,7 @@
 //! | `typing` | compiles syntax trees into typed expressions |
 //! | `restrict` | compiles WHERE into keys, slices and filters |
 //! | `read` | SELECT |
-//! | `write` | INSERT, UPDATE, DELETE, BATCH; IF is evaluated on rows as SELECT returns them |
+//! | `write` | INSERT, UPDATE, DELETE, BATCH and bulk loads; IF is evaluated on rows as SELECT returns them |
 //! | `schema` | statements that change or describe the schema and roles |
 //!
 //! In addition, [`view`] maps base table rows to their entries in materialized views.
@@ -63,7 +63,9 @@ mod write;
 pub use error::refused;
 pub use explanation::{Description, Target, explanation};
 pub use function::{Instance, Sandbox};
-pub use plan::{ExplainPlan, Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_statement};
+pub use plan::{
+    ExplainPlan, Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_load, prepare_statement,
+};
 pub use quorate_cql::ast::BatchKind;
 pub use quorate_cql::{REDACTED_BYTES_MAX, redact};
 pub use read::{Filters, MessageLimit, SelectExecution, SelectPlan};
@@ -72,6 +74,7 @@ pub use schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 pub use spec::ColumnSpec;
 pub use term::{BoundValue, Context, TimestampLimits};
 pub use write::{
-    BatchPlan, Conditional, Found, ModifyPlan, StatementWithValues, Writes, batch, batch_reads,
+    BatchPlan, Conditional, Found, LOAD_ROWS_MAX, LoadCell, LoadClock, LoadElement, LoadMarker,
+    LoadPlan, LoadRow, ModifyPlan, RejectedRow, StatementWithValues, Writes, batch, batch_reads,
     verdict,
 };

@@ -16,7 +16,7 @@ use crate::spec::{ColumnSpec, Markers};
 use crate::write::{BatchPlan, ModifyPlan, applied};
 use crate::{explanation, schema, write};
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_cql::ast::{RowStatement, Statement};
+use quorate_cql::ast::{QualifiedName, RowStatement, Statement};
 use quorate_cql::parse_statement;
 use quorate_data::paxos_state::{PaxosInstance, RequestId};
 use quorate_types::{Epoch, RequestError};
@@ -103,6 +103,11 @@ pub enum Plan {
         /// The table to empty.
         table: Arc<TableSchema>,
     },
+    /// A bulk load, which has no CQL syntax. Its rows are compiled by a [`LoadPlan`](crate::LoadPlan).
+    Load {
+        /// The table that is written.
+        table: Arc<TableSchema>,
+    },
     /// EXPLAIN: describes the inner plan without executing it.
     Explain(Box<ExplainPlan>),
     /// EXPLAIN CONSISTENCY: executes the inner plan and returns its receipt.
@@ -145,6 +150,37 @@ pub fn prepare_statement(
     keyspace: Option<&str>,
 ) -> Result<Prepared, RequestError> {
     prepare_with(statement, &statement.to_string(), metadata, keyspace)
+}
+
+/// Resolves the table of a bulk load. The returned statement represents the load for authorization, the audit log and
+/// diagnostics.
+pub fn prepare_load(
+    metadata: &Metadata,
+    keyspace: &str,
+    table: &str,
+) -> Result<(Prepared, Arc<TableSchema>), RequestError> {
+    let names = Names::new(metadata, None);
+    let table = names.table(&QualifiedName {
+        keyspace: Some(keyspace.to_owned()),
+        name: table.to_owned(),
+    })?;
+    let text: Arc<str> = format!("LOAD {}", table.full_name()).into();
+    let prepared = Prepared {
+        plan: Plan::Load {
+            table: Arc::clone(&table),
+        },
+        markers: Arc::new([]),
+        result_columns: Arc::new([]),
+        result_metadata_id: result_metadata_id(&[]),
+        partition_key_markers: None,
+        epoch: table.epoch,
+        id: names.statement_id(&text),
+        is_idempotent: true,
+        calls: None,
+        kind: "LOAD",
+        redacted: OnceLock::from(text),
+    };
+    Ok((prepared, table))
 }
 
 fn prepare_with(
@@ -342,7 +378,7 @@ impl Summary {
                 is_idempotent: true,
                 ..Self::default()
             },
-            Plan::Truncate { table } => Self {
+            Plan::Truncate { table } | Plan::Load { table } => Self {
                 epoch: table.epoch,
                 ..Self::default()
             },

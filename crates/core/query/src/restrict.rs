@@ -25,7 +25,7 @@ mod relation;
 
 pub(crate) use bounds::{Prefix, clustering_prefixes};
 pub(crate) use conditions::{Condition, ConditionTest};
-pub(crate) use keys::{Partitions, listed};
+pub(crate) use keys::{Partitions, key_bytes, listed};
 pub(crate) use product::KeyProduct;
 
 use crate::error::invalid;

@@ -13,6 +13,7 @@ mod delete;
 mod explain;
 mod insert;
 mod json;
+mod load;
 mod prefetch;
 mod restamp;
 mod rows;
@@ -23,6 +24,9 @@ pub(crate) use conditional::applied;
 pub use conditional::{Conditional, StatementWithValues, verdict};
 pub(crate) use delete::delete;
 pub(crate) use insert::insert;
+pub use load::{
+    LOAD_ROWS_MAX, LoadCell, LoadClock, LoadElement, LoadMarker, LoadPlan, LoadRow, RejectedRow,
+};
 pub use prefetch::Found;
 pub(crate) use update::update;
 
@@ -184,12 +188,7 @@ impl ModifyPlan {
             None => default_timestamp,
             Some(term) => timestamp(term, scope)?.unwrap_or(default_timestamp),
         };
-        if timestamp > limits.max {
-            return Err(invalid(format!(
-                "timestamp {timestamp} is too far in the future; the current maximum is {} (microseconds since 1970)",
-                limits.max
-            )));
-        }
+        check_timestamp(timestamp, limits.max)?;
         let warning = (timestamp > limits.usual_max).then(|| {
             format!(
                 "The timestamp {timestamp} is far in the future: until that time, this write hides all other writes to the same columns"
@@ -263,6 +262,16 @@ impl ModifyPlan {
             ))),
         }
     }
+}
+
+#[inline]
+fn check_timestamp(timestamp: WriteTimestamp, max: WriteTimestamp) -> Result<(), RequestError> {
+    if timestamp > max {
+        return Err(invalid(format!(
+            "timestamp {timestamp} is too far in the future; the current maximum is {max} (microseconds since 1970)"
+        )));
+    }
+    Ok(())
 }
 
 /// Evaluates USING TIMESTAMP. Returns `None` if it is unset.

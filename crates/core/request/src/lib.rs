@@ -6,6 +6,7 @@
 //! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
 mod memory;
+mod shedding;
 mod throttle;
 
 pub use memory::{
@@ -15,12 +16,15 @@ pub use memory::{
 pub use quorate_cluster::Login;
 pub use quorate_diagnostics::trace_context::TraceParent;
 pub use quorate_system::{ClientView, SslView};
+pub use shedding::{IN_FLIGHT_MAX, LoadShedder};
 pub use throttle::ResponseThrottle;
 
 use bytes::Bytes;
 use quorate_cluster::{Metadata, RoutineKind, RoutineName};
 use quorate_coordinator::Receipt;
-use quorate_query::{BatchKind, BoundValue, ColumnSpec, MessageLimit, ResultSet};
+use quorate_query::{
+    BatchKind, BoundValue, ColumnSpec, LoadRow, MessageLimit, RejectedRow, ResultSet,
+};
 use quorate_types::{ConsistencyLevel, Epoch, HostId, NowInSeconds, RequestError, WriteTimestamp};
 use std::future::Future;
 use std::net::IpAddr;
@@ -121,6 +125,30 @@ pub struct Batch {
     pub statements: Vec<(Statement, Vec<BoundValue>)>,
     /// Execution options.
     pub options: Options,
+}
+
+/// A bulk load: a request to write rows of one table with their original timestamps and expiry times.
+#[derive(Debug, Clone)]
+pub struct Load {
+    /// The keyspace of the table.
+    pub keyspace: String,
+    /// The name of the table.
+    pub table: String,
+    /// The names of the columns to which the cells refer.
+    pub columns: Vec<String>,
+    /// The rows.
+    pub rows: Vec<LoadRow>,
+    /// Execution options. A load has no receipt, session or idempotency key.
+    pub options: Options,
+}
+
+/// The response to a [`Load`].
+#[derive(Debug, Default)]
+pub struct Loaded {
+    /// The rows that were not written, in the order of the request.
+    pub rejected: Vec<RejectedRow>,
+    /// Warnings for the client.
+    pub warnings: Vec<String>,
 }
 
 /// The response to a successful request.
@@ -319,6 +347,10 @@ pub trait Frontend: Clone + Send + Sync + 'static {
                 .map_err(|failure| failure.error)
         }
     }
+
+    /// Runs a bulk load.
+    fn load_rows(&self, request: Load)
+    -> impl Future<Output = Result<Loaded, RequestError>> + Send;
 
     /// Returns the reason why a starting node cannot serve clients yet, or `None` once it can.
     fn waits_for(&self) -> Option<Arc<String>>;

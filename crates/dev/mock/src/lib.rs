@@ -205,7 +205,7 @@ impl MockCluster {
         let seen = self.seen().into_iter();
         seen.filter_map(|(node, request)| match request {
             Request::Execute(request) => Some((node, request)),
-            Request::Prepare(_) | Request::Batch(_) => None,
+            Request::Prepare(_) | Request::Batch(_) | Request::Load(_) => None,
         })
         .collect()
     }
@@ -300,6 +300,13 @@ impl Quorate for MockService {
         &self,
         _request: tonic::Request<proto::BatchRequest>,
     ) -> Result<tonic::Response<proto::ExecuteResponse>, Status> {
+        Err(Status::unimplemented("the driver uses sessions"))
+    }
+
+    async fn load(
+        &self,
+        _request: tonic::Request<proto::LoadRequest>,
+    ) -> Result<tonic::Response<proto::LoadResponse>, Status> {
         Err(Status::unimplemented("the driver uses sessions"))
     }
 

@@ -78,7 +78,7 @@ fn statement_id(bytes: &[u8]) -> Result<StatementId, RequestError> {
     })
 }
 
-fn options(
+pub(crate) fn options(
     options: Option<proto::Options>,
     timeout: Option<Duration>,
 ) -> Result<Options, RequestError> {

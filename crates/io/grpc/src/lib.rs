@@ -13,6 +13,7 @@ mod consistency_admin;
 mod convert;
 mod diagnostics;
 mod errors;
+mod load;
 mod login;
 mod page_limit;
 mod receipt;

@@ -3,7 +3,7 @@
 use crate::admission::{Caller, Unsent, UnsentResponses};
 use crate::proto::quorate_server::Quorate;
 use crate::values::ValueFormat;
-use crate::{convert, errors, proto, snapshot};
+use crate::{convert, errors, load, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
 use prost::Message;
@@ -149,6 +149,20 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let work = async move {
             let outcome = batch(&frontend, request.into_inner(), &caller, timeout).await;
+            unary_response(outcome, &caller)
+        };
+        run_detached(work).await
+    }
+
+    async fn load(
+        &self,
+        request: Request<proto::LoadRequest>,
+    ) -> Result<Response<proto::LoadResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let timeout = deadline_of(request.metadata());
+        let frontend = self.frontend.clone();
+        let work = async move {
+            let outcome = load_rows(&frontend, request.into_inner(), &caller, timeout).await;
             unary_response(outcome, &caller)
         };
         run_detached(work).await
@@ -327,6 +341,20 @@ async fn batch<F: Frontend>(
     ))
 }
 
+async fn load_rows<F: Frontend>(
+    frontend: &F,
+    request: proto::LoadRequest,
+    caller: &Caller,
+    timeout: Option<Duration>,
+) -> Outcome<proto::LoadResponse> {
+    let mut held = reserve(caller, &request)?;
+    let mut request = load::request(request, timeout)?;
+    caller.complete(&mut request.options);
+    let response = load::response(frontend.load_rows(request).await?);
+    held.count(RESPONSE_OVERHEAD_BYTES + response.encoded_len());
+    Ok((response, held))
+}
+
 /// Runs a statement page after page; ends with the last page or the first error.
 async fn send_pages<F: Frontend>(
     frontend: F,
@@ -447,6 +475,10 @@ async fn answer<F: Frontend>(
         Some(Kind::Batch(request)) => batch(frontend, request, caller, None)
             .await
             .map(|(response, held)| (Answer::Execute(response), held)),
+        // Boxed, so that it does not enlarge the future of every request.
+        Some(Kind::Load(request)) => Box::pin(load_rows(frontend, request, caller, None))
+            .await
+            .map(|(response, _)| (Answer::Load(response), Reservation::default())),
         None => {
             Err(RequestError::Protocol("the session message contains no request".to_owned()).into())
         }

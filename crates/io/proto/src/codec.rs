@@ -84,7 +84,9 @@ const fn field(number: u32, fields: &'static [Field]) -> Field {
 const EXECUTE: &[Field] = &[field(3, &[]), field(4, &[])];
 /// Statements with their values.
 const BATCH: &[Field] = &[field(2, &[field(3, &[])])];
-const SESSION: &[Field] = &[field(2, EXECUTE), field(4, BATCH)];
+/// Column names, and rows with their keys and cells.
+const LOAD: &[Field] = &[field(3, &[]), field(4, &[field(1, &[]), field(2, &[])])];
+const SESSION: &[Field] = &[field(2, EXECUTE), field(4, BATCH), field(5, LOAD)];
 
 /// Returns the fields to count in a message type. Responses are trusted, because the client
 /// requested them.
@@ -95,6 +97,8 @@ fn repeated_in(message: TypeId) -> &'static [Field] {
         EXECUTE
     } else if message == TypeId::of::<v1::BatchRequest>() {
         BATCH
+    } else if message == TypeId::of::<v1::LoadRequest>() {
+        LOAD
     } else {
         &[]
     }
@@ -161,6 +165,17 @@ mod tests {
         let batches = within(v1::session_request::Request::Batch(batch));
         assert_eq!(count(&executes.encode_to_vec(), SESSION), 13);
         assert_eq!(count(&batches.encode_to_vec(), SESSION), 43);
+        let row = v1::LoadRow {
+            key: vec![bytes::Bytes::new(); 2],
+            cells: vec![v1::LoadCell::default(); 3],
+            ..v1::LoadRow::default()
+        };
+        let loads = within(v1::session_request::Request::Load(v1::LoadRequest {
+            columns: vec![String::new(); 3],
+            rows: vec![row; 10],
+            ..v1::LoadRequest::default()
+        }));
+        assert_eq!(count(&loads.encode_to_vec(), SESSION), 64);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use quorate_diagnostics::requests::{
     HotKey, HotPartitions, PartitionSample, RequestSampler, RunningQuery, SlowQuery, SlowQueryLog,
     StatementSample, StatementStats, Statements,
 };
-use quorate_query::RowPlan;
+use quorate_query::{Plan, RowPlan};
 use quorate_types::sync::lock;
 use quorate_types::{Monotonic, TableId};
 use quorate_verify::RateLimit;
@@ -192,6 +192,9 @@ pub(crate) fn redacted_text(statement: &CachedStatement, is_batch: bool) -> Arc<
 /// Returns the first table that a statement reads or writes.
 #[inline]
 pub(crate) fn first_table(statement: &CachedStatement) -> Option<&Arc<TableSchema>> {
+    if let Plan::Load { table } = &statement.prepared.plan {
+        return Some(table);
+    }
     match statement.prepared.plan.rows()? {
         RowPlan::Select(select) => Some(select.table()),
         RowPlan::Modify(modify) => Some(modify.table()),

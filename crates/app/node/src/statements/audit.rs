@@ -107,6 +107,7 @@ const fn category_of(plan: &Plan) -> Category {
         Plan::Rows(_)
         | Plan::ExplainConsistency(_)
         | Plan::Explain(_)
+        | Plan::Load { .. }
         | Plan::Settle { .. }
         | Plan::MetadataQuery(_)
         | Plan::Use(_) => Category::Data,

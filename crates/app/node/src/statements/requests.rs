@@ -10,8 +10,8 @@
 //! ```
 //!
 //! `admission.rs` limits the requests in progress, `prepare.rs` plans statements, and `observe.rs` describes slow ones.
-//! `context.rs` provides the context for binding plans, and `calls.rs` runs user-defined functions. Replicas are chosen
-//! in the coordinator layer (`write_path.rs` and `read_path.rs`).
+//! `context.rs` provides the context for binding plans, and `calls.rs` runs user-defined functions. `load.rs` executes
+//! bulk loads. Replicas are chosen in the coordinator layer (`write_path.rs` and `read_path.rs`).
 
 mod admission;
 mod calls;
@@ -20,6 +20,7 @@ mod conditional;
 mod context;
 mod explain;
 mod guardrails;
+mod load;
 mod modify;
 mod observe;
 mod prepare;
@@ -54,8 +55,8 @@ use quorate_data::counter::operation::named_at;
 use quorate_gossip::ApplicationState;
 use quorate_query::{BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Frontend, Login, Options, Outcome, PreparedStatement,
-    Reservation, Response, ResultColumns, Statement,
+    Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, Outcome,
+    PreparedStatement, Reservation, Response, ResultColumns, Statement,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
@@ -360,6 +361,17 @@ impl<W: World> Frontend for Executor<W> {
         answer.map_err(|error| self.failed(&mut summary, options, subject, error))
     }
 
+    async fn load_rows(&self, load: Load) -> Result<Loaded, RequestError> {
+        let mut summary = self.summarize(&load.options, false);
+        let answer = self.run_load(&load, &mut summary).await;
+        self.finish(
+            &mut summary,
+            &load.options,
+            answer.as_ref().and(Ok(&Outcome::Void)),
+        );
+        answer
+    }
+
     fn waits_for(&self) -> Option<Arc<String>> {
         NodeContext::waits_for(self).load_full()
     }
@@ -513,6 +525,9 @@ impl<W: World> Executor<W> {
             }
             Plan::Use(keyspace) => Ok(Outcome::SetKeyspace(keyspace.clone()).into()),
             Plan::Truncate { table } => Box::pin(self.guarded_truncate(request, table)).await,
+            Plan::Load { .. } => Err(RequestError::Server(
+                "a load cannot run as a statement".to_owned(),
+            )),
             Plan::Explain(plan) => Box::pin(self.explain(request, plan, values, names)).await,
             Plan::ExplainConsistency(rows) => {
                 let response =

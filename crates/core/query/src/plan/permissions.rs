@@ -38,7 +38,7 @@ impl Plan {
             Self::Rows(rows) | Self::ExplainConsistency(rows) => rows.required_permissions(),
             Self::Explain(explain) => explain.rows().required_permissions(),
             Self::Schema(schema) => schema.required_permissions(),
-            Self::Truncate { table } | Self::Settle { table, .. } => {
+            Self::Truncate { table } | Self::Load { table } | Self::Settle { table, .. } => {
                 vec![(Permission::Modify, of_table(table))]
             }
             // Role statements do their own checks, LIST filters by role, and the schema is public.

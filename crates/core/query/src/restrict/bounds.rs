@@ -43,6 +43,19 @@ impl Prefix {
         }
     }
 
+    /// Returns the prefix of a written row, from validated values of the first clustering columns.
+    pub(crate) fn of_values(columns: &[Column], values: &[Bytes]) -> Result<Self, RequestError> {
+        let empty = Self {
+            framed: Vec::new(),
+            value_bytes: 0,
+            value_bytes_max: CLUSTERING_BYTES_MAX,
+        };
+        columns
+            .iter()
+            .zip(values)
+            .try_fold(empty, |prefix, (column, value)| prefix.with(column, value))
+    }
+
     /// Returns this prefix extended by one component.
     fn with(&self, column: &Column, value: &[u8]) -> Result<Self, RequestError> {
         let value_bytes = self.value_bytes + value.len();

@@ -193,7 +193,7 @@ fn compare_keys(columns: &[Column], a: &[Bytes], b: &[Bytes]) -> Ordering {
 }
 
 /// Serializes a partition key and checks its size.
-fn key_bytes(components: &[Bytes]) -> Result<Bytes, RequestError> {
+pub(crate) fn key_bytes(components: &[Bytes]) -> Result<Bytes, RequestError> {
     let too_long = |bytes: usize| {
         invalid(format!(
             "Key length of {bytes} is longer than maximum of {KEY_BYTES_MAX}"

@@ -10,7 +10,7 @@ use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
 use crate::term::Bound;
 use bytes::Bytes;
-use quorate_data::{CellState, ColumnId, Row, Tombstone};
+use quorate_data::{CellState, ColumnId, Row};
 use quorate_types::RequestError;
 use quorate_value::ordered::encode_component;
 use quorate_value::{CqlType, Scalar, parts};
@@ -148,12 +148,8 @@ impl Change {
                 let value = value.term(scope)?;
                 let is_whole = matches!(self, Self::Elements(..));
                 if is_whole && value != Bound::Unset {
-                    // The tombstone must be older than the new elements, so that it does not delete them.
-                    let before = Tombstone {
-                        deleted_at: stamp.timestamp.saturating_sub(1),
-                        ..stamp.tombstone()
-                    };
-                    row.column_deletions.push((column, before));
+                    row.column_deletions
+                        .push((column, stamp.tombstone_of_older()));
                 }
                 if let Bound::Value(value) = value {
                     let paths = |count| match stamp.list_order {
@@ -333,7 +329,7 @@ fn list_elements(column: ColumnId, row: Option<&Row>) -> Vec<(Bytes, Bytes)> {
 }
 
 /// Returns the paths and values of the elements of a collection. `new_paths` generates the paths for a list.
-fn elements(
+pub(super) fn elements(
     cql_type: &CqlType,
     wire: &Bytes,
     new_paths: impl FnOnce(usize) -> Vec<Bytes>,
@@ -353,15 +349,7 @@ fn elements(
     Ok(match cql_type.unfrozen() {
         CqlType::Set(element) => parts
             .iter()
-            .map(|part| {
-                // The path normalizes decimals (1.5 for 1.50), so the cell value keeps the original.
-                let value = if element.contains(Scalar::Decimal) {
-                    part.clone()
-                } else {
-                    Bytes::new()
-                };
-                (path_of(element, part), value)
-            })
+            .map(|part| (path_of(element, part), set_cell_value(element, part)))
             .collect(),
         CqlType::Map(key_type, _) => parts
             .chunks_exact(2)
@@ -374,27 +362,43 @@ fn elements(
     })
 }
 
+/// Returns the cell value of a set element. The path normalizes decimals (1.5 for 1.50), so the value keeps the original.
+pub(super) fn set_cell_value(element_type: &CqlType, element: &Bytes) -> Bytes {
+    if element_type.contains(Scalar::Decimal) {
+        element.clone()
+    } else {
+        Bytes::new()
+    }
+}
+
 /// Encodes an element or key as a cell path. Paths sort in element order.
-fn path_of(cql_type: &CqlType, wire: &[u8]) -> Bytes {
+pub(super) fn path_of(cql_type: &CqlType, wire: &[u8]) -> Bytes {
     let mut path = Vec::new();
     encode_component(cql_type, wire, false, &mut path);
     path.into()
 }
 
 /// Returns the cell path of a UDT field. It is the field's index, so that fields can be renamed.
-fn path_of_field(index: usize) -> Bytes {
+pub(super) fn path_of_field(index: usize) -> Bytes {
     let index = u16::try_from(index).expect("a type has at most 4,096 parts");
     Bytes::copy_from_slice(&index.to_be_bytes())
 }
 
 /// Returns the paths for a list that is written as a whole. They are the same for every write with this
 /// timestamp.
-fn first_paths(count: usize, timestamp: i64, statement: usize) -> Vec<Bytes> {
+pub(super) fn first_paths(count: usize, timestamp: i64, statement: usize) -> Vec<Bytes> {
     let [_, _, node @ ..] = timestamp.to_be_bytes();
     let first = Uuid::new_v1(Timestamp::from_gregorian_time(MIRROR_TICKS, 0), &node);
     let ids = (0..clock_reads(count))
         .map(|clock_read| numbered(first, statement * STATEMENT_TICKS + clock_read * TICKS, 0));
     list_paths(ids.collect(), count)
+}
+
+/// Returns the path of a list element that is loaded by position. It does not depend on the element's timestamp.
+pub(super) fn path_of_position(position: usize) -> Bytes {
+    let first = Uuid::new_v1(Timestamp::from_gregorian_time(MIRROR_TICKS, 0), &[0; 6]);
+    let id = numbered(first, position / SEQUENCES, position % SEQUENCES);
+    path_of(&Scalar::Timeuuid.into(), id.as_bytes())
 }
 
 /// Returns the paths for consecutive list elements that are appended or, if `is_in_front` is set, prepended.

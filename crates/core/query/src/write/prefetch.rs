@@ -7,9 +7,10 @@ use super::ModifyPlan;
 use crate::expr::Scope;
 use crate::term::{Bound, Context, bind_markers};
 use bytes::Bytes;
+use quorate_cluster::TableSchema;
 use quorate_data::read::live_rows;
 use quorate_data::{DataReply, Limits, ReadCommand, ReadTarget, Row, Slice};
-use quorate_types::{RequestError, TableId};
+use quorate_types::{NowInSeconds, RequestError, TableId};
 use std::collections::BTreeMap;
 
 /// Tombstones after which a replica refuses to read one row.
@@ -41,6 +42,32 @@ impl Found {
     pub(super) fn row(&self, table: TableId, key: &Bytes, clustering: &Bytes) -> Option<&Row> {
         let partition = self.0.get(&(table, key.clone()))?;
         partition.get(&Some(clustering.clone()))
+    }
+}
+
+/// Returns the read of a partition's static row and the one row that `slices` selects, if any.
+pub(super) fn row_read(
+    table: &TableSchema,
+    key: &Bytes,
+    slices: &[Slice],
+    now: NowInSeconds,
+) -> ReadCommand {
+    ReadCommand {
+        choice: None,
+        table: table.id,
+        epoch: table.epoch,
+        now,
+        purge_before_secs: u32::MAX,
+        target: ReadTarget::Partition(key.clone()),
+        slices: slices.to_vec(),
+        reversed: false,
+        limits: Limits {
+            rows: 1,
+            rows_per_partition: 1,
+            reply_bytes: u32::MAX,
+            tombstones: TOMBSTONES_MAX,
+        },
+        after: None,
     }
 }
 
@@ -85,26 +112,11 @@ impl ModifyPlan {
             // Only the static row.
             slices.push(Vec::new());
         }
-        let command = |key: &Bytes, slices: &[Slice]| ReadCommand {
-            choice: None,
-            table: self.table.id,
-            epoch: self.table.epoch,
-            now,
-            purge_before_secs: u32::MAX,
-            target: ReadTarget::Partition(key.clone()),
-            slices: slices.to_vec(),
-            reversed: false,
-            limits: Limits {
-                rows: 1,
-                rows_per_partition: 1,
-                reply_bytes: u32::MAX,
-                tombstones: TOMBSTONES_MAX,
-            },
-            after: None,
-        };
         let each = keys
             .iter()
             .flat_map(|key| slices.iter().map(move |slices| (key, slices)));
-        Ok(each.map(|(key, slices)| command(key, slices)).collect())
+        Ok(each
+            .map(|(key, slices)| row_read(&self.table, key, slices, now))
+            .collect())
     }
 }

@@ -18,6 +18,14 @@ impl Stamp {
         }
     }
 
+    /// Returns the tombstone for replacing a collection. It is older than the new elements, so it does not delete them.
+    pub(super) const fn tombstone_of_older(self) -> Tombstone {
+        Tombstone {
+            deleted_at: self.timestamp.saturating_sub(1),
+            ..self.tombstone()
+        }
+    }
+
     /// Returns a cell with `value`, or a tombstone if `value` is `None`.
     #[inline]
     pub(super) fn cell(self, column: ColumnId, path: Option<Bytes>, value: Option<Bytes>) -> Cell {

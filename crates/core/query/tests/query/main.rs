@@ -18,6 +18,7 @@ mod explain;
 mod functions;
 mod indexes;
 mod json;
+mod load;
 mod masks;
 mod paging;
 mod paging_states;

@@ -313,6 +313,7 @@ impl TestDb {
                 self.stores.remove(&table.id);
                 Ok(None)
             }
+            Plan::Load { .. } => panic!("a load is not a statement"),
             Plan::Settle { .. } => panic!("nothing is ever unknown here"),
             Plan::MetadataQuery(question) => question.execute(&self.metadata, None).map(Some),
             Plan::Roles(role) => {
@@ -382,7 +383,7 @@ impl TestDb {
         })
     }
 
-    fn find(&self, reads: &[ReadCommand]) -> Found {
+    pub(crate) fn find(&self, reads: &[ReadCommand]) -> Found {
         let mut found = Found::default();
         for read in reads {
             found.add(read, &self.reply(read)).unwrap();

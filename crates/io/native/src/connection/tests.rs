@@ -5,7 +5,7 @@ use crate::NativeConfig;
 use quorate_cluster::Metadata;
 use quorate_net::{ConnectionLimiter, Cores};
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Login, Memory, Options, PreparedStatement,
+    Batch, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options, PreparedStatement,
 };
 use quorate_types::HostId;
 use std::net::IpAddr;
@@ -43,6 +43,10 @@ impl Frontend for FakeNode {
 
     async fn batch_reported(&self, _: Batch) -> Result<quorate_request::Response, Failure> {
         unsupported().await.map_err(Failure::from)
+    }
+
+    async fn load_rows(&self, _: Load) -> Result<Loaded, RequestError> {
+        unsupported().await
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {

@@ -8,6 +8,7 @@ mod schema;
 
 use super::{Executor, Request};
 use crate::World;
+use bytes::Bytes;
 use quorate_cluster::{Guardrail, Setting, TableSchema, Violation, is_system_keyspace, level_bit};
 use quorate_data::{CellState, Mutation, Row};
 use quorate_query::{BatchKind, Conditional, SelectExecution, SelectPlan};
@@ -98,6 +99,30 @@ impl<W: World> Executor<W> {
                 .writes(mutations, increments)?;
         }
         Ok(())
+    }
+
+    /// Checks the level of a bulk load, and counts it as one write to each of its partitions.
+    pub(super) fn guard_load<'k>(
+        &self,
+        request: &Request<'_>,
+        table: &TableSchema,
+        keys: impl IntoIterator<Item = &'k Bytes>,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), RequestError> {
+        let mut checks = self.checks(request, warnings);
+        checks.level(Guardrail::WriteLevels, request.level)?;
+        keys.into_iter()
+            .try_for_each(|key| checks.rate(table, key, Access::Write))
+    }
+
+    /// Checks the values of one row of a bulk load.
+    pub(super) fn guard_value_sizes(
+        &self,
+        request: &Request<'_>,
+        mutations: &[Mutation],
+        warnings: &mut Vec<String>,
+    ) -> Result<(), RequestError> {
+        self.checks(request, warnings).value_sizes(mutations)
     }
 
     /// Checks an LWT, and returns its warnings.

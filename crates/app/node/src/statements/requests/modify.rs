@@ -229,7 +229,11 @@ impl<W: World> Executor<W> {
 
     /// Raises the level of a counter deletion to `ALL` if all replicas are up. Any replica may lead the next
     /// increment, and one that missed the deletion would continue from the old value.
-    fn raise_level_of_counter_deletion(&self, write: &mut WriteRequest, mutations: &[Mutation]) {
+    pub(super) fn raise_level_of_counter_deletion(
+        &self,
+        write: &mut WriteRequest,
+        mutations: &[Mutation],
+    ) {
         let first = mutations.first();
         let table = first.and_then(|first| write.metadata.table_by_id(first.table));
         if !table.is_some_and(|table| table.is_counter()) {
@@ -249,7 +253,7 @@ impl<W: World> Executor<W> {
         }
     }
 
-    fn write_request(
+    pub(super) fn write_request(
         &self,
         request: &Request<'_>,
         write_type: WriteType,

@@ -127,7 +127,7 @@ impl<W: World> Executor<W> {
     }
 
     /// Does the work that every finished request needs.
-    fn finish(
+    pub(super) fn finish(
         &self,
         summary: &mut RequestSummary<'_>,
         options: &Options,
@@ -359,7 +359,7 @@ fn operation_of(plan: &Plan) -> Operation {
     match plan {
         Plan::Rows(rows) if rows.is_conditional() => Operation::Conditional,
         Plan::Rows(RowPlan::Select(_)) => Operation::Read,
-        Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) => Operation::Write,
+        Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) | Plan::Load { .. } => Operation::Write,
         _ => Operation::Other,
     }
 }
@@ -369,6 +369,7 @@ fn table_of(plan: &Plan) -> Option<TableId> {
         Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
         Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
         Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
+        Plan::Load { table } => Some(table.id),
         _ => None,
     }
 }

@@ -1,0 +1,207 @@
+//! Sends rows to Quorate with the `Load` call, in requests of bounded size.
+
+use proto::load_cell::{Element, ExpectedCounter};
+use quorate_client::{
+    Client, ClientError, ConsistencyLevel, REQUEST_BYTES_MAX, RequestError, proto,
+};
+use quorate_query::{LoadCell, LoadElement, LoadRow, RejectedRow};
+
+/// The number of rows in a full request. A node compiles a request without a pause, so larger ones delay its clients.
+const REQUEST_ROWS: usize = 512;
+/// The size of a full request, by [`LoadRow::bytes`]. A larger row is divided between its cells.
+const REQUEST_BYTES: usize = 2 << 20;
+/// The size of the largest cell that is sent. The rest of a request is for the key and the column names.
+const CELL_BYTES_MAX: usize = REQUEST_BYTES_MAX - (1 << 20);
+
+/// The table that receives rows, and the columns to which their cells refer.
+pub(crate) struct LoadTarget {
+    pub(crate) keyspace: String,
+    pub(crate) table: String,
+    pub(crate) columns: Vec<String>,
+    pub(crate) consistency: ConsistencyLevel,
+}
+
+/// Some or all cells of a row.
+struct Piece<'a> {
+    /// The index of the row.
+    index: usize,
+    row: &'a LoadRow,
+    cells: &'a [LoadCell],
+    bytes: usize,
+}
+
+impl LoadTarget {
+    /// Writes the rows, and returns those that were rejected, in order. After an error, the call can be repeated.
+    pub(crate) async fn load(
+        &self,
+        client: &Client,
+        rows: &[LoadRow],
+    ) -> Result<Vec<RejectedRow>, ClientError> {
+        let (pieces, mut rejected) = pieces(rows);
+        for pieces in chunks(&pieces, REQUEST_ROWS, |piece| piece.bytes) {
+            let request = proto::LoadRequest {
+                keyspace: self.keyspace.clone(),
+                table: self.table.clone(),
+                columns: self.columns.clone(),
+                rows: pieces.iter().map(row_message).collect(),
+                consistency: proto::Consistency::from(self.consistency).into(),
+                timeout_micros: 0,
+            };
+            for rejection in client.load(request).await?.rejected {
+                let piece = pieces.get(rejection.row as usize).ok_or_else(|| {
+                    RequestError::Protocol("the node rejected a row that was not sent".to_owned())
+                })?;
+                rejected.push(RejectedRow {
+                    row: piece.index,
+                    reason: rejection.reason,
+                    counter_changed: rejection.counter_changed,
+                });
+            }
+        }
+        rejected.sort_by_key(|rejection| rejection.row);
+        rejected.dedup_by_key(|rejection| rejection.row);
+        Ok(rejected)
+    }
+}
+
+/// Divides large rows, and rejects those with a cell that fits into no request.
+fn pieces(rows: &[LoadRow]) -> (Vec<Piece<'_>>, Vec<RejectedRow>) {
+    let (mut pieces, mut rejected) = (Vec::with_capacity(rows.len()), Vec::new());
+    for (index, row) in rows.iter().enumerate() {
+        let bytes = row.bytes();
+        if bytes <= REQUEST_BYTES || row.cells.is_empty() {
+            pieces.push(Piece {
+                index,
+                row,
+                cells: &row.cells,
+                bytes,
+            });
+        } else if let Some(bytes) = row
+            .cells
+            .iter()
+            .map(LoadCell::bytes)
+            .find(|bytes| *bytes > CELL_BYTES_MAX)
+        {
+            rejected.push(RejectedRow {
+                row: index,
+                reason: format!(
+                    "a cell needs {bytes} bytes, but a write can have at most {CELL_BYTES_MAX}"
+                ),
+                counter_changed: false,
+            });
+        } else {
+            // Each piece counts as the whole row, and so gets a request of its own.
+            let chunks = chunks(&row.cells, usize::MAX, LoadCell::bytes);
+            pieces.extend(chunks.into_iter().map(|cells| Piece {
+                index,
+                row,
+                cells,
+                bytes,
+            }));
+        }
+    }
+    (pieces, rejected)
+}
+
+/// Divides items into chunks of at most `count_max` items and [`REQUEST_BYTES`]. A larger item is a chunk of its own.
+fn chunks<T>(mut items: &[T], count_max: usize, bytes_of: impl Fn(&T) -> usize) -> Vec<&[T]> {
+    let mut chunks = Vec::new();
+    while !items.is_empty() {
+        let mut bytes = 0;
+        let fitting = items.iter().take(count_max).take_while(|item| {
+            bytes += bytes_of(item);
+            bytes <= REQUEST_BYTES
+        });
+        let (chunk, rest) = items.split_at(fitting.count().max(1));
+        chunks.push(chunk);
+        items = rest;
+    }
+    chunks
+}
+
+fn row_message(piece: &Piece<'_>) -> proto::LoadRow {
+    proto::LoadRow {
+        key: piece.row.key.clone(),
+        cells: piece.cells.iter().map(cell_message).collect(),
+        marker: piece.row.marker.map(|marker| proto::load_row::Marker {
+            timestamp: marker.timestamp,
+            expires_at: marker.expires_at,
+        }),
+        deleted_at: piece.row.deleted_at,
+    }
+}
+
+fn cell_message(cell: &LoadCell) -> proto::LoadCell {
+    proto::LoadCell {
+        column: cell.column,
+        element: match &cell.element {
+            LoadElement::Whole => None,
+            LoadElement::Key(key) => Some(Element::Key(key.clone())),
+            LoadElement::Index(index) => Some(Element::Index(*index)),
+            LoadElement::CounterIf(value) => {
+                Some(Element::ExpectedCounter(ExpectedCounter { value: *value }))
+            }
+        },
+        value: cell.value.clone(),
+        timestamp: cell.timestamp,
+        expires_at: cell.expires_at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(cells: usize, value_bytes: usize) -> LoadRow {
+        let cell = LoadCell {
+            column: 0,
+            element: LoadElement::Whole,
+            value: Some(vec![0_u8; value_bytes].into()),
+            timestamp: 1,
+            expires_at: None,
+        };
+        LoadRow {
+            cells: vec![cell; cells],
+            ..LoadRow::default()
+        }
+    }
+
+    #[test]
+    fn large_rows_are_divided_and_oversized_cells_are_rejected() {
+        let rows = [
+            row(0, 0),
+            row(1, 9),
+            row(5, REQUEST_BYTES / 3),
+            row(1, CELL_BYTES_MAX),
+            row(1, REQUEST_BYTES),
+            row(2, 9),
+        ];
+        let (pieces, rejected) = pieces(&rows);
+        let requests: Vec<Vec<_>> = chunks(&pieces, REQUEST_ROWS, |piece| piece.bytes)
+            .iter()
+            .map(|request| {
+                request
+                    .iter()
+                    .map(|piece| (piece.index, piece.cells.len()))
+                    .collect()
+            })
+            .collect();
+        assert_eq!(
+            requests,
+            [
+                vec![(0, 0), (1, 1)],
+                vec![(2, 2)],
+                vec![(2, 2)],
+                vec![(2, 1)],
+                vec![(4, 1)],
+                vec![(5, 2)]
+            ]
+        );
+        assert!(matches!(rejected[..], [RejectedRow { row: 3, .. }]));
+    }
+
+    #[test]
+    fn requests_are_limited_by_their_number_of_rows() {
+        assert_eq!(chunks(&[1, 2, 3], 2, |_| 0), [&[1, 2][..], &[3]]);
+    }
+}

@@ -1,0 +1,234 @@
+//! Executes bulk loads through the ordinary write path.
+//!
+//! A row that can never be written is reported in the response, and the other rows are written. Any other error fails
+//! the request, which the client can repeat.
+
+use super::report::RequestSummary;
+use super::{Executor, Request};
+use crate::World;
+use crate::services::prepared::CachedStatement;
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use quorate_cluster::TableSchema;
+use quorate_data::Mutation;
+use quorate_data::counter::may_delete;
+use quorate_query::{
+    Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow, prepare_load,
+};
+use quorate_request::{Load, Loaded, Reservation, Share};
+use quorate_types::{RequestError, WriteType};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The number of rows of a counter table that are read concurrently.
+const READS_MAX: usize = 64;
+/// An estimate of the memory of a write in progress, without its mutation.
+const WRITE_OVERHEAD_BYTES: usize = 1 << 10;
+/// An upper bound for the bytes that a batch log record adds to each mutation.
+const BATCH_OVERHEAD_BYTES: usize = 128;
+/// Further warnings are dropped, because every row can cause one.
+const WARNINGS_MAX: usize = 8;
+
+/// The mutations of the accepted rows.
+#[derive(Default)]
+struct Accepted {
+    plain: Vec<Mutation>,
+    /// A logged batch for each row that has view entries. The row's own mutation comes first.
+    logged: Vec<Vec<Mutation>>,
+}
+
+impl Accepted {
+    fn partition_keys(&self) -> BTreeSet<&Bytes> {
+        let logged = self.logged.iter().filter_map(|batch| batch.first());
+        self.plain
+            .iter()
+            .chain(logged)
+            .map(|mutation| &mutation.key)
+            .collect()
+    }
+}
+
+impl<W: World> Executor<W> {
+    pub(super) async fn run_load(
+        &self,
+        load: &Load,
+        summary: &mut RequestSummary<'_>,
+    ) -> Result<Loaded, RequestError> {
+        let share = load.options.share.as_ref();
+        let _guard = self.admit(share)?;
+        let mut request = self.begin(&load.options, summary)?;
+        request.wants_receipt = false;
+        let table = self.authorize_load(&request, load, summary)?;
+        if load.rows.len() > LOAD_ROWS_MAX {
+            return Err(RequestError::Invalid(format!(
+                "The request has {} rows; the maximum is {LOAD_ROWS_MAX}",
+                load.rows.len()
+            )));
+        }
+        let plan = LoadPlan::new(Arc::clone(&table), &load.columns)?;
+        let mut held = share.map(Share::nothing).unwrap_or_default();
+        held.resize(load.rows.iter().map(LoadRow::bytes).sum())?;
+        let counters = if table.is_counter() {
+            self.read_counters(&request, &plan, &load.rows).await?
+        } else {
+            Vec::new()
+        };
+        let (accepted, mut loaded) =
+            self.compile_rows(&request, &plan, &load.rows, &counters, &mut held)?;
+        if self.live().has_guardrails() {
+            self.guard_load(
+                &request,
+                &table,
+                accepted.partition_keys(),
+                &mut loaded.warnings,
+            )?;
+        }
+        if let Some(share) = share {
+            share.check_writable()?;
+        }
+        // The write timeout does not include the time that reading and compiling took.
+        request.started = self.now();
+        self.write_accepted(&request, accepted, table.is_counter())
+            .await?;
+        Ok(loaded)
+    }
+
+    /// Resolves the table, checks the permission and reserves the audit record.
+    fn authorize_load(
+        &self,
+        request: &Request<'_>,
+        load: &Load,
+        summary: &mut RequestSummary<'_>,
+    ) -> Result<Arc<TableSchema>, RequestError> {
+        let (prepared, table) = prepare_load(&request.metadata, &load.keyspace, &load.table)?;
+        let cached = Arc::new(CachedStatement {
+            prepared,
+            text: String::new(),
+            schema_epoch: request.metadata.schema_epoch,
+            keyspace: None,
+            have_columns_changed: false,
+            is_outdated: false,
+            is_kept: false,
+        });
+        self.planned(summary, &cached);
+        let cached = &*summary.statement.insert(cached);
+        self.access()
+            .authorize(&request.metadata, &load.options, cached, &mut summary.audit)?;
+        Ok(table)
+    }
+
+    /// Reads the current counters of each row.
+    async fn read_counters(
+        &self,
+        request: &Request<'_>,
+        plan: &LoadPlan,
+        rows: &[LoadRow],
+    ) -> Result<Vec<Found>, RequestError> {
+        let mut counters = Vec::with_capacity(rows.len());
+        for chunk in rows.chunks(READS_MAX) {
+            let mut reads = Vec::with_capacity(chunk.len());
+            for row in chunk {
+                reads.push(self.find(
+                    request,
+                    plan.counter_read(row, request.now).into_iter().collect(),
+                ));
+            }
+            for found in join_all(reads).await {
+                counters.push(found?);
+            }
+        }
+        Ok(counters)
+    }
+
+    fn compile_rows(
+        &self,
+        request: &Request<'_>,
+        plan: &LoadPlan,
+        rows: &[LoadRow],
+        counters: &[Found],
+        held: &mut Reservation,
+    ) -> Result<(Accepted, Loaded), RequestError> {
+        let clock = LoadClock {
+            now: request.now,
+            timestamp: self.next_timestamp(),
+            timestamp_max: request.timestamps.max,
+        };
+        let (mut accepted, mut loaded) = (Accepted::default(), Loaded::default());
+        let (mut batch, nothing) = (Vec::new(), Found::default());
+        for (index, row) in rows.iter().enumerate() {
+            let found = counters.get(index).unwrap_or(&nothing);
+            let checked = plan
+                .compile_row(index, row, clock, found)
+                .and_then(|mutation| {
+                    batch.clear();
+                    batch.push(mutation);
+                    self.complete_row(request, &mut batch, &mut loaded.warnings)
+                        .map_err(|error| RejectedRow::invalid(index, &error))
+                });
+            let bytes = match checked {
+                Ok(bytes) => bytes,
+                Err(rejection) => {
+                    loaded.rejected.push(rejection);
+                    continue;
+                }
+            };
+            // A write keeps each mutation and its encoding.
+            held.resize(held.bytes() + 2 * bytes + batch.len() * WRITE_OVERHEAD_BYTES)?;
+            if batch.len() > 1 {
+                accepted.logged.push(std::mem::take(&mut batch));
+            } else {
+                accepted.plain.append(&mut batch);
+            }
+        }
+        loaded.warnings.truncate(WARNINGS_MAX);
+        accepted.plain = plan.merge_partitions(accepted.plain);
+        Ok((accepted, loaded))
+    }
+
+    /// Adds the view entries to the mutation of one row, and checks the size limits. Returns the size of the write.
+    fn complete_row(
+        &self,
+        request: &Request<'_>,
+        batch: &mut Vec<Mutation>,
+        warnings: &mut Vec<String>,
+    ) -> Result<usize, RequestError> {
+        self.guard_value_sizes(request, batch, warnings)?;
+        self.writer().add_view_entries(&request.metadata, batch)?;
+        let bytes: usize = batch
+            .iter()
+            .map(|mutation| mutation.encoded_len() + BATCH_OVERHEAD_BYTES)
+            .sum();
+        let bytes_max = self.config().mutation_bytes_max;
+        if bytes > bytes_max {
+            return Err(RequestError::Invalid(format!(
+                "the row needs {bytes} bytes, but a write can have at most {bytes_max}"
+            )));
+        }
+        Ok(bytes)
+    }
+
+    async fn write_accepted(
+        &self,
+        request: &Request<'_>,
+        accepted: Accepted,
+        is_counter: bool,
+    ) -> Result<(), RequestError> {
+        let bytes_max = self.config().mutation_bytes_max;
+        let plain: Vec<Mutation> = accepted
+            .plain
+            .into_iter()
+            .flat_map(|mutation| mutation.pieces(bytes_max))
+            .collect();
+        let mut write = self.write_request(request, WriteType::UnloggedBatch, &[]);
+        if is_counter && plain.iter().any(may_delete) {
+            self.raise_level_of_counter_deletion(&mut write, &plain);
+        }
+        let mut logged = Vec::with_capacity(accepted.logged.len());
+        for batch in accepted.logged {
+            logged.push(self.writer().write_logged(&write, batch));
+        }
+        let (plain, logged) = join(self.writer().write(&write, plain), join_all(logged)).await;
+        plain?;
+        logged.into_iter().try_for_each(|outcome| outcome.map(drop))
+    }
+}
