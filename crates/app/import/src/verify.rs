@@ -1,0 +1,161 @@
+//! Compares the source with the target, and optionally fixes the target.
+//!
+//! The scans of the two clusters are not simultaneous, so [`merge`] only finds candidates. [`recheck`] reads each
+//! candidate again by key while the scan continues.
+
+mod merge;
+mod recheck;
+mod report;
+mod target;
+
+pub(crate) use report::Report;
+
+use crate::context::Context;
+use crate::scan::Scanner;
+use anyhow::{Context as _, Result};
+use futures_util::{TryStreamExt, stream};
+use merge::MergedScan;
+use quorate_client::Client;
+use quorate_cluster::units::{DURATION_UNITS, quantity};
+use quorate_migrate::schema::SourceTable;
+use quorate_migrate::{Layout, Rules, compare};
+use quorate_query::LoadRow;
+use recheck::Rechecker;
+use report::TableReport;
+use std::cell::RefCell;
+use std::time::Duration;
+use target::TargetQuery;
+use tokio::sync::{Semaphore, mpsc};
+
+/// The memory for rows that wait to be read again. The scan pauses when it is used up.
+const PENDING_BYTES_MAX: usize = 64 << 20;
+/// The memory that is charged for a waiting row's future and response buffers.
+const PENDING_OVERHEAD_BYTES: usize = 16 << 10;
+
+/// The options of the verification.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct VerifyArgs {
+    /// How long a difference must last to be reported or fixed. It must exceed the time that a dual write can take
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_delay)]
+    recheck_delay: Duration,
+    /// Stop verifying a table after this many differences that were not fixed
+    #[arg(long, value_name = "ROWS", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    max_differences: u64,
+}
+
+fn parse_delay(text: &str) -> Result<Duration, &'static str> {
+    let has_unit = text == "0" || text.ends_with(char::is_alphabetic);
+    let millis = quantity(text, DURATION_UNITS)
+        .filter(|millis| has_unit && (0..=3_600_000).contains(millis));
+    millis
+        .map(|millis| Duration::from_millis(millis as u64))
+        .ok_or("expected at most 1h, with a unit, such as 500ms or 5s")
+}
+
+/// Selects the persistent differences that are fixed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fix {
+    Nothing,
+    WithoutDeleting,
+    Everything,
+}
+
+/// Verifies the tables. Write times from `boundary` on are not compared; it defaults to the current time.
+pub(crate) async fn run(
+    cx: &Context,
+    client: &Client,
+    tables: &[SourceTable],
+    boundary: Option<i64>,
+    fix: bool,
+    args: &VerifyArgs,
+) -> Result<Report> {
+    let fix = if fix { Fix::Everything } else { Fix::Nothing };
+    let mut report = Report::default();
+    for table in tables {
+        let result = verify_table(cx, client, table, boundary, fix, args).await;
+        report.add(result.with_context(|| format!("cannot verify {}", table.schema.full_name()))?);
+    }
+    Ok(report)
+}
+
+/// Restores the dual-written increments that the copy of a counter table overwrote: those that arrived between reading
+/// a page and loading it.
+pub(crate) async fn correct_counters(
+    cx: &Context,
+    client: &Client,
+    table: &SourceTable,
+    args: &VerifyArgs,
+) -> Result<()> {
+    let name = table.schema.full_name();
+    let result = verify_table(cx, client, table, None, Fix::WithoutDeleting, args).await;
+    let left = result
+        .with_context(|| format!("cannot correct the counters of {name}"))?
+        .counts
+        .differences;
+    if left > 0 {
+        cx.progress.note(&format!("{name}: counter rows that still differ: {left}; pause writes to the table and run --verify --fix"));
+    }
+    Ok(())
+}
+
+async fn verify_table(
+    cx: &Context,
+    client: &Client,
+    table: &SourceTable,
+    boundary: Option<i64>,
+    fix: Fix,
+    args: &VerifyArgs,
+) -> Result<TableReport> {
+    let rules = Rules {
+        boundary: boundary.unwrap_or_else(recheck::now_micros),
+        row_markers: cx.row_markers,
+    };
+    let layout = &Layout::new(table);
+    let source = &Scanner::new(cx, table, &layout.range_query()).await?;
+    let target = &TargetQuery::prepare(cx, client, layout, Layout::range_query).await?;
+    let rechecker = &Rechecker::new(cx, client, table, rules, fix, args.recheck_delay).await?;
+    let report = &RefCell::new(TableReport::new(table.schema.full_name()));
+    let memory = &Semaphore::new(PENDING_BYTES_MAX);
+    let (sender, mut receiver) = mpsc::unbounded_channel();
+
+    let scan = async move {
+        let sender = &sender;
+        let scan_range = |range| async move {
+            let mut rows = MergedScan::new(layout, source, target, range);
+            while !report.borrow().stopped {
+                let (source, target) = rows.next().await?;
+                let Some(row) = source.as_ref().or(target.as_ref()) else {
+                    break;
+                };
+                report.borrow_mut().counts.rows += 1;
+                if compare(layout, rules, source.as_ref(), target.as_ref()).is_some() {
+                    // A slice of the page would keep the whole page in memory.
+                    let key: Vec<bytes::Bytes> =
+                        row.key.iter().map(|part| part.to_vec().into()).collect();
+                    let bytes: usize = source.iter().chain(&target).map(LoadRow::bytes).sum();
+                    let bytes = (3 * bytes + PENDING_OVERHEAD_BYTES).min(PENDING_BYTES_MAX);
+                    let permit = memory.acquire_many(bytes as u32).await?;
+                    sender
+                        .send((key, permit))
+                        .ok()
+                        .context("the verification has stopped")?;
+                }
+            }
+            anyhow::Ok(())
+        };
+        source.for_each_range("verifying", scan_range).await
+    };
+    let candidates =
+        stream::poll_fn(|task| receiver.poll_recv(task).map(|next| next.map(anyhow::Ok)));
+    let rechecks = candidates.try_for_each_concurrent(None, |(key, permit)| async move {
+        let describe = || layout.describe_key(&key);
+        let outcome = rechecker.resolve(&key).await.with_context(describe)?;
+        let mut report = report.borrow_mut();
+        report.record(layout, &key, outcome);
+        report.stopped = report.counts.differences >= args.max_differences;
+        drop(permit);
+        Ok(())
+    });
+    tokio::try_join!(Box::pin(scan), rechecks)?;
+    Ok(report.take())
+}
