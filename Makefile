@@ -61,7 +61,7 @@ check: ## lints and tests of one crate, while you work on it: make check CRATE=q
 verify: setup-test fmt-check lint clippy doc tidy ## format, lints, documentation and tidy, without tests
 
 bench: ## all benchmarks of benches/
-	@scripts/setup.sh budget latte
+	@scripts/setup.sh budget java latte
 	@$(IN_ENV) cargo build --release -p quorate
 	@$(IN_ENV) cargo bench -p quorate-benches --no-fail-fast
 

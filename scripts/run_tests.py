@@ -30,7 +30,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 # The parts of scripts/test-release.sh that consist of Rust tests.
-PARTS = ["process", "console", "drivers", "latte", "processor", "s3", "upgrade", "wasm"]
+PARTS = ["process", "console", "drivers", "latte", "migration", "processor", "s3", "upgrade", "wasm"]
 # This suite floods a node and checks that it still answers other clients in time.
 REAL_TIME_SUITE = "untrusted"
 # Clusters mostly wait, so more of them than there are processors can run at once.

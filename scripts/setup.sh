@@ -11,6 +11,7 @@
 #   console      the browser tests
 #   drivers      the tests with the Go, Java and Node.js drivers
 #   latte        the load generator
+#   migration    the tests that import from three versions of Cassandra
 #   wasm         the WebAssembly examples
 #   processor    the tests on emulated processors
 #   s3           the tests with an S3 server and an Azure emulator
@@ -32,6 +33,9 @@ declare -rA go_sha256=(
 
 readonly seaweedfs_package=seaweedfs-4.18-hfc2019e_0
 readonly seaweedfs_sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288
+# Cassandra 3.11 and 4.1 do not run on Debian 12's Java 17.
+readonly java8_package=openjdk-8.0.472-h4d9bdce_0
+readonly java8_sha256=e59d670ce17e1b7aefd336f183690a1782d613070b1cf00bfb2ec66761651cc8
 readonly azurite_version=3.37.0
 # These versions run on Debian 12's Node.js 18.
 readonly browser_tools=(@playwright/test@1.56.1 playwright-core@1.56.1 @axe-core/playwright@4.11.0 axe-core@4.11.0)
@@ -40,6 +44,7 @@ packages=()
 reasons=()
 needs_go=false
 needs_seaweedfs=false
+needs_java8=false
 needs_azurite=false
 needs_browser_tools=false
 
@@ -55,6 +60,12 @@ need() { # package, reason
 
 need_program() { # program, package, reason
     type -P "$1" >/dev/null || need "$2" "$3"
+}
+
+need_conda_tools() { # name of the program to install
+    need_program curl curl "downloads $1"
+    need_program unzip unzip "unpacks $1"
+    need_program zstd zstd "unpacks $1"
 }
 
 rustup_add() { # kind, names...
@@ -110,6 +121,14 @@ check() { # job
             need_program javac default-jdk-headless "compiles the Java test programs, and runs Cassandra"
             need_program mvn maven "downloads the Java driver and Cassandra"
             ;;
+        migration)
+            check java
+            need_program openssl openssl "creates Cassandra's keystore"
+            if [[ ! -x $cache/java8/bin/java ]]; then
+                needs_java8=true
+                need_conda_tools "Java 8"
+            fi
+            ;;
         latte)
             need_program pkg-config pkg-config "compiles latte"
             pkg-config --exists openssl 2>/dev/null || need libssl-dev "compiles latte"
@@ -125,9 +144,7 @@ check() { # job
             grep -qsF "\"$azurite_version\"" "$cache/azurite/package.json" || needs_azurite=true
             if [[ ! -x $cache/seaweedfs/bin/weed ]]; then
                 needs_seaweedfs=true
-                need_program curl curl "downloads SeaweedFS"
-                need_program unzip unzip "unpacks SeaweedFS"
-                need_program zstd zstd "unpacks SeaweedFS"
+                need_conda_tools SeaweedFS
             fi
             ;;
         go)
@@ -183,19 +200,19 @@ install_go() {
     rm -rf "$partial"
 }
 
-# Unpacks conda-forge's build of SeaweedFS, which is one static program.
-install_seaweedfs() {
-    local partial=$cache/seaweedfs.partial
-    [[ $(uname -m) == x86_64 ]] || die "please install SeaweedFS as $cache/seaweedfs/bin/weed"
-    echo "setup: installing SeaweedFS into $cache/seaweedfs" >&2
-    rm -rf "$partial" "$cache/seaweedfs"
+# Unpacks a conda-forge package that runs without its dependencies.
+install_from_conda() { # directory in the cache, package, SHA-256, program
+    local partial=$cache/$1.partial
+    [[ $(uname -m) == x86_64 ]] || die "please install ${2%-*} as $cache/$1/bin/$4"
+    echo "setup: installing ${2%-*} into $cache/$1" >&2
+    rm -rf "$partial" "${cache:?}/$1"
     mkdir -p "$partial"
     curl --silent --show-error --fail --location --output "$partial/package.zip" \
-        "https://conda.anaconda.org/conda-forge/linux-64/$seaweedfs_package.conda"
-    sha256sum --check --quiet <<<"$seaweedfs_sha256  $partial/package.zip"
-    unzip -p "$partial/package.zip" "pkg-$seaweedfs_package.tar.zst" | tar --zstd -x -C "$partial" bin/weed
+        "https://conda.anaconda.org/conda-forge/linux-64/$2.conda"
+    sha256sum --check --quiet <<<"$3  $partial/package.zip"
+    unzip -p "$partial/package.zip" "pkg-$2.tar.zst" | tar --zstd -x -C "$partial"
     rm "$partial/package.zip"
-    mv "$partial" "$cache/seaweedfs"
+    mv "$partial" "$cache/$1"
 }
 
 install_from_npm() { # directory in the cache, packages...
@@ -213,6 +230,7 @@ for job in "${@:-build}"; do
 done
 ((${#packages[@]} == 0)) || install_packages
 ! "$needs_go" || install_go
-! "$needs_seaweedfs" || install_seaweedfs
+! "$needs_seaweedfs" || install_from_conda seaweedfs "$seaweedfs_package" "$seaweedfs_sha256" weed
+! "$needs_java8" || install_from_conda java8 "$java8_package" "$java8_sha256" java
 ! "$needs_azurite" || install_from_npm azurite "azurite@$azurite_version"
 ! "$needs_browser_tools" || install_from_npm browser-tools "${browser_tools[@]}"

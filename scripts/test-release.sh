@@ -7,7 +7,7 @@
 # CONTRIBUTING.md describes the parts.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly all=(lint process console drivers differential wasm processor upgrade latte s3 seeds fuzz driver-api budget kubernetes install demo)
+readonly all=(lint process console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget kubernetes install demo)
 
 rust_tests() { # arguments of run_tests.py
     scripts/setup.sh test
@@ -43,7 +43,7 @@ run_part() {
     case $1 in
         lint) scripts/setup.sh test && make doc && tests/scripts/lint.sh ;;
         process | console | upgrade) rust_tests --part "$1" ;;
-        drivers | wasm | processor | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
+        drivers | migration | wasm | processor | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
         latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
         differential) scripts/setup.sh build java && scripts/env.sh tests/differential/run.sh --at-least 50000 ;;
         seeds) fresh_seeds ;;

@@ -9,13 +9,23 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(10);
 /// The index of `utime` in `/proc/<pid>/stat`, counted from the field after the process name.
 const USER_FIELD: usize = 11;
+/// The index of `cutime`, the user time of the children that the process has waited for.
+const CHILDREN_FIELD: usize = 13;
 
 /// Returns the user and system time of this process, including ended threads, in steps of 10 ms.
 ///
 /// # Errors
 /// When `/proc` cannot be read.
 pub fn of_this_process() -> anyhow::Result<Duration> {
-    of_stat("/proc/self/stat")
+    of_stat("/proc/self/stat", USER_FIELD)
+}
+
+/// Returns the user and system time of the descendants of this process that have exited and been waited for.
+///
+/// # Errors
+/// When `/proc` cannot be read.
+pub fn of_exited_children() -> anyhow::Result<Duration> {
+    of_stat("/proc/self/stat", CHILDREN_FIELD)
 }
 
 /// Returns the user and system time of a process, including ended threads, in steps of 10 ms.
@@ -23,7 +33,7 @@ pub fn of_this_process() -> anyhow::Result<Duration> {
 /// # Errors
 /// When there is no such process.
 pub fn of_process(pid: u32) -> anyhow::Result<Duration> {
-    of_stat(&format!("/proc/{pid}/stat"))
+    of_stat(&format!("/proc/{pid}/stat"), USER_FIELD)
 }
 
 /// Returns the CPU time of this thread. The kernel updates it at each tick (1 to 10 ms).
@@ -64,16 +74,16 @@ pub fn wait_until_idle(cpu: impl Fn() -> anyhow::Result<Duration>) -> anyhow::Re
     }
 }
 
-fn of_stat(path: &str) -> anyhow::Result<Duration> {
+fn of_stat(path: &str, field: usize) -> anyhow::Result<Duration> {
     let text = fs::read_to_string(path).with_context(|| format!("{path} cannot be read"))?;
-    parse_stat(&text).with_context(|| format!("{path} has no times"))
+    parse_stat(&text, field).with_context(|| format!("{path} has no times"))
 }
 
 /// Parses the CPU time. The process name may contain anything, so fields are counted from its closing
 /// parenthesis.
-fn parse_stat(text: &str) -> Option<Duration> {
+fn parse_stat(text: &str, field: usize) -> Option<Duration> {
     let (_, fields) = text.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace().skip(USER_FIELD);
+    let mut fields = fields.split_whitespace().skip(field);
     let user: u32 = fields.next()?.parse().ok()?;
     let system: u32 = fields.next()?.parse().ok()?;
     Some(TICK * (user + system))
@@ -92,7 +102,8 @@ mod tests {
     #[test]
     fn stat_parser_sums_cpu_times_for_any_process_name() {
         let stat = "12 (a ) name) S 1 12 12 0 -1 0 10 0 0 0 250 50 7 7 20 0 9 0 99 0 0";
-        assert_eq!(parse_stat(stat), Some(Duration::from_secs(3)));
+        assert_eq!(parse_stat(stat, USER_FIELD), Some(Duration::from_secs(3)));
+        assert_eq!(parse_stat(stat, CHILDREN_FIELD), Some(TICK * 14));
     }
 
     #[test]

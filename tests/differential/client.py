@@ -3,8 +3,9 @@
 import socket
 import struct
 
-STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x01, 0x07, 0x09, 0x0A, 0x0D
+STARTUP, QUERY, PREPARE, EXECUTE, BATCH, AUTH_RESPONSE = 0x01, 0x07, 0x09, 0x0A, 0x0D, 0x0F
 ERROR, ROWS, PREPARED = 0x00, 2, 4
+ONE, QUORUM = 1, 4
 UNSET = "unset"
 SCALARS = [
     "custom",
@@ -97,11 +98,17 @@ def pack_values(values):
 
 
 class Client:
-    def __init__(self, host):
+    def __init__(self, host, tls=None, login=None, level=ONE):
+        """`tls` is an SSLContext, and `login` a role with its password."""
+        self.level = level
         self.socket = socket.create_connection((host, 9042), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self.file = self.socket.makefile("rb")
         self.request(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\x053.0.0")
+        if login:
+            self.request(AUTH_RESPONSE, pack("\0".join(["", *login]).encode()))
 
     def request(self, opcode, body):
         self.socket.sendall(struct.pack(">BBhBi", 4, 0, 0, opcode, len(body)) + body)
@@ -123,13 +130,17 @@ class Client:
         reader.take(2 * reader.int())
         return struct.pack(">H", len(identifier)) + identifier, reader.columns(flags, count)
 
+    def page(self, opcode, statement, values, page_size, state):
+        """Returns one page, undecoded."""
+        options = struct.pack(">HB", self.level, 0x05 | (0x08 if state else 0)) + pack_values(values)
+        options += struct.pack(">i", page_size) + (pack(state) if state else b"")
+        return self.request(opcode, statement + options)
+
     def pages(self, opcode, statement, values, page_size):
         """Returns the columns, and the rows of all pages."""
         state, all_rows = None, []
         while True:
-            options = struct.pack(">HB", 1, 0x05 | (0x08 if state else 0)) + pack_values(values)
-            options += struct.pack(">i", page_size) + (pack(state) if state else b"")
-            columns, rows, state = read_result(self.request(opcode, statement + options))
+            columns, rows, state = read_result(self.page(opcode, statement, values, page_size, state))
             all_rows += rows
             if not state:
                 return columns, all_rows
@@ -143,14 +154,19 @@ class Client:
     def batch(self, kind, statements):
         """Sends prepared statements, each with its values, as one BATCH message."""
         body = b"".join(b"\1" + identifier + pack_values(values) for identifier, values in statements)
-        body = struct.pack(">BH", kind, len(statements)) + body + struct.pack(">HB", 1, 0)
+        body = struct.pack(">BH", kind, len(statements)) + body + struct.pack(">HB", self.level, 0)
         return read_result(self.request(BATCH, body))[:2]
 
 
-def read_result(reader):
+def read_metadata(reader):
+    """Returns the columns, row count and paging state of a result, and leaves the reader at the first row."""
     if reader.int() != ROWS:
-        return None, [], None
+        return None, 0, None
     flags, count = reader.int(), reader.int()
     state = reader.value() if flags & 2 else None
-    columns = reader.columns(flags, count)
-    return columns, [[reader.value() for _ in columns] for _ in range(reader.int())], state
+    return reader.columns(flags, count), reader.int(), state
+
+
+def read_result(reader):
+    columns, count, state = read_metadata(reader)
+    return columns, [[reader.value() for _ in columns] for _ in range(count)], state

@@ -1,5 +1,4 @@
-//! Shared code for the tests of third-party clients: installs their tools, and runs a client program against
-//! a cluster. A tool that is missing and cannot be installed fails the test.
+//! Shared code for the tests of third-party clients: runs a client program against a cluster.
 //!
 //! A client program prints its progress line by line, and `done` at the end. It controls the cluster by
 //! printing commands: for a line such as `! stop 2`, the test stops node 2 and writes `ok` to the program's
@@ -12,9 +11,7 @@
 
 use anyhow::{Context, bail, ensure};
 use quorate_tests::{CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, until};
-use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -26,70 +23,6 @@ pub(crate) const NATIVE_PORT: u16 = 9042;
 const CLIENT_TIMEOUT: Duration = Duration::from_mins(4);
 /// Timeout for a running node to listen on its native protocol port.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of stderr lines to show when a tool fails.
-const LINES_MAX: usize = 12;
-
-/// Returns the cache directory that persists across test runs, as in `scripts/env.sh`.
-pub(crate) fn cache() -> anyhow::Result<PathBuf> {
-    let named = std::env::var_os("QUORATE_CACHE").map(PathBuf::from);
-    let general = std::env::var_os("XDG_CACHE_HOME").map(|cache| Path::new(&cache).join("quorate"));
-    let home = std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/quorate"));
-    named
-        .or(general)
-        .or(home)
-        .context("no folder is known for caches")
-}
-
-/// Runs a tool to completion. If it fails, the error contains the end of its stderr.
-pub(crate) fn run(command: &mut Command) -> anyhow::Result<Output> {
-    let output = command.output().with_context(|| {
-        format!("cannot run {command:?}; scripts/setup.sh installs the tools that tests need")
-    })?;
-    if output.status.success() {
-        return Ok(output);
-    }
-    let printed = String::from_utf8_lossy(&output.stderr);
-    let lines: Vec<&str> = printed.lines().collect();
-    let last = lines
-        .get(lines.len().saturating_sub(LINES_MAX)..)
-        .unwrap_or_default();
-    bail!("{command:?}: {}\n{}", output.status, last.join("\n"))
-}
-
-/// Calls `make` with a path in the cache, holding a file lock that excludes other tests and processes.
-pub(crate) fn with_cache_lock<T>(
-    name: &str,
-    make: impl FnOnce(&Path) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    let cache = cache()?;
-    std::fs::create_dir_all(&cache)?;
-    let lock = File::create(cache.join(format!("{name}.lock")))?;
-    // Released when the file is closed.
-    lock.lock()?;
-    make(&cache.join(name))
-}
-
-/// Returns the interpreter of a cached Python environment with `packages`. Creates the environment if it
-/// cannot import `imports`.
-pub(crate) fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Result<PathBuf> {
-    with_cache_lock(name, |environment| {
-        let python = environment.join("bin/python");
-        let import = format!("import {imports}");
-        let tried = || run(Command::new(&python).args(["-c", &import]));
-        if python.is_file() && tried().is_ok() {
-            return Ok(python);
-        }
-        run(Command::new("python3")
-            .args(["-m", "venv", "--clear"])
-            .arg(environment))?;
-        run(Command::new(&python)
-            .args(["-m", "pip", "install", "--quiet"])
-            .arg("--disable-pip-version-check")
-            .args(packages))?;
-        tried()?;
-        Ok(python)
-    })
-}
 
 /// Returns the address of a node without a port.
 pub(crate) fn host(cluster: &Cluster, number: u8) -> anyhow::Result<String> {

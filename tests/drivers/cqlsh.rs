@@ -2,8 +2,8 @@
 //! and error messages.
 
 use crate::clients::{check_no_passwords, host, wait_for_native_port};
-use crate::native_python::environment;
 use anyhow::{Context, ensure};
+use quorate_harness::tools::cassandra_python;
 use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program, with_cluster};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl Shell {
     /// Locates cqlsh, installing it on the first run.
     fn find() -> anyhow::Result<Self> {
         Ok(Self {
-            program: environment()?.with_file_name("cqlsh"),
+            program: cassandra_python()?.with_file_name("cqlsh"),
             home: TempDir::new()?,
         })
     }

@@ -1,8 +1,9 @@
 //! Runs the example programs against a cluster.
 
-use crate::clients::{host, run, run_client, wait_for_native_port};
+use crate::clients::{host, run_client, wait_for_native_port};
 use crate::native_python::program;
 use anyhow::{Context, ensure};
+use quorate_harness::tools::run;
 use quorate_tests::{Setup, with_cluster};
 use std::process::Command;
 

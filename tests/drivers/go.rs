@@ -1,8 +1,8 @@
 //! Tests a Go program that uses Apache's gocql.
 
 use crate::application;
-use crate::clients::{run, with_cache_lock};
 use anyhow::Context;
+use quorate_harness::tools::{run, with_cache_lock};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

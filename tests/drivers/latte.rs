@@ -1,7 +1,8 @@
 //! Tests that latte, a load generator for Cassandra, runs write, read and mixed workloads without errors.
 
-use crate::clients::{host, run, wait_for_native_port, with_cache_lock};
+use crate::clients::{host, wait_for_native_port};
 use anyhow::ensure;
+use quorate_harness::tools::{run, with_cache_lock};
 use quorate_tests::{Setup, with_cluster};
 use std::path::{Path, PathBuf};
 use std::process::Command;

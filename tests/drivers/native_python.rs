@@ -2,32 +2,16 @@
 //! authentication and TLS.
 
 use crate::clients::{
-    check_no_passwords, host, pass_credentials, python, run_client, wait_for_native_port,
+    check_no_passwords, host, pass_credentials, run_client, wait_for_native_port,
 };
+use quorate_harness::tools::cassandra_python;
 use quorate_tests::{SUPERUSER_PASSWORD, Setup, with_cluster};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-
-/// The driver, cqlsh and their compression libraries. Versions are pinned, so a new failure is Quorate's.
-const PACKAGES: [&str; 4] = [
-    "cassandra-driver==3.30.1",
-    "cqlsh==6.2.2",
-    "lz4==4.4.5",
-    "python-snappy==0.7.3",
-];
-
-/// Returns a Python interpreter that has Cassandra's driver and cqlsh.
-pub(crate) fn environment() -> anyhow::Result<PathBuf> {
-    python(
-        "python-native",
-        &PACKAGES,
-        "cassandra.cluster, cqlshlib, lz4.block, snappy",
-    )
-}
 
 /// Returns the command that runs a script in `drivers/python_native`.
 pub(crate) fn program(script: &str) -> anyhow::Result<Command> {
-    let python = environment()?;
+    let python = cassandra_python()?;
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/python_native");
     let mut command = Command::new(python);
     command

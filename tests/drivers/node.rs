@@ -1,7 +1,7 @@
 //! Tests a Node.js program that uses cassandra-driver.
 
 use crate::application;
-use crate::clients::{run, with_cache_lock};
+use quorate_harness::tools::{run, with_cache_lock};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,7 +1,8 @@
 //! Tests a Python client that uses only grpcio and the proto files.
 
-use crate::clients::{python, run, run_client};
+use crate::clients::run_client;
 use anyhow::Context;
+use quorate_harness::tools::{python, run};
 use quorate_tests::{Setup, with_cluster};
 use std::path::Path;
 use std::process::Command;

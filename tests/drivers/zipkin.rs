@@ -1,7 +1,8 @@
 //! Zipkin, unmodified, creates its schema, stores spans and finds them by tag through a tokenizing index.
 
-use crate::clients::{run, wait_for_native_port, with_cache_lock};
+use crate::clients::wait_for_native_port;
 use anyhow::ensure;
+use quorate_harness::tools::{run, with_cache_lock};
 use quorate_tests::{Setup, until, with_cluster};
 use serde_json::{Value, json};
 use std::fs::File;

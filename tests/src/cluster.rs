@@ -208,6 +208,30 @@ pub fn with_cluster(
 }
 
 impl Cluster {
+    /// Starts another cluster inside a test, and waits until its nodes see each other as up.
+    ///
+    /// # Errors
+    /// If a node does not start.
+    pub async fn launch(setup: Setup) -> anyhow::Result<Self> {
+        let mut cluster = Self::start_all(setup)?;
+        let ready = cluster.wait_until_ready().await;
+        ready.inspect_err(|_| cluster.print_logs())?;
+        Ok(cluster)
+    }
+
+    /// Passes the CA certificate and the superuser's login, if the cluster needs them, to a `quorate` command.
+    pub fn authorize(&self, command: &mut std::process::Command) {
+        if let Some(security) = &self.security {
+            command.env("QUORATE_TLS_AUTHORITY", security.authority());
+        }
+        if self.has_roles {
+            command.envs([
+                ("QUORATE_USERNAME", SUPERUSER),
+                ("QUORATE_PASSWORD", SUPERUSER_PASSWORD),
+            ]);
+        }
+    }
+
     fn start_all(setup: Setup) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("quorate-test-").tempdir()?;
         let security = setup
@@ -372,15 +396,7 @@ impl Cluster {
         let mut command = program()?;
         command.arg("admin").args(verb);
         command.args(["--host", &self.client_address(number)?]);
-        if let Some(security) = &self.security {
-            command.env("QUORATE_TLS_AUTHORITY", security.authority());
-        }
-        if self.has_roles {
-            command.envs([
-                ("QUORATE_USERNAME", SUPERUSER),
-                ("QUORATE_PASSWORD", SUPERUSER_PASSWORD),
-            ]);
-        }
+        self.authorize(&mut command);
         let mut command = tokio::process::Command::from(command);
         let verb = format!("{verb:?}");
         Ok(async move {

@@ -1,9 +1,10 @@
 //! Runs the programs of the README and the driver pages against three nodes.
 
 use super::blocks;
-use crate::clients::{run, wait_for_native_port};
-use crate::{go, java, native_python, node};
+use crate::clients::wait_for_native_port;
+use crate::{go, java, node};
 use anyhow::{Context, ensure};
+use quorate_harness::tools::{cassandra_python, run};
 use quorate_tests::{Setup, program, with_cluster};
 use std::path::Path;
 use std::process::Command;
@@ -42,7 +43,7 @@ fn check(
 }
 
 fn python(source: &Path) -> anyhow::Result<Command> {
-    let mut command = Command::new(native_python::environment()?);
+    let mut command = Command::new(cassandra_python()?);
     command.arg(source);
     Ok(command)
 }

@@ -3,10 +3,14 @@
 //! A [`Network`] reserves the addresses of one cluster. A [`Process`] starts, signals and stops one node, and
 //! [`until`] polls a condition, such as readiness. The tests and the benchmarks each build a cluster from these
 //! parts, with their own settings and their own definition of readiness. A [`DelayProxy`] makes one node slow.
+//!
+//! [`cassandra`] runs Apache Cassandra, and [`tools`] installs other third-party programs.
 
+pub mod cassandra;
 mod network;
 mod process;
 mod proxy;
+pub mod tools;
 mod wait;
 
 pub use network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, NATIVE_PORT, Network};

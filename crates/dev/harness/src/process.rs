@@ -302,7 +302,7 @@ pub fn program() -> anyhow::Result<Command> {
 
 /// Returns a command prefix under which a program receives `signal` when its parent thread exits, if `setpriv`
 /// is available. An interrupted test run therefore leaves no nodes behind.
-fn death_signal(signal: &str) -> Vec<String> {
+pub(crate) fn death_signal(signal: &str) -> Vec<String> {
     let setpriv = "/usr/bin/setpriv";
     if Path::new(setpriv).is_file() {
         [setpriv, "--pdeathsig", signal, "--"]

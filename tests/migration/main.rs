@@ -1,0 +1,16 @@
+//! Tests of `quorate import cassandra`, the `Load` call, and COPY with JSON Lines and Parquet.
+//!
+//! In the fast tier, the source of an import is the native protocol port of a Quorate node. The tests in
+//! [`cassandra`] use Apache Cassandra and belong to the release tier.
+
+mod cassandra;
+mod check;
+mod copy;
+mod faults;
+mod files;
+mod load;
+mod roles;
+mod schema;
+mod support;
+mod to_backup;
+mod verify;
