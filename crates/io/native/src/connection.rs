@@ -36,7 +36,9 @@ use quorate_frame::{
 use quorate_net::{
     ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, SendProgress, send,
 };
-use quorate_request::{Frontend, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES};
+use quorate_request::{
+    Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES,
+};
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -47,8 +49,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
-/// Maximum number of concurrent requests on one connection.
-const IN_FLIGHT_MAX: usize = 2_048;
 /// Maximum number of socket reads before requests are started, for a `THROW_ON_OVERLOAD` client.
 /// Requests left in the socket would be late by the time they are read.
 const READS_MAX: usize = 16;
@@ -226,6 +226,8 @@ struct Connection<F> {
     compression: Option<Compression>,
     /// Whether the client asked for errors instead of backpressure (`THROW_ON_OVERLOAD`).
     throws_on_overload: bool,
+    shedder: LoadShedder,
+    opened_at: Instant,
     registered: Vec<EventKind>,
     incoming: Incoming,
     outgoing: Outgoing,
@@ -251,6 +253,8 @@ impl<F: Frontend> Connection<F> {
             version: None,
             compression: None,
             throws_on_overload: false,
+            shedder: LoadShedder::default(),
+            opened_at: Instant::now(),
             registered: Vec::new(),
             incoming: Incoming::new(share.clone()),
             outgoing: Outgoing::new(share.nothing()),
@@ -424,7 +428,8 @@ impl<F: Frontend> Connection<F> {
                 // A `THROW_ON_OVERLOAD` client gets its error at once, before the request is
                 // decoded.
                 Ok(Some(Received::Frame(header, ..)))
-                    if in_flight >= IN_FLIGHT_MAX && is_statement(&header) =>
+                    if self.shedder.rejects(in_flight, || self.opened_at.elapsed())
+                        && is_statement(&header) =>
                 {
                     let message = "Too many requests are in progress on this connection".to_owned();
                     self.refuse(header.stream, &RequestError::Overloaded(message));
