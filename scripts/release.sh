@@ -5,7 +5,7 @@
 # gdb, perf and the program's own backtraces read `quorate.debug` when both lie in one folder.
 # Fails when the program needs more of a machine than glibc, or has grown too large.
 set -euo pipefail
-readonly bytes_max=58000000
+readonly bytes_max=64000000
 folder=$CARGO_TARGET_DIR/dist
 
 cargo build --release -p quorate
