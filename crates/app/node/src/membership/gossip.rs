@@ -385,16 +385,24 @@ impl<W: World> Gossiper<W> {
         let mut missed: BTreeSet<HostId> = backlogs.map(|backlog| backlog.target).collect();
         let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
         let hosts = metadata.present_nodes().map(|node| node.host_id);
-        missed.extend(hosts.filter(|host| !is_up(*host)));
+        // A starting node has not heard from its peers yet. Listing them would steer reads away from them, and so
+        // towards the one replica that has missed writes.
+        if self.has_published(ApplicationState::Ready) {
+            missed.extend(hosts.filter(|host| !is_up(*host)));
+        }
         let missed = missed.iter().take(MISSED_MAX);
         let missed: Vec<String> = missed.map(HostId::to_string).collect();
-        let mut gossip = self.gossip();
-        let mine = gossip.endpoint(self.me());
         // Omit the value until there is something to report, which keeps messages short.
-        let was_published = mine.is_some_and(|mine| mine.value(ApplicationState::Missed).is_some());
-        if was_published || !missed.is_empty() {
-            gossip.set(ApplicationState::Missed, missed.join(" "));
+        if self.has_published(ApplicationState::Missed) || !missed.is_empty() {
+            self.gossip()
+                .set(ApplicationState::Missed, missed.join(" "));
         }
+    }
+
+    fn has_published(&self, state: ApplicationState) -> bool {
+        self.gossip()
+            .endpoint(self.me())
+            .is_some_and(|mine| mine.value(state).is_some())
     }
 
     /// Registers this node's addresses again if a clone has replaced them with its own. A fenced process waits, so
@@ -457,4 +465,28 @@ pub(crate) async fn persist_generation<W: World>(
 ) -> Result<(), BlobError> {
     let bytes = Bytes::copy_from_slice(&generation.0.to_be_bytes());
     world.persist_blob(GENERATION_BLOB, bytes).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{host, with_nodes};
+
+    #[test]
+    fn starting_node_does_not_steer_reads_away_from_its_peers() {
+        with_nodes(3, async |cluster| {
+            cluster.set_up(2, false);
+            let node = cluster.node(1);
+            let read_last = || {
+                node.gossiper().publish_missed_peers();
+                node.context().refresh_impaired();
+                node.context().read_last().to_vec()
+            };
+            assert_eq!(read_last(), []);
+            node.context()
+                .gossip()
+                .set(ApplicationState::Ready, "true".to_owned());
+            assert_eq!(read_last(), [host(2)]);
+        });
+    }
 }

@@ -6,6 +6,7 @@ use crate::coordinator::hint_dispatcher::HintDispatcher;
 use crate::coordinator::hints::HintStore;
 use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
+use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::MetadataService;
 use crate::node::startup::Startup;
 use crate::replica::LocalReplica;
@@ -29,6 +30,10 @@ impl<W: World> Node<W> {
 
     pub(crate) fn departure_tracker(&self) -> &DepartureTracker<W> {
         &self.0.base.departure_tracker
+    }
+
+    pub(crate) fn gossiper(&self) -> &Gossiper<W> {
+        &self.0.base.gossiper
     }
 
     pub(crate) fn metadata_service(&self) -> &MetadataService<W> {
