@@ -1,4 +1,4 @@
-//! Tests the handshake deadline, the idle timeout and the connection limit without authentication.
+//! Tests the handshake deadline, the idle timeout, load shedding and the connection limit without authentication.
 
 use super::*;
 use crate::NativeConfig;
@@ -24,7 +24,7 @@ const ERROR: u8 = 0;
 const READY: u8 = 2;
 const SUPPORTED: u8 = 6;
 
-/// A node without authentication that runs no statements.
+/// A node without authentication whose queries never complete.
 #[derive(Clone)]
 struct FakeNode;
 
@@ -34,7 +34,7 @@ fn unsupported<T: Send>() -> impl Future<Output = Result<T, RequestError>> + Sen
 
 impl Frontend for FakeNode {
     async fn execute_reported(&self, _: Execute) -> Result<quorate_request::Response, Failure> {
-        unsupported().await.map_err(Failure::from)
+        std::future::pending().await
     }
 
     async fn prepare(&self, _: String, _: Options) -> Result<PreparedStatement, RequestError> {
@@ -190,4 +190,26 @@ async fn idle_connection_counts_against_the_connection_limit() {
     assert_eq!(response(&mut refused).await, ERROR);
     assert!(is_closed_within(&mut refused, GRACE).await);
     assert_eq!(request(&mut idle, OPTIONS).await, SUPPORTED);
+}
+
+#[tokio::test]
+async fn throw_on_overload_rejects_requests_only_when_a_burst_has_lasted() {
+    const THROWING: &[u8] = b"\x04\x00\x00\x00\x01\x00\x00\x00\x2c\x00\x02\
+        \x00\x0bCQL_VERSION\x00\x053.0.0\x00\x11THROW_ON_OVERLOAD\x00\x011";
+    const QUERY: &[u8] = b"\x04\x00\x00\x01\x07\x00\x00\x00\x08\x00\x00\x00\x01x\x00\x01\x00";
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, THROWING).await, READY);
+    tokio::time::pause();
+    client
+        .write_all(&QUERY.repeat(IN_FLIGHT_MAX))
+        .await
+        .unwrap();
+    // An admitted query has no response, so the first one belongs to OPTIONS.
+    let probe = [QUERY, OPTIONS].concat();
+    for _ in 0..30 {
+        assert_eq!(request(&mut client, &probe).await, SUPPORTED);
+        tokio::time::advance(Duration::from_millis(100)).await;
+    }
+    assert_eq!(request(&mut client, &probe).await, ERROR);
 }
