@@ -228,13 +228,16 @@ class Files(unittest.TestCase):
         Path("crc").write_bytes(Path("crc").read_bytes().replace(b"1234", b"1235"))
         Path("empty.parquet").touch()
         Path("text.parquet").write_text("1,[1],1\n")
+        shell("COPY bad FROM 'text.parquet'", "1 rows imported")
+        Path("zeros.parquet").write_bytes(bytes(100) + b"\n")
         Path("cut.jsonl").write_text('{"k":1}\n{"k":2,"n":1')
         for command, expected in [
             ("FROM 'keyless.parquet'", "lacks the column k"),
             ("FROM 'brotli.parquet'", "Brotli"),
             ("FROM 'crc'", "checksum mismatch"),
             ("FROM 'empty.parquet'", "the file is empty"),
-            ("FROM 'text.parquet'", "not in Parquet format"),
+            ("FROM 'text.parquet' WITH FORMAT = 'parquet'", "not in Parquet format"),
+            ("FROM 'zeros.parquet'", "not in Parquet format"),
             ("FROM 'cut.jsonl'", "line 2: invalid JSON"),
             ("FROM STDIN WITH FORMAT = 'parquet'", "cannot be read from STDIN"),
             ("FROM 'bad.parquet' WITH NULL = '1'", "NULL can be used only with CSV"),

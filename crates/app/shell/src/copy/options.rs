@@ -241,7 +241,7 @@ impl CopyOptions {
         Ok(options)
     }
 
-    /// Takes the format from the file's extension unless it is specified, and checks it.
+    /// Checks the format. For an export, it defaults to the one that the file's extension indicates.
     pub(super) fn choose_format(
         &mut self,
         direction: Direction,
@@ -251,7 +251,7 @@ impl CopyOptions {
             .and_then(|file| file.extension()?.to_str())
             .map(str::to_ascii_lowercase);
         self.format = self.format.or(match (extension.as_deref(), direction) {
-            (Some("parquet"), _) => Some(FileFormat::Parquet),
+            (Some("parquet"), Direction::To) => Some(FileFormat::Parquet),
             (Some("jsonl" | "ndjson"), Direction::To) => Some(FileFormat::Json),
             _ => None,
         });

@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io;
 use std::io::{BufRead, IsTerminal, Read};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -44,6 +45,21 @@ pub(super) enum Source {
     Stdin(DataLines<StdinLines>),
 }
 
+/// Returns whether to read a file as Parquet. A file with that extension but without the signature is reported as
+/// corrupt, unless it contains lines of text.
+fn is_parquet(path: &Path, file: &File) -> bool {
+    let is_text = || {
+        let mut start = vec![0; 1 << 16];
+        let length = file.read_at(&mut start, 0).unwrap_or(0);
+        start.truncate(length);
+        start.contains(&b'\n') && !start.contains(&0)
+    };
+    let has_extension = path
+        .extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("parquet"));
+    quorate_parquet::is_parquet(file) || has_extension && !is_text()
+}
+
 impl Source {
     /// Opens a file or standard input. `is_script` is true if the script is also read from
     /// standard input.
@@ -66,8 +82,7 @@ impl Source {
         };
         let file = File::open(path).map_err(open_error)?;
         let metadata = file.metadata().map_err(open_error)?;
-        let is_detected =
-            format.is_none() && (metadata.is_dir() || quorate_parquet::is_parquet(&file));
+        let is_detected = format.is_none() && (metadata.is_dir() || is_parquet(path, &file));
         if is_detected || format == Some(FileFormat::Parquet) {
             let parts = dataset::list(path).map_err(open_error)?;
             return Ok(Self::Parquet {
