@@ -129,7 +129,7 @@ fn an_interrupted_copy_resumes_inside_a_partition() -> anyhow::Result<()> {
             importer
                 .run(&["--no-verify", "--checkpoint=new"], 0)
                 .await?
-                .mentions(&["there is no checkpoint new"])?;
+                .mentions(&["ks.t already has rows in the target"])?;
             fs::write(importer.path("quorate-import.json"), "{\"version\":1,")?;
             importer
                 .run(&[], 1)

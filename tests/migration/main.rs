@@ -9,6 +9,7 @@ mod copy;
 mod faults;
 mod files;
 mod load;
+mod rerun;
 mod roles;
 mod schema;
 mod support;

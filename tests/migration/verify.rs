@@ -13,7 +13,7 @@ const SCHEMA: &str = "
     CREATE TABLE ks.n (k int PRIMARY KEY, a counter, b counter)";
 
 /// Fills the source with ten partitions of three rows and four counter rows. Pages end inside partitions.
-async fn prepare(source: &Cluster, target: &Cluster) -> anyhow::Result<Importer> {
+pub(crate) async fn prepare(source: &Cluster, target: &Cluster) -> anyhow::Result<Importer> {
     let inserts = (0..30).map(|row| {
         format!(
             "INSERT INTO ks.t (k, c, s, v, l, m, e, u) \
@@ -36,7 +36,7 @@ async fn prepare(source: &Cluster, target: &Cluster) -> anyhow::Result<Importer>
     ]))
 }
 
-async fn same_values(source: &Cluster, target: &Cluster) -> anyhow::Result<()> {
+pub(crate) async fn same_values(source: &Cluster, target: &Cluster) -> anyhow::Result<()> {
     for cql in ["SELECT * FROM ks.t", "SELECT * FROM ks.n"] {
         ensure!(same_rows(source, target, cql).await? > 0);
     }

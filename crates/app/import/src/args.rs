@@ -131,7 +131,7 @@ pub(crate) struct CopyArgs {
     #[arg(long, default_value = "quorate-import.json", value_name = "FILE")]
     pub(crate) checkpoint: PathBuf,
 
-    /// Copy the selected tables from the beginning, even if the checkpoint records progress for them
+    /// Copy the selected tables from the beginning, and give counters the source's values
     #[arg(long, conflicts_with_all = ["check", "schema_only", "verify"])]
     pub(crate) restart: bool,
 }

@@ -211,13 +211,13 @@ mod tests {
             |source, now| Checkpoint::open(&directory.path().join("c"), clusters(source), now);
         let refusal = |source| open(source, 2).err().unwrap().to_string();
         let first = open("old", 1).unwrap();
-        first.table("ks.t", |table| table.counters_corrected = true);
+        first.table("ks.t", |table| table.prefers_target = true);
         assert!(refusal("old").contains("another import"));
         drop(first);
         assert!(refusal("other").contains("from cluster 'old'"));
         let second = open("old", 2).unwrap();
         assert_eq!(second.boundary(), 1);
-        assert!(second.table("ks.t", |table| table.counters_corrected));
+        assert!(second.table("ks.t", |table| table.prefers_target));
     }
 
     #[test]

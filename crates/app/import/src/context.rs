@@ -8,6 +8,7 @@ use crate::schema::Schema;
 use crate::throttle::Throttle;
 use anyhow::Context as _;
 use quorate_cassandra::Session;
+use quorate_migrate::Rules;
 use quorate_types::ConsistencyLevel;
 use std::rc::Rc;
 use std::time::Duration;
@@ -41,6 +42,15 @@ impl Context {
             row_markers: !copy.no_row_markers,
             consistency: args.target.consistency,
             retry_for: copy.retry_for(),
+        }
+    }
+
+    /// Returns the rules under which the source's data takes precedence.
+    pub(crate) const fn rules(&self, boundary: i64) -> Rules {
+        Rules {
+            boundary,
+            row_markers: self.row_markers,
+            prefers_target: false,
         }
     }
 

@@ -22,7 +22,7 @@ const RESULT_ROWS_MAX: u64 = i32::MAX as u64;
 pub(crate) async fn copy_table(
     cx: &Context,
     table: &SourceTable,
-    boundary: i64,
+    rules: Rules,
     sink: &impl Sink,
     checkpoint: Option<&Checkpoint>,
 ) -> anyhow::Result<TableReport> {
@@ -32,10 +32,7 @@ pub(crate) async fn copy_table(
         name: table.schema.full_name(),
         scanner: Scanner::new(cx, table, &layout.range_query()).await?,
         layout,
-        rules: Rules {
-            boundary,
-            row_markers: cx.row_markers,
-        },
+        rules,
         sink,
         checkpoint,
         unsaved_state: RefCell::default(),

@@ -21,8 +21,10 @@ mod schema;
 mod sink;
 mod source;
 mod steps;
+mod target;
 mod throttle;
 mod to_backup;
+mod to_cluster;
 mod verify;
 
 pub use args::ImportArgs;

@@ -2,10 +2,17 @@
 
 use crate::context::Context;
 use crate::load::LoadTarget;
-use quorate_client::Client;
+use crate::target::TargetRows;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_client::{Client, ClientError, RequestError};
 use quorate_migrate::schema::SourceTable;
+use quorate_migrate::{Layout, recopy};
 use quorate_query::{LoadRow, RejectedRow};
 use quorate_types::TokenRange;
+use std::cell::Cell;
+
+/// The number of rows of one page that are read from the target at once.
+const READS_PER_PAGE: usize = 16;
 
 /// A destination for the rows of one table. Ranges arrive concurrently, and the pages of each range in order.
 pub(crate) trait Sink {
@@ -62,4 +69,60 @@ impl Sink for ClusterSink<'_> {
     async fn write(&self, _: TokenRange, rows: &[LoadRow]) -> anyhow::Result<Vec<RejectedRow>> {
         self.load(rows).await
     }
+}
+
+/// A table of the target cluster that may already have some of the rows.
+pub(crate) struct RecopySink<'a> {
+    sink: ClusterSink<'a>,
+    layout: Layout,
+    stored: TargetRows<'a>,
+    /// The number of counter rows that were not loaded because the target has other values.
+    pub(crate) kept_counters: Cell<u64>,
+}
+
+impl<'a> RecopySink<'a> {
+    pub(crate) async fn new(sink: ClusterSink<'a>, layout: Layout) -> anyhow::Result<Self> {
+        Ok(Self {
+            stored: TargetRows::prepare(sink.cx, sink.client, &layout).await?,
+            sink,
+            layout,
+            kept_counters: Cell::new(0),
+        })
+    }
+
+    async fn skip_copied_lists(&self, row: &mut LoadRow) -> anyhow::Result<()> {
+        match Box::pin(self.stored.get(&row.key)).await {
+            Ok(Some(stored)) => recopy::skip_copied_lists(&self.layout, row, &stored),
+            Err(error) if !is_invalid(&error) => {
+                return Err(error.context(self.layout.describe_key(&row.key)));
+            }
+            // An invalid key is left to the load, which rejects only that row.
+            Ok(None) | Err(_) => {}
+        }
+        Ok(())
+    }
+}
+
+impl Sink for RecopySink<'_> {
+    async fn write(&self, _: TokenRange, rows: &[LoadRow]) -> anyhow::Result<Vec<RejectedRow>> {
+        let mut rows = rows.to_vec();
+        let with_lists = rows
+            .iter_mut()
+            .filter(|row| recopy::has_lists(&self.layout, row));
+        stream::iter(with_lists)
+            .map(Ok)
+            .try_for_each_concurrent(READS_PER_PAGE, |row| self.skip_copied_lists(row))
+            .await?;
+        let mut rejected = self.sink.load(&rows).await?;
+        let kept = rejected.extract_if(.., |row| row.counter_changed).count();
+        self.kept_counters.update(|count| count + kept as u64);
+        Ok(rejected)
+    }
+}
+
+fn is_invalid(error: &anyhow::Error) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(ClientError::Request(RequestError::Invalid(_)))
+    )
 }

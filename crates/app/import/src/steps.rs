@@ -1,24 +1,17 @@
 //! The sequence of steps in each mode of `quorate import cassandra`.
 
 use crate::args::CassandraArgs;
-use crate::checkpoint::{Checkpoint, Clusters, TableState};
+use crate::checkpoint::{Checkpoint, Clusters};
 use crate::context::Context;
-use crate::copy::{self, TableReport, copy_table};
+use crate::copy::{self, TableReport};
 use crate::output::{Output, Status};
-use crate::sink::ClusterSink;
+use crate::to_cluster::TableLoader;
 use crate::{check, schema, to_backup, verify};
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use quorate_cassandra::Session;
 use quorate_client::{Access, Client, HostId};
-use quorate_migrate::Layout;
-use quorate_migrate::schema::SourceTable;
 use std::path::Path;
-use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
-use uuid::Uuid;
-
-/// The time limit for a new table to appear in the driver's view of the target.
-const SCHEMA_VIEW_TIMEOUT: Duration = Duration::from_secs(30);
 
 enum Destination<'a> {
     Cluster(Client, Box<Access>),
@@ -132,13 +125,6 @@ struct Steps<'a> {
 impl Steps<'_> {
     async fn import(&mut self, client: &Client) -> anyhow::Result<Status> {
         let (cx, args) = (self.cx, self.args);
-        let has_tables = cx.schema.missing_tables.len() < cx.schema.tables.len();
-        if has_tables && !args.mode.schema_only && !args.copy.checkpoint.exists() {
-            cx.progress.note(&format!(
-                "warning: the target already has selected tables, but there is no checkpoint {}. All rows are copied, which can undo changes made only in the target.",
-                args.copy.checkpoint.display()
-            ));
-        }
         // The boundary is saved before the tables exist, and thus before any dual write.
         let checkpoint = Checkpoint::open(
             &args.copy.checkpoint,
@@ -148,10 +134,17 @@ impl Steps<'_> {
         let created = schema::create(cx, client, &cx.schema.schema_steps).await?;
         self.output
             .add_created("schema", "Schema objects", created)?;
+        let loader = TableLoader {
+            cx,
+            args,
+            client,
+            checkpoint: &checkpoint,
+        };
+        loader.register_tables().await?;
         let copied = if args.mode.schema_only {
             Status::Ok
         } else {
-            self.copy(client, &checkpoint).await?
+            self.report_copy(Box::pin(loader.copy_tables()).await?)?
         };
         // Views would slow the copy down, and permissions can refer to views.
         let created = schema::create(cx, client, &cx.schema.view_steps).await?;
@@ -169,58 +162,6 @@ impl Steps<'_> {
         } else {
             copied
         })
-    }
-
-    async fn copy(&mut self, client: &Client, checkpoint: &Checkpoint) -> anyhow::Result<Status> {
-        let cx = self.cx;
-        self.discard_stale_progress(client, checkpoint).await?;
-        let mut tables = Vec::new();
-        for table in &cx.schema.tables {
-            let name = table.schema.full_name();
-            let sink = ClusterSink::new(cx, client, table, Layout::new(table).column_names());
-            tables
-                .push(copy_table(cx, table, checkpoint.boundary(), &sink, Some(checkpoint)).await?);
-            if table.schema.is_counter()
-                && !checkpoint.table(&name, |state| state.counters_corrected)
-            {
-                Box::pin(verify::correct_counters(
-                    cx,
-                    client,
-                    table,
-                    &self.args.verification,
-                ))
-                .await?;
-                checkpoint.table(&name, |state| state.counters_corrected = true);
-            }
-        }
-        checkpoint.save()?;
-        // A table can also change after its own copy, while later tables are copied.
-        for table in &cx.schema.tables {
-            schema::ensure_unchanged(cx, table).await?;
-        }
-        self.report_copy(tables)
-    }
-
-    async fn discard_stale_progress(
-        &self,
-        client: &Client,
-        checkpoint: &Checkpoint,
-    ) -> anyhow::Result<()> {
-        for table in &self.cx.schema.tables {
-            let name = table.schema.full_name();
-            if self.args.copy.restart {
-                checkpoint.table(&name, |state| *state = TableState::default());
-            }
-            let id = target_id(client, table)
-                .await
-                .with_context(|| format!("table {name} does not exist in the target"))?;
-            if checkpoint.table(&name, |state| {
-                state.set_identity(format!("{} {id}", table.fingerprint()))
-            }) {
-                self.cx.progress.note(&format!("{name} was altered or recreated since the last run, so it is copied from the beginning"));
-            }
-        }
-        checkpoint.save()
     }
 
     fn report_copy(&mut self, tables: Vec<TableReport>) -> anyhow::Result<Status> {
@@ -258,16 +199,4 @@ impl Steps<'_> {
             target: client.cluster().cluster_name.clone(),
         }
     }
-}
-
-/// Returns the ID that a table has in the target.
-async fn target_id(client: &Client, table: &SourceTable) -> Option<Uuid> {
-    let (keyspace, name) = (&table.schema.keyspace, &table.schema.name);
-    let mut views = client.cluster_changes();
-    let appeared = views.wait_for(|view| view.table(keyspace, name).is_some());
-    let view = tokio::time::timeout(SCHEMA_VIEW_TIMEOUT, appeared)
-        .await
-        .ok()?
-        .ok()?;
-    view.table(keyspace, name).map(|table| table.id)
 }

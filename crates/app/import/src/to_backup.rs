@@ -57,7 +57,7 @@ pub(crate) async fn run(
     backup.refresh(&mut parts).await?;
     for table in &cx.schema.tables {
         let sink = BackupSink::new(cx, &backup, table, &parts.coverage).await?;
-        reports.push(Box::pin(copy_table(cx, table, boundary, &sink, None)).await?);
+        reports.push(Box::pin(copy_table(cx, table, cx.rules(boundary), &sink, None)).await?);
         backup.refresh(&mut parts).await?;
         tables.push(sink.finish(&parts.coverage)?);
     }

@@ -6,25 +6,24 @@
 mod merge;
 mod recheck;
 mod report;
-mod target;
 
 pub(crate) use report::Report;
 
 use crate::context::Context;
 use crate::scan::Scanner;
+use crate::target::TargetQuery;
 use anyhow::{Context as _, Result};
 use futures_util::{TryStreamExt, stream};
 use merge::MergedScan;
 use quorate_client::Client;
 use quorate_cluster::units::{DURATION_UNITS, quantity};
 use quorate_migrate::schema::SourceTable;
-use quorate_migrate::{Layout, Rules, compare};
+use quorate_migrate::{Layout, compare};
 use quorate_query::LoadRow;
 use recheck::Rechecker;
 use report::TableReport;
 use std::cell::RefCell;
 use std::time::Duration;
-use target::TargetQuery;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The memory for rows that wait to be read again. The scan pauses when it is used up.
@@ -106,10 +105,7 @@ async fn verify_table(
     fix: Fix,
     args: &VerifyArgs,
 ) -> Result<TableReport> {
-    let rules = Rules {
-        boundary: boundary.unwrap_or_else(recheck::now_micros),
-        row_markers: cx.row_markers,
-    };
+    let rules = cx.rules(boundary.unwrap_or_else(recheck::now_micros));
     let layout = &Layout::new(table);
     let source = &Scanner::new(cx, table, &layout.range_query()).await?;
     let target = &TargetQuery::prepare(cx, client, layout, Layout::range_query).await?;

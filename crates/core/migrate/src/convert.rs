@@ -1,11 +1,15 @@
 //! Converts source rows to loaded rows, estimating the times and row markers that CQL does not return.
 
 use crate::decode::{UNKNOWN, expiry};
+use crate::recopy::require_absent_counters;
 use crate::{BadRow, Decoder, Layout};
 use bytes::Bytes;
 use quorate_query::{LoadCell, LoadElement, LoadMarker, LoadRow};
 use serde::{Deserialize, Serialize};
 use std::ops::AddAssign;
+
+/// The estimated write time with [`Rules::prefers_target`]. It loses to every write that uses a clock.
+const EARLIEST_TIMESTAMP: i64 = 0;
 
 /// The settings of a conversion or comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,6 +18,8 @@ pub struct Rules {
     pub boundary: i64,
     /// Whether every row gets a row marker, as from INSERT. Otherwise only rows without cells get one.
     pub row_markers: bool,
+    /// Whether the target may have writes that the source lacks. Data without a write time then loses to the target's.
+    pub prefers_target: bool,
 }
 
 /// Counts the data that was loaded with other times than it has in the source.
@@ -80,6 +86,9 @@ pub fn convert(layout: &Layout, rules: Rules, rows: &[Vec<Option<Bytes>>]) -> Co
             }
         }
         row.cells.append(&mut deletions);
+        if rules.prefers_target && layout.is_counter() {
+            require_absent_counters(row);
+        }
     }
     Converted {
         rows: page.rows,
@@ -93,7 +102,7 @@ pub fn convert(layout: &Layout, rules: Rules, rows: &[Vec<Option<Bytes>>]) -> Co
 ///
 /// Each cluster chooses its own cell paths for a list, so a dual-written element would not merge with its copy.
 const fn list_replacement_time(newest: i64, rules: Rules, now: i64) -> Option<i64> {
-    if newest == UNKNOWN {
+    if newest == UNKNOWN && !rules.prefers_target {
         Some(now.saturating_mul(1000))
     } else if newest >= rules.boundary {
         Some(newest.saturating_add(1))
@@ -112,7 +121,11 @@ pub(crate) struct RowDefaults {
 impl RowDefaults {
     /// Estimates the times of a decoded row that was read at `now`, in milliseconds since 1970.
     pub(crate) fn new(layout: &Layout, rules: Rules, row: &LoadRow, now: i64) -> Self {
-        let timestamp = rules.boundary.saturating_sub(1);
+        let timestamp = if rules.prefers_target {
+            EARLIEST_TIMESTAMP
+        } else {
+            rules.boundary.saturating_sub(1)
+        };
         let known = row.cells.iter().filter(|cell| cell.timestamp != UNKNOWN);
         let expires_at = known
             .clone()

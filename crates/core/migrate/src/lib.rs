@@ -9,6 +9,7 @@ mod convert;
 mod decode;
 mod fix;
 mod layout;
+pub mod recopy;
 pub mod scan;
 pub mod schema;
 #[cfg(test)]

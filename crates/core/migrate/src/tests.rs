@@ -12,6 +12,7 @@ use std::sync::Arc;
 const RULES: Rules = Rules {
     boundary: 100,
     row_markers: true,
+    prefers_target: false,
 };
 const OBSERVED_AT: i64 = 5_000;
 
@@ -339,4 +340,29 @@ fn write_in_flight_is_not_a_persistent_difference() {
         persisting(&["counter"], ["a|1|7", "a|1|3", "a|1|9", "a|1|6"]),
         None
     );
+}
+
+#[test]
+fn a_list_is_skipped_only_if_the_target_has_an_earlier_copy() {
+    let layout = table(&["list<int>", "int"]);
+    for (stored, is_skipped) in [
+        ("[2, 3]|10,20|-,-", true),
+        ("[2, 3]|200,200|-,-", true),
+        ("[1, 2, 3]|10,10,20|-,-,-", true),
+        ("[2, 3, 4]|10,20,200|-,-,-", true),
+        ("[3]|20|-", true),
+        ("[2, 3]|5,9|-,-", true),
+        // An interrupted load, two outdated lists, and a dual write that came after the source was read.
+        ("[2]|10|-", false),
+        ("[2, 3]|5,8|-,-", false),
+        ("[7, 8]|5,9|-,-", false),
+        ("[4]|200|-", false),
+    ] {
+        let source = [result(&layout, "a|1|[2, 3]|10,20|-,-|5|10|-")];
+        let mut row = convert(&layout, RULES, &source).rows.remove(0);
+        let target = decoded(&layout, &format!("a|1|{stored}|5|10|-")).unwrap();
+        recopy::skip_copied_lists(&layout, &mut row, &target);
+        assert_eq!(recopy::has_lists(&layout, &row), !is_skipped, "{stored}");
+        assert!(summary(&row).contains("v1@10"));
+    }
 }

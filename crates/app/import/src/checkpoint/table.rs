@@ -30,8 +30,11 @@ impl AddAssign for Counts {
 pub(crate) struct TableState {
     /// The table's definition in the source and its ID in the target. The progress is valid only for these.
     identity: String,
-    is_started: bool,
-    pub(crate) counters_corrected: bool,
+    pub(crate) is_started: bool,
+    /// Whether the target may have copied rows. It is saved before the first row is loaded.
+    pub(crate) may_have_rows: bool,
+    /// Whether applications may have moved to the target: the copy was completed, or the target had rows before it.
+    pub(crate) prefers_target: bool,
     /// The ranges that are unfinished or have rejected rows, by their start.
     ranges: BTreeMap<i64, RangeState>,
     /// The sum of all other ranges.
@@ -58,17 +61,17 @@ impl RangeState {
 }
 
 impl TableState {
-    /// Discards the progress if it belongs to another identity, and returns whether there was any.
-    pub(crate) fn set_identity(&mut self, identity: String) -> bool {
-        self.identity != identity
-            && std::mem::replace(
-                self,
-                Self {
-                    identity,
-                    ..Self::default()
-                },
-            )
-            .is_started
+    /// Returns the state of a table whose copy has not started.
+    pub(crate) fn new(identity: String, prefers_target: bool) -> Self {
+        Self {
+            identity,
+            prefers_target,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn belongs_to(&self, identity: &str) -> bool {
+        self.identity == identity
     }
 
     /// Returns the ranges to read in this run, each with the token that it has reached. A new table gets `all`. If an
@@ -83,7 +86,6 @@ impl TableState {
         } else if self.ranges.values().all(|range| range.is_finished) {
             for range in self.ranges.values_mut() {
                 *range = RangeState::ending_at(range.end);
-                self.counters_corrected = false;
             }
         }
         let unfinished = self.ranges.iter().filter(|(_, range)| !range.is_finished);
@@ -152,8 +154,7 @@ mod tests {
             ..Counts::default()
         };
         let all = split_ring(&[TokenRange::FULL], 3);
-        let mut table = TableState::default();
-        assert!(!table.set_identity("a".to_owned()));
+        let mut table = TableState::new("a".to_owned(), false);
         assert_eq!(table.begin(&all).len(), 3);
         table.advance(all[0], None, None, page(0));
         table.advance(all[1], Some(7), Some(b"next"), page(0));
@@ -161,7 +162,7 @@ mod tests {
 
         let mut table: TableState =
             serde_json::from_str(&serde_json::to_string(&table).unwrap()).unwrap();
-        assert!(!table.set_identity("a".to_owned()));
+        assert!(table.belongs_to("a") && !table.belongs_to("b"));
         assert_eq!(table.begin(&[TokenRange::FULL]), [(all[1], 7)]);
         assert_eq!(
             table.cursor(all[1]),
@@ -174,8 +175,5 @@ mod tests {
         table.advance(all[2], None, None, page(0));
         assert_eq!((table.counts().rows, table.counts().rejected), (40, 0));
         assert_eq!(table.begin(&all), []);
-
-        assert!(table.set_identity("b".to_owned()));
-        assert_eq!(table.begin(&all).len(), 3);
     }
 }

@@ -1,7 +1,7 @@
 //! Scans a token range in both clusters, and pairs the rows by key.
 
-use super::target::{RawPage, TargetQuery};
 use crate::scan::Scanner;
+use crate::target::{RawPage, TargetQuery};
 use anyhow::Result;
 use bytes::Bytes;
 use quorate_migrate::{Decoder, Layout};

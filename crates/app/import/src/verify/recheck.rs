@@ -1,16 +1,15 @@
 //! Reads a row by key until it matches or its difference proves persistent, and fixes persistent differences.
 
 use super::Fix;
-use super::target::TargetQuery;
 use crate::context::Context;
 use crate::sink::ClusterSink;
+use crate::target::{TargetRows, find};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use quorate_cassandra::Statement;
-use quorate_client::{Client, Value};
+use quorate_client::Client;
 use quorate_migrate::schema::SourceTable;
-use quorate_migrate::{Decoder, Difference, FixTimestamps, Layout, Rules, compare};
-use quorate_query::LoadRow;
+use quorate_migrate::{Difference, FixTimestamps, Layout, Rules, compare};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -41,8 +40,9 @@ pub(super) struct Rechecker<'a> {
     rules: Rules,
     fix: Fix,
     delay: Duration,
-    /// The point queries of the source and the target, by the number of key columns.
-    queries: BTreeMap<usize, (Statement, TargetQuery<'a>)>,
+    /// The point queries of the source, by the number of key columns.
+    queries: BTreeMap<usize, Statement>,
+    target: TargetRows<'a>,
     sink: ClusterSink<'a>,
     permits: Semaphore,
 }
@@ -61,10 +61,9 @@ impl<'a> Rechecker<'a> {
         for length in layout.key_lengths() {
             let cql = layout.point_query(length);
             let source = cx.source.prepare(&table.schema.keyspace, &cql).await?;
-            let target =
-                TargetQuery::prepare(cx, client, &layout, |it| it.point_query(length)).await?;
-            queries.insert(length, (source, target));
+            queries.insert(length, source);
         }
+        let target = TargetRows::prepare(cx, client, &layout).await?;
         let sink = ClusterSink::new(cx, client, table, layout.column_names());
         let permits = Semaphore::new(cx.concurrency * ROWS_PER_SCAN);
         Ok(Self {
@@ -74,6 +73,7 @@ impl<'a> Rechecker<'a> {
             fix,
             delay,
             queries,
+            target,
             sink,
             permits,
         })
@@ -137,7 +137,7 @@ impl<'a> Rechecker<'a> {
 
     /// Reads a row from both clusters at once, and compares the two versions.
     async fn observe(&self, key: &[Bytes]) -> Result<Option<Difference>> {
-        let (statement, query) = self
+        let statement = self
             .queries
             .get(&key.len())
             .context("the key is incomplete")?;
@@ -145,17 +145,7 @@ impl<'a> Rechecker<'a> {
             let page = self.cx.source.execute(statement, key.to_vec()).await?;
             find(&self.layout, &page.rows, key)
         };
-        let target = async {
-            let mut paging_state = None;
-            loop {
-                let values = key.iter().cloned().map(Value::Wire).collect();
-                let (rows, next) = query.page(values, 1, paging_state).await?;
-                if !rows.is_empty() || next.is_none() {
-                    return find(&query.layout, &rows, key);
-                }
-                paging_state = next;
-            }
-        };
+        let target = self.target.get(key);
         let (source, target) = tokio::try_join!(Box::pin(source), Box::pin(target))?;
         Ok(compare(
             &self.layout,
@@ -164,12 +154,6 @@ impl<'a> Rechecker<'a> {
             target.as_ref(),
         ))
     }
-}
-
-/// Returns the row with this key from the result of a point query, which can contain a static and a regular row.
-fn find(layout: &Layout, rows: &[Vec<Option<Bytes>>], key: &[Bytes]) -> Result<Option<LoadRow>> {
-    let rows = Decoder::new(layout).rows(rows)?;
-    Ok(rows.into_iter().find(|row| row.key.len() == key.len()))
 }
 
 pub(super) fn now_micros() -> i64 {

@@ -75,12 +75,23 @@ impl LoadPlan {
         let id = Bytes::from_static(SHARD_ID);
         let shards = increments.shards_after(
             |suffix, column| Shard::of_leader(stored(*suffix == static_suffix())?, column, &id),
-            stamp.timestamp,
+            creation_time(row, stamp.timestamp),
         );
         let shards = shards.to_mutation((table, self.table.epoch, key.partition.clone()), &id);
         let deletions = self.mutation(key, deletions, row.deleted_at.and(Some(stamp)))?;
         Ok(Some(shards.merge(deletions)))
     }
+}
+
+/// Returns the timestamp of new shards. If all counters are expected to be absent, the cells' timestamps are used, so
+/// that a later deletion still applies.
+fn creation_time(row: &LoadRow, now: i64) -> i64 {
+    let times = row.cells.iter().map(|cell| match cell.element {
+        // A shard's clock starts at this time, and is compared as an unsigned number.
+        LoadElement::CounterIf(None) => cell.timestamp.max(0).min(now),
+        _ => now,
+    });
+    times.max().unwrap_or(now)
 }
 
 fn loaded_value(cell: &LoadCell) -> Result<Option<i64>, RequestError> {
