@@ -226,6 +226,9 @@ class Files(unittest.TestCase):
         pq.write_table(table, "brotli.parquet", compression="brotli")
         pq.write_table(pa.table({"k": ["1234"]}), "crc", write_page_checksum=True, compression="none")
         Path("crc").write_bytes(Path("crc").read_bytes().replace(b"1234", b"1235"))
+        # The footer's row counts are changed from 3 to 2. Thrift stores them doubled.
+        pq.write_table(pa.table({"k": [7, 8, 9]}), "count")
+        Path("count").write_bytes(Path("count").read_bytes().replace(b"\x16\x06", b"\x16\x04"))
         Path("empty.parquet").touch()
         Path("text.parquet").write_text("1,[1],1\n")
         shell("COPY bad FROM 'text.parquet'", "1 rows imported")
@@ -235,6 +238,7 @@ class Files(unittest.TestCase):
             ("FROM 'keyless.parquet'", "lacks the column k"),
             ("FROM 'brotli.parquet'", "Brotli"),
             ("FROM 'crc'", "checksum mismatch"),
+            ("FROM 'count'", "more rows than its row group"),
             ("FROM 'empty.parquet'", "the file is empty"),
             ("FROM 'text.parquet' WITH FORMAT = 'parquet'", "not in Parquet format"),
             ("FROM 'zeros.parquet'", "not in Parquet format"),

@@ -49,15 +49,27 @@ struct Column {
 }
 
 impl Column {
-    fn read(&mut self, stats: &mut RowStats) -> Result<Datum, Error> {
+    fn read(&mut self, stats: &mut RowStats, ends_group: bool) -> Result<Datum, Error> {
         for leaf in &mut self.leaves {
             leaf.advance(Some(stats))?;
         }
         self.has_truncated |= std::mem::take(&mut stats.has_truncated);
-        let datum = self.node.assemble(&mut self.leaves);
-        datum
+        let datum = self
+            .node
+            .assemble(&mut self.leaves)
             .filter(|_| self.leaves.iter().all(|leaf| leaf.entries.is_consumed()))
-            .ok_or_else(|| Error::corrupt("the parts of a nested value are inconsistent"))
+            .ok_or_else(|| Error::corrupt("the parts of a nested value are inconsistent"))?;
+        if ends_group
+            && self
+                .leaves
+                .iter_mut()
+                .any(|leaf| leaf.advance(None).is_ok())
+        {
+            return Err(Error::corrupt(
+                "the column has more rows than its row group",
+            ));
+        }
+        Ok(datum)
     }
 }
 
@@ -202,7 +214,7 @@ impl Reader {
         columns
             .map(|column| {
                 column
-                    .read(&mut stats)
+                    .read(&mut stats, self.position + 1 == end)
                     .map_err(|error| error.in_column(&column.name))
             })
             .collect()
