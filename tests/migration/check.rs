@@ -40,7 +40,7 @@ fn check_lists_all_problems_and_blockers_prevent_any_change() -> anyhow::Result<
         importer
             .run(&["--check"], 3)
             .await?
-            .mentions(&["replication factor is 3", "table ks.hits: a counter"])?;
+            .mentions(&["replication factor is 3", "table ks.hits: counter updates"])?;
         let passed = importer
             .run(&["--check", "--replication=1", "--no-element-times"], 0)
             .await?;

@@ -43,12 +43,18 @@ fn another_run_keeps_the_writes_that_only_the_target_has() -> anyhow::Result<()>
             let importer = prepare(source, target).await?.with(flags);
             execute(source, "INSERT INTO ks.t (k, c) VALUES (20, 0)").await?;
             importer.run(&[], 0).await?;
+            let dual_writes = "
+                UPDATE ks.t SET l = [5, 6] WHERE k IN (4, 5, 6) AND c = 0;
+                UPDATE ks.t SET l = l + [6] WHERE k = 7 AND c = 0";
+            on_both(source, target, dual_writes).await?;
             let after_cut_over = "
                 UPDATE ks.t SET v = 'new', l = l + [3], e = e - {1}, m['x'] = 5, u.b = 'new' WHERE k = 0 AND c = 0;
                 UPDATE ks.t SET l = [9], m = {'z': 1} WHERE k = 1 AND c = 0;
                 DELETE l[0] FROM ks.t WHERE k = 2 AND c = 0;
                 DELETE l[1] FROM ks.t WHERE k = 2 AND c = 1;
                 DELETE l, e FROM ks.t WHERE k = 2 AND c = 2;
+                UPDATE ks.t SET l = l - [6] WHERE k IN (4, 5, 7) AND c = 0;
+                UPDATE ks.t SET l = l - [5] WHERE k IN (5, 6) AND c = 0;
                 DELETE FROM ks.t WHERE k IN (3, 20);
                 UPDATE ks.n SET a = a + 1 WHERE k IN (0, 9);
                 DELETE FROM ks.n WHERE k = 1;
@@ -62,8 +68,12 @@ fn another_run_keeps_the_writes_that_only_the_target_has() -> anyhow::Result<()>
             importer.run(&[], 3).await?;
             assert_eq!(contents().await?, expected, "with the checkpoint");
             let output = importer.run(&["--checkpoint=new"], 3).await?;
-            output.mentions(&["ks.n already has rows", "other values in the target: 1"])?;
+            output.mentions(&["ks.n already has rows", "were not replaced: 1"])?;
             assert_eq!(contents().await?, expected, "without the checkpoint");
+            on_both(source, target, "ALTER TABLE ks.t ADD extra int").await?;
+            let expected = contents().await?;
+            importer.run(&[], 3).await?;
+            assert_eq!(contents().await?, expected, "after a schema change");
 
             // Rows that the target never had are still copied.
             let additions = "
@@ -72,7 +82,7 @@ fn another_run_keeps_the_writes_that_only_the_target_has() -> anyhow::Result<()>
                 UPDATE ks.n SET a = a + 7 WHERE k = 30";
             execute(source, additions).await?;
             importer
-                .run(&["--checkpoint=third", "--no-verify"], 0)
+                .run(&["--checkpoint=third", "--no-verify"], 3)
                 .await?;
             for cql in [
                 "SELECT * FROM ks.t WHERE k IN (30, 31)",

@@ -62,6 +62,7 @@ pub(crate) async fn copy_table(
         seconds: started.elapsed().as_secs_f64(),
         earlier_rows: before.rows,
         rejected: after.rejected,
+        kept: 0,
         estimates: after.estimates,
     })
 }

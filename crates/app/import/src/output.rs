@@ -67,7 +67,7 @@ impl Output {
         if let Some(error) = &error {
             note(&format!("error: {error}"));
         } else if status == Status::Interrupted {
-            note("Interrupted. To continue, run the command again, without --restart.");
+            note("Interrupted. To resume, run the same command; omit --restart if you used it.");
         }
         if let Some(mut fields) = self.json {
             fields.insert("status".to_owned(), serde_json::to_value(status)?);

@@ -6,7 +6,7 @@ use crate::target::TargetRows;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, ClientError, RequestError};
 use quorate_migrate::schema::SourceTable;
-use quorate_migrate::{Layout, recopy};
+use quorate_migrate::{Layout, Rules, recopy};
 use quorate_query::{LoadRow, RejectedRow};
 use quorate_types::TokenRange;
 use std::cell::Cell;
@@ -75,24 +75,36 @@ impl Sink for ClusterSink<'_> {
 pub(crate) struct RecopySink<'a> {
     sink: ClusterSink<'a>,
     layout: Layout,
+    rules: Rules,
     stored: TargetRows<'a>,
-    /// The number of counter rows that were not loaded because the target has other values.
-    pub(crate) kept_counters: Cell<u64>,
+    /// The number of rows in which the target kept its own counters or lists.
+    pub(crate) kept: Cell<u64>,
 }
 
 impl<'a> RecopySink<'a> {
-    pub(crate) async fn new(sink: ClusterSink<'a>, layout: Layout) -> anyhow::Result<Self> {
+    pub(crate) async fn new(
+        sink: ClusterSink<'a>,
+        layout: Layout,
+        rules: Rules,
+    ) -> anyhow::Result<Self> {
         Ok(Self {
             stored: TargetRows::prepare(sink.cx, sink.client, &layout).await?,
             sink,
             layout,
-            kept_counters: Cell::new(0),
+            rules,
+            kept: Cell::new(0),
         })
     }
 
     async fn skip_copied_lists(&self, row: &mut LoadRow) -> anyhow::Result<()> {
         match Box::pin(self.stored.get(&row.key)).await {
-            Ok(Some(stored)) => recopy::skip_copied_lists(&self.layout, row, &stored),
+            Ok(Some(stored)) => {
+                let differs = recopy::skip_copied_lists(&self.layout, self.rules, row, &stored);
+                // Otherwise the difference is normally a dual write that came after the source was read.
+                if differs && self.rules.prefers_target {
+                    self.kept.update(|count| count + 1);
+                }
+            }
             Err(error) if !is_invalid(&error) => {
                 return Err(error.context(self.layout.describe_key(&row.key)));
             }
@@ -115,7 +127,7 @@ impl Sink for RecopySink<'_> {
             .await?;
         let mut rejected = self.sink.load(&rows).await?;
         let kept = rejected.extract_if(.., |row| row.counter_changed).count();
-        self.kept_counters.update(|count| count + kept as u64);
+        self.kept.update(|count| count + kept as u64);
         Ok(rejected)
     }
 }

@@ -157,21 +157,17 @@ impl Steps<'_> {
             return Ok(copied);
         }
         let verified = self.verify(client, Some(checkpoint.boundary())).await?;
-        Ok(if copied == Status::Ok {
-            verified
-        } else {
+        Ok(if copied == Status::Rejected {
             copied
+        } else {
+            verified
         })
     }
 
     fn report_copy(&mut self, tables: Vec<TableReport>) -> anyhow::Result<Status> {
         let report = copy::Report::new(tables, &self.cx.rejects.path);
         self.output.add("copy", &report)?;
-        Ok(if report.is_clean() {
-            Status::Ok
-        } else {
-            Status::Rejected
-        })
+        Ok(report.status())
     }
 
     async fn verify(&mut self, client: &Client, boundary: Option<i64>) -> anyhow::Result<Status> {

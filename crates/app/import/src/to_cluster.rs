@@ -52,7 +52,7 @@ impl TableLoader<'_> {
                     .await
                     .with_context(|| format!("cannot read {name}"))?;
             if prefers_target {
-                cx.progress.note(&format!("{name} already has rows in the target; the copy keeps their counters and newer values"));
+                cx.progress.note(&format!("{name} already has rows in the target; the copy keeps their counters, lists and newer values"));
             }
             self.checkpoint.table(&name, |state| {
                 *state = TableState::new(identity, prefers_target);
@@ -91,12 +91,12 @@ impl TableLoader<'_> {
             checkpoint.save()?;
         }
         let report = if may_have_rows {
-            let sink = RecopySink::new(sink, layout).await?;
+            let sink = RecopySink::new(sink, layout, rules).await?;
             let report = copy_table(cx, table, rules, &sink, Some(checkpoint)).await?;
-            if let kept @ 1.. = sink.kept_counters.get() {
-                cx.progress.note(&format!("{name}: counter rows that were skipped because they have other values in the target: {kept}"));
+            TableReport {
+                kept: sink.kept.get(),
+                ..report
             }
-            report
         } else {
             copy_table(cx, table, rules, &sink, Some(checkpoint)).await?
         };

@@ -102,7 +102,9 @@ pub fn convert(layout: &Layout, rules: Rules, rows: &[Vec<Option<Bytes>>]) -> Co
 ///
 /// Each cluster chooses its own cell paths for a list, so a dual-written element would not merge with its copy.
 const fn list_replacement_time(newest: i64, rules: Rules, now: i64) -> Option<i64> {
-    if newest == UNKNOWN && !rules.prefers_target {
+    if rules.prefers_target {
+        None
+    } else if newest == UNKNOWN {
         Some(now.saturating_mul(1000))
     } else if newest >= rules.boundary {
         Some(newest.saturating_add(1))

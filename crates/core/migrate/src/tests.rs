@@ -361,7 +361,7 @@ fn a_list_is_skipped_only_if_the_target_has_an_earlier_copy() {
         let source = [result(&layout, "a|1|[2, 3]|10,20|-,-|5|10|-")];
         let mut row = convert(&layout, RULES, &source).rows.remove(0);
         let target = decoded(&layout, &format!("a|1|{stored}|5|10|-")).unwrap();
-        recopy::skip_copied_lists(&layout, &mut row, &target);
+        recopy::skip_copied_lists(&layout, RULES, &mut row, &target);
         assert_eq!(recopy::has_lists(&layout, &row), !is_skipped, "{stored}");
         assert!(summary(&row).contains("v1@10"));
     }

@@ -1,5 +1,6 @@
 //! The result of the copy.
 
+use crate::output::Status;
 use indicatif::HumanCount;
 use quorate_admin::terminal::{printable, table};
 use quorate_admin::units::{Seconds, Size};
@@ -18,6 +19,8 @@ pub(crate) struct TableReport {
     pub(crate) seconds: f64,
     pub(crate) earlier_rows: u64,
     pub(crate) rejected: u64,
+    /// The rows of this run in which the target kept counters or lists that differ from the source.
+    pub(crate) kept: u64,
     pub(crate) estimates: Estimates,
 }
 
@@ -50,8 +53,14 @@ impl Report {
         }
     }
 
-    pub(crate) const fn is_clean(&self) -> bool {
-        self.rejected == 0
+    pub(crate) fn status(&self) -> Status {
+        if self.rejected > 0 {
+            Status::Rejected
+        } else if self.tables.iter().any(|table| table.kept > 0) {
+            Status::Different
+        } else {
+            Status::Ok
+        }
     }
 }
 
@@ -84,6 +93,10 @@ impl fmt::Display for Report {
                 ),
                 (one.estimates.ttls, "cells and rows with an estimated TTL"),
                 (one.estimates.lists, "lists with a later write time"),
+                (
+                    one.kept,
+                    "rows whose counters or lists differ in the target and were not replaced",
+                ),
             ] {
                 if number > 0 {
                     writeln!(f, "{}: {kind}: {}", printable(&one.table), count(number))?;
@@ -93,7 +106,7 @@ impl fmt::Display for Report {
         if self.earlier_rows > 0 {
             writeln!(
                 f,
-                "Rows read by earlier runs: {}. To copy them again, use --restart.",
+                "Rows read by earlier runs: {}. --restart copies them again, and can undo changes made only in the target.",
                 count(self.earlier_rows)
             )?;
         }

@@ -130,7 +130,7 @@ impl fmt::Display for Report {
         } else {
             writeln!(
                 f,
-                "The target differs from the source. While the source receives every write, --verify --fix can correct the target."
+                "The target differs from the source. If the source still receives every write, run --verify --fix. It discards changes made only in the target."
             )
         }
     }

@@ -63,7 +63,7 @@ impl Findings {
         if schema.is_counter() {
             self.pause(
                 &object,
-                "a counter can be made equal only while it is not being updated",
+                "counter updates must be paused for the final --verify --fix",
             );
         }
         let layout = Layout::new(table);
