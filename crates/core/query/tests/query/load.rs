@@ -206,13 +206,17 @@ fn counters_are_set_idempotently_and_conditionally() {
             }],
         )
     };
+    let older_than_deletion = set(&[1, 1], "v", CounterIf(None), Some(0));
+    let mut newer_than_deletion = older_than_deletion.clone();
+    newer_than_deletion.cells[0].timestamp = i64::MAX;
     db.ok("UPDATE t SET v = v + 3, st = st + 1 WHERE k = 1 AND r = 1");
     for (change, expected) in [
         (set(&[1, 1], "v", Whole, Some(10)), "10 1"),
         (set(&[1], "st", CounterIf(Some(1)), Some(7)), "10 7"),
         (set(&[1, 9], "st", CounterIf(Some(7)), Some(-2)), "10 -2"),
         (set(&[1, 1], "v", CounterIf(Some(10)), None), "null -2"),
-        (set(&[1, 1], "v", CounterIf(None), Some(0)), "0 -2"),
+        (older_than_deletion, "null -2"),
+        (newer_than_deletion, "0 -2"),
     ] {
         for _ in 0..2 {
             load(&mut db, &change).unwrap();
