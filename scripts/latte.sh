@@ -5,6 +5,10 @@ set -euo pipefail
 version=0.29.0
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}/latte
 program=$cache/bin/latte
+# Tests and benchmarks may call this script concurrently.
+mkdir -p "$cache"
+exec 9>"$cache/lock"
+flock 9
 if [[ ! -x $program || $("$program" --version 2>/dev/null) != *"$version"* ]]; then
     # Not this project's flags, and no long optimisation: it is only the client.
     unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
