@@ -1,6 +1,6 @@
 //! Checks the cost of a request to a three-node cluster against a budget of instructions, allocations
-//! and context switches. Unlike timings, these counts barely change when the machine is busy. The
-//! budgets are in this file, and the latest measurements are in `docs/performance.md`.
+//! and context switches. Unlike timings, instruction counts rise by only a few percent on a busy
+//! machine. The budgets are in this file, and the measurements are in `docs/performance.md`.
 //!
 //! Run it with `make budget`, which requires Valgrind. The profiles are kept in `budget/` in the build
 //! directory.
