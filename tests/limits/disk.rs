@@ -133,6 +133,12 @@ async fn write_until_refused(rows: Rows, mut key: i64) -> anyhow::Result<i64> {
 #[test]
 fn writes_are_rejected_before_the_disk_fills_and_resume_after_drop_table() -> anyhow::Result<()> {
     on_small_disk("a disk that the node fills", 1, async |cluster, disk| {
+        // A node with 12 level 0 files and no space to compact them also rejects DELETE and `admin compact`. With
+        // memtables of 24 MiB, the disk fills in fewer flushes than that.
+        cluster.stop(1).await?;
+        cluster.set(1, "write_buffer_bytes=25165824")?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
         let kept = Rows::of(cluster, "kept", VALUE_BYTES).await?;
         let ballast = Rows::of(cluster, "ballast", VALUE_BYTES).await?;
         for key in 0..10 {
