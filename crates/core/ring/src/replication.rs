@@ -136,7 +136,7 @@ fn parse_simple(
         None => 1,
     };
     match options.keys().find(|name| *name != REPLICATION_FACTOR) {
-        Some(name) => unrecognized(name, "SimpleStrategy", keyspace),
+        Some(name) => invalid(unrecognized(name, "SimpleStrategy", keyspace)),
         None => Ok(ReplicationStrategy::Simple { factor }),
     }
 }
@@ -157,7 +157,12 @@ fn parse_network_topology(
     for (datacenter, text) in &options {
         let factor = parse_factor(text)?;
         if !datacenters.contains(datacenter) {
-            return unrecognized(datacenter, "NetworkTopologyStrategy", keyspace);
+            let message = unrecognized(datacenter, "NetworkTopologyStrategy", keyspace);
+            let names: Vec<&str> = datacenters.iter().map(String::as_str).collect();
+            return invalid(format!(
+                "{message}; the cluster's datacenters are: {}",
+                names.join(", ")
+            ));
         }
         factors.insert(datacenter.clone(), factor);
     }
@@ -199,10 +204,8 @@ fn parse_factor(text: &str) -> Result<u32, InvalidReplication> {
     }
 }
 
-fn unrecognized<T>(option: &str, class: &str, keyspace: &str) -> Result<T, InvalidReplication> {
-    invalid(format!(
-        "Unrecognized strategy option {{{option}}} passed to {class} for keyspace {keyspace}"
-    ))
+fn unrecognized(option: &str, class: &str, keyspace: &str) -> String {
+    format!("Unrecognized strategy option {{{option}}} passed to {class} for keyspace {keyspace}")
 }
 
 #[cfg(test)]

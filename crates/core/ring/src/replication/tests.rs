@@ -51,7 +51,7 @@ fn invalid_replication_maps_fail_with_cassandra_messages() {
         ),
         (
             &[NETWORK, ("dc9", "1")],
-            "Unrecognized strategy option {dc9} passed to NetworkTopologyStrategy for keyspace k",
+            "Unrecognized strategy option {dc9} passed to NetworkTopologyStrategy for keyspace k; the cluster's datacenters are: dc1, dc2",
         ),
         (
             &[NETWORK, ("dc1", "many")],
