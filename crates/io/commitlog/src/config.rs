@@ -38,6 +38,9 @@ pub struct LogConfig {
     pub directory: PathBuf,
     /// Size of a segment's file. A record may take half of it.
     pub segment_bytes: u32,
+    /// Whether a new segment is filled with zeros. Otherwise its file grows with the records, which
+    /// makes syncs slower and lets a full disk stop the log.
+    pub preallocates: bool,
     /// Determines when a write may be acknowledged. Applied by the writer;
     /// [`CommitLog`](crate::CommitLog) itself syncs only on request.
     pub sync_mode: SyncMode,
@@ -54,9 +57,19 @@ impl LogConfig {
         Self {
             directory: directory.into(),
             segment_bytes: 32 << 20,
+            preallocates: true,
             sync_mode: SyncMode::Group,
             corruption_policy: CorruptionPolicy::Refuse,
             spare_segments_max: 4,
+        }
+    }
+
+    /// Returns the number of zeros that are written to a new segment.
+    pub(crate) const fn preallocated_bytes(&self) -> u32 {
+        if self.preallocates {
+            self.segment_bytes
+        } else {
+            0
         }
     }
 

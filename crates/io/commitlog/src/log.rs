@@ -106,7 +106,7 @@ impl CommitLog {
         } = recovered;
         let preallocator = Preallocator::new(
             Arc::clone(&disk),
-            config.segment_bytes,
+            config.preallocated_bytes(),
             own_thread,
             retry_delay,
             prepared,
@@ -258,7 +258,7 @@ impl CommitLog {
         let active = SegmentInfo {
             id: self.active.id,
             bytes_used: u64::from(self.active.end),
-            bytes_on_disk: u64::from(self.config.segment_bytes),
+            bytes_on_disk: u64::from(self.config.preallocated_bytes().max(self.active.end)),
             closed: false,
         };
         closed.chain([active]).collect()

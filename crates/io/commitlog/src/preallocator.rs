@@ -25,7 +25,7 @@ struct Request {
 #[derive(Debug)]
 pub(crate) struct Preallocator {
     disk: Arc<dyn Disk>,
-    segment_bytes: u32,
+    preallocated_bytes: u32,
     ready: Option<PreparedSegment>,
     is_requested: bool,
     retry_delay: Duration,
@@ -46,17 +46,17 @@ impl Preallocator {
     /// Creates the preallocator. Without `own_thread`, segments are created on demand.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
-        segment_bytes: u32,
+        preallocated_bytes: u32,
         own_thread: bool,
         retry_delay: Duration,
         ready: Option<PreparedSegment>,
     ) -> Self {
         let worker = own_thread
-            .then(|| Worker::start(Arc::clone(&disk), segment_bytes))
+            .then(|| Worker::start(Arc::clone(&disk), preallocated_bytes))
             .flatten();
         Self {
             disk,
-            segment_bytes,
+            preallocated_bytes,
             ready,
             is_requested: false,
             retry_delay,
@@ -101,7 +101,7 @@ impl Preallocator {
             }
         }
         let Request { id, spare } = next_request(next_id, spares);
-        let outcome = prepare(self.disk.as_ref(), id, self.segment_bytes, spare);
+        let outcome = prepare(self.disk.as_ref(), id, self.preallocated_bytes, spare);
         self.failed = None;
         if let Err(error) = &outcome
             && error.is_transient
@@ -124,13 +124,13 @@ fn next_request(next_id: &mut u64, spares: &mut Vec<u64>) -> Request {
 
 impl Worker {
     /// Starts the thread. Returns `None` if that fails; segments are then created on demand.
-    fn start(disk: Arc<dyn Disk>, segment_bytes: u32) -> Option<Self> {
+    fn start(disk: Arc<dyn Disk>, preallocated_bytes: u32) -> Option<Self> {
         let (requests, inbox) = channel::<Request>();
         let (outbox, outcomes) = channel();
         let make = move || {
             for Request { id, spare } in inbox {
                 if outbox
-                    .send(prepare(disk.as_ref(), id, segment_bytes, spare))
+                    .send(prepare(disk.as_ref(), id, preallocated_bytes, spare))
                     .is_err()
                 {
                     return;

@@ -108,7 +108,7 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
         PreparedSegment { id, file }
     } else {
         next_id += 1;
-        prepare(disk, next_id - 1, config.segment_bytes, spares.pop())
+        prepare(disk, next_id - 1, config.preallocated_bytes(), spares.pop())
             .map_err(|error| prepare_failed(config, error))?
     };
     if let Some(last) = written.last()
@@ -265,7 +265,7 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
             content,
         });
     }
-    let (written, pristine, blank) = split_off_empty(written, config.segment_bytes);
+    let (written, pristine, blank) = split_off_empty(written, config);
     Ok(Inventory {
         written,
         pristine,
@@ -280,14 +280,15 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
 /// take records, and the empty ones that cannot (wrong size or unreadable header).
 fn split_off_empty(
     mut written: Vec<ScannedSegment>,
-    segment_bytes: u32,
+    config: &LogConfig,
 ) -> (
     Vec<ScannedSegment>,
     VecDeque<ScannedSegment>,
     Vec<ScannedSegment>,
 ) {
     let usable = |found: &ScannedSegment| {
-        found.content.is_pristine() && found.bytes_on_disk == u64::from(segment_bytes)
+        found.content.is_pristine()
+            && (!config.preallocates || found.bytes_on_disk == u64::from(config.segment_bytes))
     };
     let count = written
         .iter()

@@ -102,7 +102,7 @@ fn is_transient(error: &io::Error) -> bool {
 pub(crate) fn prepare(
     disk: &dyn Disk,
     id: u64,
-    segment_bytes: u32,
+    preallocated_bytes: u32,
     spare: Option<u64>,
 ) -> Result<PreparedSegment, PrepareError> {
     let name = FileName::Spare(spare.unwrap_or(id)).text();
@@ -126,7 +126,7 @@ pub(crate) fn prepare(
     };
     let made = (|| {
         if spare.is_none() {
-            zero(file.as_ref(), segment_bytes).map_err(failed("write"))?;
+            zero(file.as_ref(), preallocated_bytes).map_err(failed("write"))?;
         }
         let mut start = frame::encode_header(frame::SEGMENT_MAGIC, id);
         start.extend_from_slice(&frame::TERMINATOR);
@@ -150,11 +150,11 @@ pub(crate) fn prepare(
 }
 
 /// Writes zeros once, so that later syncs overwrite blocks instead of growing the file.
-fn zero(file: &dyn DiskFile, segment_bytes: u32) -> io::Result<()> {
-    let chunk = vec![0; (1 << 20).min(segment_bytes as usize)];
+fn zero(file: &dyn DiskFile, preallocated_bytes: u32) -> io::Result<()> {
+    let chunk = vec![0; (1 << 20).min(preallocated_bytes as usize)];
     let mut at = 0;
-    while at < segment_bytes {
-        let bytes = (segment_bytes - at).min(chunk.len() as u32);
+    while at < preallocated_bytes {
+        let bytes = (preallocated_bytes - at).min(chunk.len() as u32);
         file.write_at(chunk.get(..bytes as usize).unwrap_or(&chunk), u64::from(at))?;
         at += bytes;
     }

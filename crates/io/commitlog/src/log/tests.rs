@@ -855,7 +855,7 @@ fn script(seed: u64) -> Vec<Step> {
 
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
-    for case in 0..4_000u64 {
+    for case in 0..6_000u64 {
         let mut rng = Random::new(case);
         let mut disk = SimulatedDisk::default();
         let mut run = Run::new();
@@ -863,7 +863,12 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
             // The fault may also occur during opening.
             disk.fail_at(1 + rng.below(110), true);
             let segment_bytes = if rng.below(8) == 0 { 640 } else { 512 };
-            if let Ok(opened) = open_with(&disk, config(segment_bytes, CorruptionPolicy::Refuse)) {
+            let config = LogConfig {
+                // The last cases mix growing segments with preallocated ones.
+                preallocates: case < 4_000 || rng.below(4) == 0,
+                ..config(segment_bytes, CorruptionPolicy::Refuse)
+            };
+            if let Ok(opened) = open_with(&disk, config) {
                 run.check(&opened, case);
                 let mut log = opened.log;
                 let _ = run.play(&mut log, &script(rng.below(1 << 40)));
