@@ -1,6 +1,6 @@
 //! The settings of a node. The binary reads them from the configuration file.
 
-use quorate_cluster::Setting;
+use quorate_cluster::{Setting, SnapshotCause};
 use quorate_coordinator::HintPolicy;
 use quorate_types::{ConsistencyLevel, Endpoint, HostId};
 use std::collections::BTreeMap;
@@ -22,6 +22,8 @@ pub struct NodeConfig {
     pub replaces: Option<HostId>,
     /// Whether a new node replaces a dead node with the same hostname.
     pub replace_same_name: bool,
+    /// Whether this node keeps the rows that DROP and TRUNCATE remove in a snapshot.
+    pub auto_snapshot: bool,
     /// The nodes that a fenced node does not wait for.
     pub lost_for_good: Vec<HostId>,
     /// The number of tokens that this node gets when it joins.
@@ -110,6 +112,11 @@ impl fmt::Debug for InitialSuperuser {
 }
 
 impl NodeConfig {
+    /// Returns whether this node stores nothing for a snapshot with this cause.
+    pub(crate) const fn skips_snapshot(&self, cause: SnapshotCause) -> bool {
+        !self.auto_snapshot && !matches!(cause, SnapshotCause::Manual | SnapshotCause::Replace)
+    }
+
     /// Returns the value that a live setting has on this node unless the cluster overrides it.
     pub(crate) fn local_value(&self, setting: Setting) -> u64 {
         let millis = |duration: Duration| duration.as_millis() as u64;
@@ -141,6 +148,7 @@ impl Default for NodeConfig {
             found_cluster: false,
             replaces: None,
             replace_same_name: false,
+            auto_snapshot: true,
             lost_for_good: Vec::new(),
             num_tokens: 16,
             default_consistency: ConsistencyLevel::LocalQuorum,

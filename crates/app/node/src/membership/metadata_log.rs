@@ -45,7 +45,7 @@ use quorate_gossip::ApplicationState;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError, TableId};
-use records::{EntryHeader, LogFile};
+use records::{ENTRIES_MAX, EntryHeader, LogFile};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::pin::pin;
@@ -59,8 +59,6 @@ use uuid::Uuid;
 const LOG_BLOB: &str = "metadata-log";
 /// The blob with the snapshot that replaces older entries.
 pub(crate) const STATE_BLOB: &str = "metadata-state";
-/// The number of entries that are kept when older ones are replaced by a snapshot.
-const ENTRIES_MAX: u64 = 256;
 /// The timeout of a Paxos round. A proposer lengthens it after each round that times out.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of entries fetched per request.
@@ -459,7 +457,7 @@ impl<W: World> MetadataService<W> {
                 .map(|(id, _)| *id);
             oldest.and_then(|id| state.applied.remove(&id));
         }
-        if state.log.last().0 - state.log.floor().0 > 2 * ENTRIES_MAX
+        if state.log.last().0 - state.log.floor().0 > 2 * state.records.entries_to_keep()
             && let Err(error) = self.compact_log(state, &metadata).await
         {
             tracing::warn!(%error, "failed to trim the metadata log; old entries are kept until the next attempt");
@@ -475,7 +473,8 @@ impl<W: World> MetadataService<W> {
     ) -> Result<(), CommitError> {
         self.persist_state(metadata.encode()).await?;
         let mut log = state.log.clone();
-        let cut = log.truncate_below(Epoch(metadata.epoch.0.saturating_sub(ENTRIES_MAX)));
+        let kept = state.records.entries_to_keep();
+        let cut = log.truncate_below(Epoch(metadata.epoch.0.saturating_sub(kept)));
         match cut.record() {
             Some(floor) => self.persist(state, log, floor.clone()).await,
             None => Ok(()),
@@ -695,11 +694,15 @@ impl<W: World> MetadataService<W> {
         }
         if changes_snapshots {
             let mut snapshots = engine_snapshots(&metadata);
-            if self.fence().is_raised() {
-                // This node's copy may lack acknowledged writes, so it must not count as having the snapshot.
-                for snapshot in snapshots
-                    .iter_mut()
-                    .filter(|snapshot| snapshot.epoch > known.epoch)
+            // A fenced node's copy may lack acknowledged writes, so it must not count as having the snapshot.
+            let is_fenced = self.fence().is_raised();
+            for snapshot in snapshots
+                .iter_mut()
+                .filter(|snapshot| snapshot.epoch > known.epoch)
+            {
+                let record = metadata.backups.snapshots.get(&snapshot.epoch);
+                if is_fenced
+                    || record.is_some_and(|record| self.config().skips_snapshot(record.cause))
                 {
                     snapshot.tables.clear();
                 }

@@ -74,6 +74,7 @@ impl<W: World> BackupService<W> {
         };
         let times = self.provisional_dates();
         if !times.is_empty() {
+            self.drop_skipped_snapshots().await?;
             self.commit(BackupChange::DateSnapshots { times }).await?;
         }
         let epochs = self
@@ -81,6 +82,19 @@ impl<W: World> BackupService<W> {
             .current_metadata()
             .backups
             .expired_snapshots(now.0);
+        if !epochs.is_empty() {
+            self.commit(BackupChange::DropSnapshots { epochs }).await?;
+        }
+        Ok(())
+    }
+
+    async fn drop_skipped_snapshots(&self) -> Result<(), BackupError> {
+        if self.context().config().auto_snapshot {
+            return Ok(());
+        }
+        let metadata = self.context().current_metadata();
+        let reports = self.ask_nodes(&metadata).await;
+        let epochs = self.skipped_snapshots(&metadata, &reports);
         if !epochs.is_empty() {
             self.commit(BackupChange::DropSnapshots { epochs }).await?;
         }

@@ -9,7 +9,7 @@ use quorate_engine::Engine;
 use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, HostId, TableId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -170,24 +170,56 @@ impl<W: World> BackupService<W> {
             return Ok(Vec::new());
         }
         let mut reports = self.ask_nodes(&metadata).await;
+        let skipped = self.skipped_snapshots(&metadata, &reports);
         reports.0.retain(|host, _| !without.contains(host));
         let dates = self.provisional_dates();
-        let statuses = metadata.backups.snapshots.iter().map(|(epoch, snapshot)| {
-            Ok(SnapshotStatus {
-                snapshot: snapshot.clone(),
-                created_secs: snapshot
-                    .created_secs
-                    .or(dates.get(epoch).copied())
-                    .unwrap_or_else(|| self.now_secs()),
-                bytes: snapshot
-                    .tables
-                    .iter()
-                    .map(|table| reports.bytes(*epoch, table.id))
-                    .sum(),
-                state: reports.state(&metadata, *epoch)?,
-            })
-        });
+        let statuses = metadata
+            .backups
+            .snapshots
+            .iter()
+            .filter(|(epoch, _)| !skipped.contains(epoch))
+            .map(|(epoch, snapshot)| {
+                Ok(SnapshotStatus {
+                    snapshot: snapshot.clone(),
+                    created_secs: snapshot
+                        .created_secs
+                        .or(dates.get(epoch).copied())
+                        .unwrap_or_else(|| self.now_secs()),
+                    bytes: snapshot
+                        .tables
+                        .iter()
+                        .map(|table| reports.bytes(*epoch, table.id))
+                        .sum(),
+                    state: reports.state(&metadata, *epoch)?,
+                })
+            });
         statuses.collect()
+    }
+
+    /// Returns the new snapshots for which no node has stored rows because `auto_snapshot` is off. The metadata records
+    /// them nevertheless, because it cannot depend on the settings of one node.
+    pub(super) fn skipped_snapshots(
+        &self,
+        metadata: &Metadata,
+        reports: &NodeReports,
+    ) -> BTreeSet<Epoch> {
+        // A silent node may have another setting, and the only copy of the rows.
+        let have_all_replied = reports.0.values().all(Option::is_some);
+        let skipped = metadata
+            .backups
+            .snapshots
+            .iter()
+            .filter(|(epoch, snapshot)| {
+                have_all_replied
+                    && self.context().config().skips_snapshot(snapshot.cause)
+                    && snapshot.created_secs.is_none()
+                    && snapshot
+                        .tables
+                        .iter()
+                        .all(|table| reports.bytes(**epoch, table.id) == 0)
+                    && matches!(reports.state(metadata, **epoch), Ok(SnapshotState::Partial))
+            });
+        skipped.map(|(epoch, _)| *epoch).collect()
     }
 
     /// Returns the progress of the jobs that are running in `metadata`.
