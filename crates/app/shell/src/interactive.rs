@@ -203,6 +203,10 @@ fn save_history(editor: &mut LineEditor, path: Option<&PathBuf>) {
     let Some(path) = path else {
         return;
     };
+    // The editor restricts the file's permissions, which must not happen to a device such as /dev/null.
+    if path.exists() && !path.is_file() {
+        return;
+    }
     if let Some(folder) = path.parent() {
         let _ = std::fs::create_dir_all(folder);
     }

@@ -9,7 +9,7 @@ use super::options::CopyOptions;
 use super::outcome::Outcome;
 use super::progress::Progress;
 use super::reader::{Event, Events, Reader};
-use super::rejects::Rejects;
+use super::rejects::{self, Rejects};
 use super::resume::{Checkpoint, CheckpointFile, Prefix};
 use super::source::Source;
 use super::table::{Column, Writes, columns_of};
@@ -21,7 +21,6 @@ use crate::session::Session;
 use quorate_client::{Client, RequestOptions};
 use std::io;
 use std::io::IsTerminal;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -58,7 +57,8 @@ impl Session {
             });
         let name = format!("import_{keyspace}_{}", command.table);
         let rejects_path = options.error_file.clone();
-        let rejects_path = rejects_path.unwrap_or_else(|| PathBuf::from(format!("{name}.err")));
+        let rejects_path =
+            rejects_path.unwrap_or_else(|| rejects::default_path(&name, options.comment));
         let checkpoint_file =
             CheckpointFile::new(rejects_path.with_file_name(format!("{name}.resume")));
         let resumed = self.resumed_records(&options, checkpoint.as_ref(), &checkpoint_file)?;

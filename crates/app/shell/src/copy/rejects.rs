@@ -5,12 +5,14 @@ use crate::format::{Dialect, printable, write_record};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::io::{BufWriter, Write};
-use std::path::PathBuf;
+use std::io::{BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 /// The number of reasons that are also shown on the terminal.
 const SHOWN_MAX: usize = 10;
+/// The length of the start of an error file in which its first reason is sought.
+const HEAD_BYTES: u64 = 64 << 10;
 
 /// An error file, which is created when the first record is rejected.
 pub(super) struct Rejects {
@@ -117,11 +119,17 @@ impl Rejects {
     }
 
     fn create(&self) -> io::Result<BufWriter<File>> {
-        if !self.appends && self.path.is_file() {
-            let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-            let mut old = self.path.clone().into_os_string();
-            old.push(format!(".{}", now.as_secs()));
-            std::fs::rename(&self.path, old)?;
+        // A link, such as /dev/stderr, is written through and stays in place.
+        if !self.appends && is_regular_file(&self.path) {
+            let mut seconds = SystemTime::UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs();
+            let renamed = |seconds: u64| self.path.with_added_extension(seconds.to_string());
+            while renamed(seconds).symlink_metadata().is_ok() {
+                seconds += 1;
+            }
+            std::fs::rename(&self.path, renamed(seconds))?;
         }
         let file = OpenOptions::new()
             .create(true)
@@ -136,6 +144,36 @@ impl Rejects {
         }
         Ok(file)
     }
+}
+
+/// Returns the path for a load without ERRFILE: `NAME.err`, or `NAME.1.err` and so on if that is an unrelated file.
+pub(super) fn default_path(name: &str, comment: Option<u8>) -> PathBuf {
+    let mut path = PathBuf::from(format!("{name}.err"));
+    let mut number = 0;
+    while path.symlink_metadata().is_ok() && !is_error_file(&path, comment) {
+        number += 1;
+        path = format!("{name}.{number}.err").into();
+    }
+    path
+}
+
+/// Returns whether a file has a reason in its first line, or after a header.
+fn is_error_file(path: &Path, comment: Option<u8>) -> bool {
+    let mut head = Vec::new();
+    let is_readable = is_regular_file(path)
+        && File::open(path)
+            .and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head))
+            .is_ok();
+    let is_reason = |line: &[u8]| {
+        line.starts_with(&[comment.unwrap_or(b'#'), b' '])
+            && line.contains(&b':')
+            && line.iter().any(u8::is_ascii_digit)
+    };
+    is_readable && head.split(|byte| *byte == b'\n').take(2).any(is_reason)
+}
+
+fn is_regular_file(path: &Path) -> bool {
+    path.symlink_metadata().is_ok_and(|found| found.is_file())
 }
 
 #[cfg(test)]
@@ -179,5 +217,16 @@ mod tests {
         let summary = rejects.summary().unwrap();
         assert!(summary.starts_with("Failed to import 30 rows"), "{summary}");
         assert!(summary.ends_with("\n  reason 8\n  reason 9"), "{summary}");
+    }
+
+    #[test]
+    fn loads_within_one_second_keep_every_error_file() {
+        let folder = tempfile::tempdir().unwrap();
+        for _ in 0..5 {
+            let dialect = CopyOptions::default().dialect();
+            let mut rejects = Rejects::new(folder.path().join("t.err"), dialect, None, None, false);
+            rejects.add(0, b"x", "line 1: invalid").unwrap();
+        }
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 5);
     }
 }

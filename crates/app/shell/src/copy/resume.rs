@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::io::{BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -97,17 +97,32 @@ impl CheckpointFile {
 
     /// Replaces the checkpoint atomically.
     pub(super) fn save(&self, checkpoint: &Checkpoint) -> io::Result<()> {
-        let next = self.path.with_extension("resume.next");
-        fs::write(&next, serde_json::to_vec(checkpoint)?)?;
-        fs::rename(next, &self.path)
+        if self.path.symlink_metadata().is_ok() && !self.holds_checkpoint() {
+            return Err(io::Error::other("the file exists and is not a checkpoint"));
+        }
+        let mut next =
+            tempfile::NamedTempFile::with_prefix_in(".quorate-", self.path.with_file_name("."))?;
+        next.write_all(&serde_json::to_vec(checkpoint)?)?;
+        next.persist(&self.path)?;
+        Ok(())
     }
 
     /// Removes the checkpoint if it exists.
     pub(super) fn remove(&self) -> io::Result<()> {
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
+        if self.holds_checkpoint() {
+            fs::remove_file(&self.path)?;
         }
+        Ok(())
+    }
+
+    /// The user has not chosen the file's name, so it may belong to an unrelated file.
+    fn holds_checkpoint(&self) -> bool {
+        self.path
+            .symlink_metadata()
+            .is_ok_and(|found| found.is_file())
+            && fs::File::open(&self.path).is_ok_and(|file| {
+                serde_json::from_reader::<_, Checkpoint>(BufReader::new(file)).is_ok()
+            })
     }
 }
 
