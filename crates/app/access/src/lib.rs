@@ -1,4 +1,4 @@
-//! Login and TLS arguments shared by the shell and the admin commands. [`AccessArgs`] turns them into
+//! Connection arguments shared by the shell, admin and import commands. [`AccessArgs`] turns them into
 //! the driver's configuration. This crate opens no connections.
 
 use anyhow::{Context, bail, ensure};
@@ -7,6 +7,20 @@ use quorate_client::{Access, Tls};
 use std::fmt;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+
+/// The contact points of a cluster.
+#[derive(Debug, Clone, Args)]
+pub struct HostArgs {
+    /// Quorate nodes, as a comma-separated list of HOST or HOST:PORT; one must be reachable
+    #[arg(
+        long,
+        env = "QUORATE_HOST",
+        default_value = "127.0.0.1:9160",
+        value_delimiter = ',',
+        value_name = "HOST"
+    )]
+    pub host: Vec<String>,
+}
 
 /// As whom to log in, and how to encrypt.
 #[derive(Debug, Clone, Default, Args)]

@@ -6,7 +6,7 @@ use crate::to_backup::BackupArgs;
 use crate::verify::VerifyArgs;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, value_parser};
-use quorate_access::AccessArgs;
+use quorate_access::{AccessArgs, HostArgs};
 use quorate_client::{Access, Client, ConsistencyLevel};
 use quorate_cluster::units::{SIZE_UNITS, quantity};
 use std::path::PathBuf;
@@ -54,15 +54,8 @@ pub(crate) struct CassandraArgs {
 
 #[derive(Args)]
 pub(crate) struct TargetArgs {
-    /// Quorate nodes, as a comma-separated list of HOST or HOST:PORT; one must be reachable
-    #[arg(
-        long,
-        env = "QUORATE_HOST",
-        default_value = "127.0.0.1:9160",
-        value_delimiter = ',',
-        value_name = "HOST"
-    )]
-    host: Vec<String>,
+    #[command(flatten)]
+    nodes: HostArgs,
 
     #[command(flatten)]
     pub(crate) access: AccessArgs,
@@ -139,7 +132,7 @@ pub(crate) struct CopyArgs {
 impl TargetArgs {
     pub(crate) async fn connect(&self, access: Access) -> anyhow::Result<Client> {
         Client::builder()
-            .contact_points(self.host.iter().cloned())
+            .contact_points(self.nodes.host.iter().cloned())
             .access(access)
             .consistency(self.consistency)
             .request_timeout(TARGET_TIMEOUT)

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{BufReader, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl Checkpoint {
     /// Opens a checkpoint, or creates one with `now` as its boundary.
     pub(crate) fn open(path: &Path, clusters: Clusters, now: i64) -> anyhow::Result<Self> {
         let name = path.display();
-        let lock = create_private(&path.with_added_extension("lock"))
+        let lock = open_lock_file(&path.with_added_extension("lock"))
             .with_context(|| format!("cannot write the checkpoint {name}"))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => bail!("another import is using the checkpoint {name}"),
@@ -126,12 +126,13 @@ impl Checkpoint {
             checksum: crc32fast::hash(state.get().as_bytes()),
             state,
         };
-        let temporary = self.path.with_added_extension("tmp");
-        let mut file = create_private(&temporary)?;
+        let directory = self.path.with_file_name(".");
+        // Only its owner can read a temporary file, which matters because paging states contain keys.
+        let mut file = tempfile::NamedTempFile::with_prefix_in(".quorate-", &directory)?;
         file.write_all(&serde_json::to_vec(&envelope)?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &self.path)?;
-        File::open(self.path.with_file_name("."))?.sync_all()
+        file.as_file().sync_all()?;
+        file.persist(&self.path)?;
+        File::open(directory)?.sync_all()
     }
 }
 
@@ -145,12 +146,12 @@ impl Drop for Checkpoint {
     }
 }
 
-/// Creates a file that only its owner can read, because paging states contain keys.
-fn create_private(path: &Path) -> std::io::Result<File> {
+/// Opens or creates a file for locking. An existing file keeps its contents.
+pub(crate) fn open_lock_file(path: &Path) -> std::io::Result<File> {
     File::options()
         .write(true)
         .create(true)
-        .truncate(true)
+        .truncate(false)
         .mode(0o600)
         .open(path)
 }
@@ -196,6 +197,7 @@ fn decode(file: File) -> anyhow::Result<State> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn clusters(source: &str) -> Clusters {
         Clusters {

@@ -30,7 +30,7 @@ pub(crate) async fn copy_table(
     let copy = TableCopy {
         cx,
         name: table.schema.full_name(),
-        scanner: Scanner::new(cx, table, &layout.range_query()).await?,
+        scanner: Scanner::new(cx, table).await?,
         layout,
         rules,
         sink,

@@ -5,7 +5,7 @@ use anyhow::{Context, ensure};
 use quorate_admin::terminal::printable;
 use std::cell::Cell;
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -47,11 +47,7 @@ impl Rejects {
         let entry = serde_json::json!({"time": time, "table": table, "key": key, "reason": reason});
         let line = printable(&entry.to_string()) + "\n";
         let (path, limit) = (self.path.display(), self.limit);
-        File::options()
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(&self.path)
+        open(&self.path)
             .and_then(|mut file| file.write_all(line.as_bytes()))
             .with_context(|| format!("cannot record a rejected row of {table} in {path}"))?;
         ensure!(
@@ -59,5 +55,46 @@ impl Rejects {
             "more than {limit} rows were rejected; correct the causes listed in {path}, or raise --max-rejected"
         );
         Ok(())
+    }
+}
+
+/// Opens the list for appending. The user has not chosen its name, so an existing file may be unrelated.
+fn open(path: &Path) -> io::Result<File> {
+    if let Ok(existing) = path.symlink_metadata()
+        && !(existing.is_file() && is_list(path)?)
+    {
+        return Err(io::Error::other(
+            "the file exists and is not a list of rejected rows; move it away",
+        ));
+    }
+    File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)
+}
+
+fn is_list(path: &Path) -> io::Result<bool> {
+    let Some(line) = BufReader::new(File::open(path)?).split(b'\n').next() else {
+        return Ok(true);
+    };
+    let entry: serde_json::Value = serde_json::from_slice(&line?).unwrap_or_default();
+    Ok(["table", "key", "reason"]
+        .iter()
+        .all(|key| entry.get(key).is_some()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_list_of_rejected_rows_is_appended_to() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("list");
+        std::fs::write(&path, r#"{"table":"t","key":"k","reason":"r"}"#).unwrap();
+        open(&path).unwrap();
+        std::fs::write(&path, "notes").unwrap();
+        assert!(open(&path).unwrap_err().to_string().contains("not a list"));
     }
 }

@@ -46,13 +46,11 @@ pub(crate) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// Prepares a scan. `cql` is the table's [`Layout::range_query`].
-    pub(crate) async fn new(
-        cx: &'a Context,
-        table: &'a SourceTable,
-        cql: &str,
-    ) -> anyhow::Result<Self> {
-        let statement = cx.source.prepare(&table.schema.keyspace, cql).await;
+    /// Prepares a scan with the table's [`Layout::range_query`].
+    pub(crate) async fn new(cx: &'a Context, table: &'a SourceTable) -> anyhow::Result<Self> {
+        let layout = Layout::new(table);
+        let cql = layout.range_query();
+        let statement = cx.source.prepare(&table.schema.keyspace, &cql).await;
         let statement = statement
             .with_context(|| format!("cannot read {} from the source", table.schema.full_name()));
         // At a low rate, each reader still completes a page about once a second.
@@ -62,7 +60,7 @@ impl<'a> Scanner<'a> {
         Ok(Self {
             cx,
             table,
-            layout: Layout::new(table),
+            layout,
             statement: explain_schema_change(cx, table, statement).await?,
             limits: Cell::new(ScanLimits::new(cx.page_size, page_bytes as usize)),
             requests: Semaphore::new(cx.concurrency),

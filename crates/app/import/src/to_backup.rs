@@ -5,6 +5,7 @@
 
 mod sink;
 
+use crate::checkpoint::open_lock_file;
 use crate::context::Context;
 use crate::copy::{TableReport, copy_table};
 use anyhow::{Context as _, bail};
@@ -164,7 +165,7 @@ fn lock_directory(directory: &Path) -> anyhow::Result<File> {
         .recursive(true)
         .mode(0o700)
         .create(directory)?;
-    let lock = File::create(directory.join("import.lock"))?;
+    let lock = open_lock_file(&directory.join("import.lock"))?;
     match lock.try_lock() {
         Err(TryLockError::WouldBlock) => bail!("another import is using the directory"),
         locked => locked?,

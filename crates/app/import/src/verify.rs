@@ -107,7 +107,7 @@ async fn verify_table(
 ) -> Result<TableReport> {
     let rules = cx.rules(boundary.unwrap_or_else(recheck::now_micros));
     let layout = &Layout::new(table);
-    let source = &Scanner::new(cx, table, &layout.range_query()).await?;
+    let source = &Scanner::new(cx, table).await?;
     let target = &TargetQuery::prepare(cx, client, layout, Layout::range_query).await?;
     let rechecker = &Rechecker::new(cx, client, table, rules, fix, args.recheck_delay).await?;
     let report = &RefCell::new(TableReport::new(table.schema.full_name()));

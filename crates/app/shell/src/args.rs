@@ -2,7 +2,7 @@
 
 use crate::format::OutputFormat;
 use clap::Args;
-use quorate_access::AccessArgs;
+use quorate_access::{AccessArgs, HostArgs};
 use quorate_client::ConsistencyLevel;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,15 +18,8 @@ pub struct ShellArgs {
     #[arg(value_name = "PORT")]
     pub(crate) positional_port: Option<u16>,
 
-    /// Contact points, as a comma-separated list of HOST or HOST:PORT; one must be reachable
-    #[arg(
-        long,
-        env = "QUORATE_HOST",
-        default_value = "127.0.0.1:9160",
-        value_delimiter = ',',
-        value_name = "HOST"
-    )]
-    pub(crate) host: Vec<String>,
+    #[command(flatten)]
+    nodes: HostArgs,
 
     /// Authentication and TLS options
     #[command(flatten)]
@@ -75,7 +68,7 @@ impl ShellArgs {
         match (&self.positional_host, self.positional_port) {
             (Some(host), Some(port)) => vec![with_port(host, port)],
             (Some(host), None) => vec![host.clone()],
-            (None, _) => self.host.clone(),
+            (None, _) => self.nodes.host.clone(),
         }
     }
 }
