@@ -1,6 +1,7 @@
 //! Stores, lists, reads and prunes the objects of the commit log archive. Each cluster that has owned the repository has
 //! a directory of its own, because epochs of different clusters cannot be compared.
 
+use crate::repository::is_id;
 use crate::{Repository, RepositoryError};
 use bytes::Bytes;
 use quorate_backup::{Header, LogContents, LogName, REPLAY_MARGIN_SECS, log_needed_since};
@@ -12,7 +13,11 @@ fn directory(cluster: ClusterId) -> String {
 
 /// Parses the full name of an object. Other files are ignored.
 fn parse(path: &str) -> Option<LogName> {
-    LogName::parse(path.splitn(3, '/').nth(2)?)
+    let (cluster, name) = path.strip_prefix("log/")?.split_once('/')?;
+    if !is_id(cluster) {
+        return None;
+    }
+    LogName::parse(name)
 }
 
 impl Repository {

@@ -1,14 +1,11 @@
 //! Deletes the backups that a retention policy does not keep, and later their objects (**BR2**).
 
 use crate::error::failed_to;
-use crate::repository::{MANIFESTS, PARTS, to_json};
+use crate::repository::{DATA, MANIFESTS, PARTS, UNREFERENCED, is_prunable, to_json};
 use crate::{Repository, RepositoryError};
 use quorate_backup::{Chunk, Retention};
 use std::collections::{BTreeMap, BTreeSet};
-use uuid::Uuid;
 
-/// The object that maps each unreferenced object to the time at which pruning first found it.
-const UNREFERENCED: &str = "unreferenced";
 /// The time for which an unreferenced object is kept. Another cluster may still be restoring its backup.
 const GRACE_SECS: u32 = 24 * 60 * 60;
 
@@ -81,14 +78,9 @@ impl Repository {
             Err(error) if error.is_bad_object() => BTreeMap::new(),
             read => read?,
         };
-        let mut unreferenced = BTreeSet::from_iter(self.access.list("data/").await?);
+        let mut unreferenced = BTreeSet::from_iter(self.access.list(DATA).await?);
         unreferenced.extend(self.access.list(PARTS).await?);
-        // Leave alone any file that Quorate has not written.
-        unreferenced.retain(|name| {
-            name.rsplit('/')
-                .next()
-                .is_some_and(|last| last == "begun" || Uuid::try_parse(last).is_ok())
-        });
+        unreferenced.retain(|name| is_prunable(name));
         for id in self.backup_ids().await? {
             for object in self.manifest(&id).await?.chunks().flat_map(Chunk::objects) {
                 unreferenced.remove(&object.name());

@@ -16,6 +16,9 @@ const DESCRIPTOR: &str = "repository.json";
 const FORMAT: u32 = 1;
 pub(crate) const MANIFESTS: &str = "manifests/";
 pub(crate) const PARTS: &str = "parts/";
+pub(crate) const DATA: &str = "data/";
+/// The object that maps each unreferenced object to the time at which pruning first found it.
+pub(crate) const UNREFERENCED: &str = "unreferenced";
 
 /// Everything that is needed to open a repository.
 #[derive(Clone)]
@@ -86,6 +89,16 @@ impl RepositoryAccess {
         }
     }
 
+    /// Returns an existing object that a new repository would mistake for its own.
+    async fn conflicting_object(&self) -> Result<Option<String>, RepositoryError> {
+        if self.exists(UNREFERENCED).await? {
+            return Ok(Some(UNREFERENCED.to_owned()));
+        }
+        let mut names = self.list(DATA).await?;
+        names.extend(self.list(PARTS).await?);
+        Ok(names.into_iter().find(|name| is_prunable(name)))
+    }
+
     fn descriptor(&self, owner: ClusterId, master: Option<&Key>) -> Bytes {
         let wrap = |key| {
             Some(WrappedKey(seal(
@@ -123,6 +136,9 @@ impl Repository {
         if !access.exists(DESCRIPTOR).await? {
             if !access.list(MANIFESTS).await?.is_empty() {
                 return access.unusable("has backups but no repository.json; put that file back, or use an empty location");
+            }
+            if let Some(name) = access.conflicting_object().await? {
+                return access.unusable(&format!("cannot be created beside the file {name}, which pruning would delete or overwrite; use an empty location"));
             }
             let master = encrypts.then(|| Key(Bytes::copy_from_slice(&access.random::<32>())));
             let created = access
@@ -314,6 +330,22 @@ impl Repository {
         let (content, name) = (self.read(name).await?, name.to_owned());
         self.offload(move || from_json(&name, &content)).await
     }
+}
+
+/// Returns whether a name has exactly the form of a data object, a part or a marker.
+pub(crate) fn is_prunable(name: &str) -> bool {
+    let part = name
+        .strip_prefix(PARTS)
+        .and_then(|rest| rest.split_once('/'));
+    match part {
+        Some((_, part)) => part == "begun" || is_id(part),
+        None => name.strip_prefix(DATA).is_some_and(is_id),
+    }
+}
+
+/// Returns whether text is a UUID as Quorate writes it. The parser alone would also accept an MD5 hash.
+pub(crate) fn is_id(text: &str) -> bool {
+    Uuid::try_parse(text).is_ok_and(|id| id.to_string() == text)
 }
 
 fn marker(backup: &str) -> String {

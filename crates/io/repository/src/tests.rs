@@ -252,3 +252,43 @@ fn pruning_waits_a_day_and_breaks_no_kept_backup() {
     assert!(stored_bytes(&store) < before * 2 / 3);
     assert_eq!(restore(&repository, "3"), Ok(kept));
 }
+
+#[test]
+fn pruning_keeps_files_that_only_resemble_objects() {
+    let (store, repository) = create(b"");
+    let id = CLUSTER.0;
+    let names = [
+        format!("data/{}", id.simple()),
+        format!("data/uploads/{id}"),
+        "data/begun".to_owned(),
+        format!("parts/{id}"),
+        format!("log/saved/{id}/1000000000-1-1000000001-2-0-0"),
+    ];
+    lock(&store.0).extend(names.clone().map(|name| (name, Bytes::new())));
+    for secs in [0, DAY] {
+        now(repository.prune(&"1".parse().unwrap(), None, secs, false)).unwrap();
+    }
+    now(repository.prune_log(u32::MAX)).unwrap();
+    for name in names {
+        assert!(lock(&store.0).contains_key(&name), "{name} was deleted");
+    }
+}
+
+#[test]
+fn init_refuses_a_location_with_files_that_pruning_would_destroy() {
+    for name in [
+        "unreferenced",
+        "parts/job/begun",
+        &format!("data/{}", CLUSTER.0),
+    ] {
+        let store = Arc::<MemoryStore>::default();
+        lock(&store.0).insert(name.to_owned(), Bytes::new());
+        let result = now(Repository::init(access(&store, b""), CLUSTER, false, false));
+        let error = result.err().unwrap().to_string();
+        assert!(
+            error.contains(&format!("beside the file {name}")),
+            "{error}"
+        );
+        assert_eq!(lock(&store.0).len(), 1);
+    }
+}
