@@ -17,8 +17,7 @@ install -D -m 644 -t "$root/usr/share/doc/quorate" "$here"/../docs/operate/*.md
 install -D -m 644 "$here/../LICENSE" "$root/usr/share/doc/quorate/copyright"
 # Not in /usr/share/doc, which minimal images exclude.
 install -D -m 644 "$here/../config/quorate.toml" "$root/usr/share/quorate/quorate.toml"
-"$root/usr/bin/quorate" man "$root/usr/share/man/man1"
-chmod 644 "$root"/usr/share/man/man1/quorate*.1
+(umask 022 && "$root/usr/bin/quorate" man "$root/usr/share/man/man1")
 for completion in bash:bash-completion/completions/quorate zsh:zsh/vendor-completions/_quorate fish:fish/vendor_completions.d/quorate.fish; do
     "$root/usr/bin/quorate" completions "${completion%%:*}" | install -D -m 644 /dev/stdin "$root/usr/share/${completion#*:}"
 done

@@ -14,8 +14,18 @@ folder=$1
 umask 077
 mkdir -p "$folder/secret"
 cd "$folder"
+if [[ ! -e authority.key || $(openssl x509 -in secret/tls.crt -noout -subject 2>/dev/null) != *"Quorate node" ]]; then
+    # This is a first run, possibly with a CA that the user has provided.
+    outputs=(namespace secret/tls.key secret/tls.crt)
+    [[ -e authority.key ]] || outputs+=(secret/ca.crt)
+    for file in "${outputs[@]}"; do
+        if [[ -e $file || -L $file ]]; then
+            echo "certificate.sh: $folder/$file would be overwritten; use an empty folder" >&2
+            exit 1
+        fi
+    done
+fi
 namespace=${2:-$(cat namespace 2>/dev/null || echo quorate)}
-echo "$namespace" >namespace
 
 new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 if [[ ! -e authority.key ]]; then
@@ -26,3 +36,4 @@ fi
     -CA secret/ca.crt -CAkey authority.key \
     -addext basicConstraints=critical,CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
     -addext "subjectAltName=DNS:*.quorate.$namespace.svc,DNS:quorate-client.$namespace.svc,DNS:quorate-client"
+echo "$namespace" >namespace

@@ -36,11 +36,29 @@ pub(crate) fn write_man_pages(directory: &Path) -> anyhow::Result<ExitCode> {
 }
 
 fn write_pages(command: &clap::Command, directory: &Path) -> io::Result<()> {
-    clap_mangen::Man::new(command.clone())
-        .source(concat!("Quorate ", env!("CARGO_PKG_VERSION")))
-        .generate_to(directory)?;
+    let page = clap_mangen::Man::new(command.clone())
+        .source(concat!("Quorate ", env!("CARGO_PKG_VERSION")));
+    let name = page.get_filename();
+    if !may_write(&directory.join(&name))? {
+        return Err(io::Error::other(format!(
+            "{name} exists and was not written by this command; move it away"
+        )));
+    }
+    page.generate_to(directory)?;
     let mut visible = command.get_subcommands().filter(|one| !one.is_hide_set());
     visible.try_for_each(|subcommand| write_pages(subcommand, directory))
+}
+
+/// Returns whether a path is free or holds a page that any release has generated.
+fn may_write(path: &Path) -> io::Result<bool> {
+    match path.symlink_metadata() {
+        Ok(existing) if existing.is_file() => Ok(String::from_utf8_lossy(&std::fs::read(path)?)
+            .lines()
+            .any(|line| line.starts_with(".TH quorate") && line.contains("\"Quorate "))),
+        Ok(_) => Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]
