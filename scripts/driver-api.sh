@@ -12,7 +12,13 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly first_release=d5e6002 latest_release=dfe17b2
+readonly latest_release=9e61f6ed
+# The releases whose examples must build, each with its documents that contain Rust code.
+readonly example_releases=(
+    "d5e6002"
+    "dfe17b2 README.md docs/from-cassandra.md"
+    "9e61f6ed crates/app/client/README.md docs/reference/compatibility.md"
+)
 # Must support the rustdoc JSON format of the toolchain: 57 for Rust 1.95.
 readonly semver_checks_version=0.51.0
 # Lints that compatible additions to the .proto files trigger in the generated code.
@@ -179,14 +185,15 @@ EOF
 }
 
 check_examples() {
-    local release sources crate=$work/examples
-    for release in "$first_release" "$latest_release"; do
+    local entry words release sources crate=$work/examples
+    for entry in "${example_releases[@]}"; do
+        read -ra words <<<"$entry"
+        release=${words[0]}
         sources=$(sources_of "$release")
         new_crate "$crate" "path = \"$top/crates/app/client\""
         cp -r "$sources/crates/app/client/examples" "$crate"
-        # The documents of the first release have no Rust code.
-        if [[ $release != "$first_release" ]]; then
-            snippets "$sources/README.md" "$sources/docs/from-cassandra.md" >"$crate/examples/snippets.rs"
+        if ((${#words[@]} > 1)); then
+            (cd "$sources" && snippets "${words[@]:1}") >"$crate/examples/snippets.rs"
         fi
         cargo build --quiet --manifest-path "$crate/Cargo.toml" --examples ||
             fail "the examples of $release do not build"

@@ -14,6 +14,7 @@ readonly releases=(
     "0.1.0 89b6537132a4a3f8109db893cfe62833d943fa08"
     "0.2.0 efcb19d413eda0c51c276e14afd1777ab66f6a97"
     "0.3.0 dfe17b240ae1c54eaa43f4b97ddb39aaf20bdf60"
+    "0.4.0 9e61f6ed8c5a43185eaece615481a07627fdf07b" # Its binary calls itself 0.3.0.
 )
 
 commit=
@@ -28,10 +29,7 @@ if [[ -z $commit ]]; then
     exit 2
 fi
 
-# Sets QUORATE_CACHE and the ROCKSDB_* variables. All releases use the same version of RocksDB.
-environment=$(scripts/env.sh)
-eval "$environment"
-cache=$QUORATE_CACHE/releases
+cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}/releases
 program=$cache/$commit/quorate
 
 build() {
@@ -39,6 +37,10 @@ build() {
         echo "commit $commit is not in this clone; run: git fetch --unshallow" >&2
         exit 1
     fi
+    # Sets the ROCKSDB_* variables. All releases use the same version of RocksDB, built from source.
+    local environment
+    environment=$(crates/io/storage/rocksdb/build.sh --env)
+    eval "$environment"
     # The releases share a target directory, so that dependencies are compiled once. Cargo detects
     # changes by modification time: tar -m makes these sources newer than the previous build.
     rm -rf "$cache/source"

@@ -43,6 +43,12 @@ async fn is_not_finalized(cluster: &Cluster, number: u8, why: &str) -> anyhow::R
 #[test]
 #[ignore = "release tier: upgrade"]
 fn rolling_upgrade_from_the_latest_release_fails_no_request() -> anyhow::Result<()> {
+    upgrade_roll_back_and_upgrade("0.4.0", 4)
+}
+
+#[test]
+#[ignore = "release tier: upgrade"]
+fn rolling_upgrade_from_the_previous_level_fails_no_request() -> anyhow::Result<()> {
     upgrade_roll_back_and_upgrade("0.3.0", 3)
 }
 
