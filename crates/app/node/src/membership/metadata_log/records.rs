@@ -12,6 +12,13 @@ use quorate_paxos::{Record, RecoverError, SlotLog};
 use quorate_types::{ClusterId, Epoch};
 use uuid::Uuid;
 
+/// The number of entries that are kept when older ones are replaced by a snapshot, unless they are large.
+pub(super) const ENTRIES_MAX: u64 = 256;
+/// The number that is kept in any case, so that a proposer or peer that is slightly behind needs no snapshot.
+const ENTRIES_MIN: u64 = 32;
+/// The size to which large entries, such as functions, are trimmed. Every change writes the file three times.
+const ENTRY_BYTES_KEPT: usize = 512 << 10;
+
 /// The value of a slot: a transformation, with the ids of its cluster and its proposal.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Entry {
@@ -77,11 +84,23 @@ impl LogFile {
     }
 
     /// Returns the encoded entries that are decided.
-    pub(super) fn entries(&self) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = &[u8]> {
         self.records.iter().filter_map(|record| match record {
             Record::Entry { value, .. } => Some(value.as_ref()),
             Record::Acceptor { .. } | Record::Floor { .. } => None,
         })
+    }
+
+    /// Returns the number of entries to keep when older ones are replaced by a snapshot.
+    pub(super) fn entries_to_keep(&self) -> u64 {
+        let mut bytes = 0;
+        for (count, entry) in (0..ENTRIES_MAX).zip(self.entries().rev()) {
+            bytes += entry.len();
+            if bytes > ENTRY_BYTES_KEPT {
+                return count.max(ENTRIES_MIN);
+            }
+        }
+        ENTRIES_MAX
     }
 
     pub(super) fn log(&self) -> Result<SlotLog, RecoverError> {
@@ -143,6 +162,21 @@ pub(super) fn decode_records(mut bytes: Bytes) -> Result<Vec<Record>, CorruptLog
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fewer_entries_are_kept_if_they_are_large() {
+        for (entry_bytes, expected) in [(100, 256), (8 << 10, 64), (1 << 20, 32)] {
+            let value = Bytes::from(vec![0; entry_bytes]);
+            let records = (1..=600).map(|slot| Record::Entry {
+                slot: Epoch(slot),
+                value: value.clone(),
+            });
+            assert_eq!(
+                LogFile::from_records(records.collect()).entries_to_keep(),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn log_file_round_trips_and_a_truncated_one_is_rejected() {
