@@ -20,8 +20,9 @@ use uuid::Uuid;
 /// The snapshots, jobs and schedules of a cluster.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct BackupState {
-    /// The snapshots, by the epoch at which they were taken.
-    pub snapshots: BTreeMap<Epoch, Arc<Snapshot>>,
+    /// The snapshots, by the epoch at which they were taken. The map is shared, because every metadata change copies
+    /// this state several times.
+    pub snapshots: Arc<BTreeMap<Epoch, Arc<Snapshot>>>,
     /// The running jobs. A job's ID is the epoch at which it started.
     pub jobs: BTreeMap<Epoch, Arc<Job>>,
     /// The most recently finished jobs.

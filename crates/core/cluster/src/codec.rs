@@ -22,9 +22,9 @@ mod views;
 mod wire;
 
 use crate::{
-    BackupState, ClusterSettings, ClusterValue, LayoutEpochs, Level, Metadata, Movement,
-    MovementStep, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused, RoleChange,
-    SchemaChange, TableSchema, Transformation,
+    BackupState, ClusterSettings, ClusterValue, DroppedColumns, LayoutEpochs, Level, Metadata,
+    Movement, MovementStep, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused,
+    RoleChange, SchemaChange, TableSchema, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -156,7 +156,7 @@ impl TableSchema {
     /// Returns the bytes that the table adds to a snapshot, including the index and view sections.
     pub(crate) fn encoded_len(self: &Arc<Self>) -> usize {
         let mut out = Vec::new();
-        self.write(&mut out);
+        self.write_with(&DroppedColumns::default(), &mut out);
         if !self.indexes.is_empty() {
             self.id.write(&mut out);
             self.indexes.write(&mut out);
@@ -165,7 +165,7 @@ impl TableSchema {
             self.id.write(&mut out);
             view.write(&mut out);
         }
-        out.len()
+        out.len() + self.dropped_columns.encoded_len()
     }
 }
 

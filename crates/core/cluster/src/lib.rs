@@ -16,6 +16,7 @@ mod backup;
 mod catalog;
 mod codec;
 mod describe;
+mod dropped_columns;
 mod error;
 mod index;
 mod legacy;
@@ -55,6 +56,7 @@ pub use describe::{
     create_index_cql, create_keyspace_cql, create_table_cql, create_type_cql, create_view_cql,
     quoted_text, view_where_cql,
 };
+pub use dropped_columns::DroppedColumns;
 pub use error::Refused;
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};

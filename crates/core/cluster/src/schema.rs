@@ -9,7 +9,7 @@
 //!   regulars by name.
 //! * **S2** A [`ColumnId`] is never given to two columns of one table, dropped ones included.
 
-use crate::{IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View};
+use crate::{DroppedColumns, IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View};
 use bytes::Bytes;
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
@@ -232,7 +232,7 @@ pub struct TableSchema {
     /// Everything after WITH.
     pub options: TableOptions,
     /// Columns that were dropped, in the order they were dropped. A name can occur again.
-    pub dropped_columns: Vec<DroppedColumn>,
+    pub dropped_columns: DroppedColumns,
     /// The id that the next new column gets.
     pub next_column_id: ColumnId,
     /// Whether the table was created WITH COMPACT STORAGE, in which a row exists only while it has values.
@@ -258,7 +258,7 @@ pub(crate) struct TableHead {
     pub(crate) epoch: Epoch,
     pub(crate) truncated: Epoch,
     pub(crate) options: TableOptions,
-    pub(crate) dropped_columns: Vec<DroppedColumn>,
+    pub(crate) dropped_columns: DroppedColumns,
     pub(crate) next_column_id: ColumnId,
     pub(crate) is_compact: bool,
     pub(crate) indexes: Vec<IndexSchema>,
@@ -275,11 +275,10 @@ impl TableSchema {
         let partition_key_count = count(|kind| matches!(kind, ColumnKind::PartitionKey(_)));
         let clustering_count = count(|kind| matches!(kind, ColumnKind::Clustering { .. }));
         let static_count = count(|kind| matches!(kind, ColumnKind::Static));
-        let types = columns.iter().map(|column| &column.cql_type);
-        let dropped = head.dropped_columns.iter().map(|column| &column.cql_type);
-        let is_counter = types
-            .chain(dropped)
-            .any(|cql_type| *cql_type == Scalar::Counter);
+        let is_counter = head.dropped_columns.has_counter()
+            || columns
+                .iter()
+                .any(|column| column.cql_type == Scalar::Counter);
         let positions_by_name = positions_sorted_by(&columns, |column| column.name.as_str());
         let positions_by_id = positions_sorted_by(&columns, |column| column.id.0);
         Self {

@@ -11,7 +11,7 @@ use crate::{
 };
 use quorate_data::ColumnId;
 use quorate_value::{CqlType, Scalar};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Metadata {
@@ -40,11 +40,6 @@ impl Metadata {
                 .columns()
                 .iter()
                 .map(|column| (column.name.clone(), column.clone()))
-                .collect(),
-            dropped: old
-                .dropped_columns
-                .iter()
-                .map(|dropped| (dropped.name.as_str(), dropped))
                 .collect(),
             old: &old,
         };
@@ -118,8 +113,6 @@ struct TableEditor<'a> {
     head: TableHead,
     /// By name.
     columns: BTreeMap<String, Column>,
-    /// The most recently dropped column of each name, before this change.
-    dropped: BTreeMap<&'a str, &'a DroppedColumn>,
     old: &'a TableSchema,
 }
 
@@ -128,6 +121,14 @@ impl TableEditor<'_> {
         if self.old.is_compact {
             return invalid("Cannot add new column to a COMPACT STORAGE table");
         }
+        let names: BTreeSet<&String> = added.iter().map(|column| &column.name).collect();
+        let last_dropped: BTreeMap<_, _> = self
+            .old
+            .dropped_columns
+            .iter()
+            .filter(|dropped| names.contains(&dropped.name))
+            .map(|dropped| (&dropped.name, dropped))
+            .collect();
         for column in added {
             if self.columns.contains_key(&column.name) {
                 if if_not_exists {
@@ -135,7 +136,7 @@ impl TableEditor<'_> {
                 }
                 return invalid(format!("Column with name '{}' already exists", column.name));
             }
-            self.check_addable(column)?;
+            self.check_addable(column, last_dropped.get(&column.name).copied())?;
             let id = self.head.next_column_id;
             let Some(next) = id.0.checked_add(1) else {
                 return invalid(format!(
@@ -157,14 +158,18 @@ impl TableEditor<'_> {
         Ok(())
     }
 
-    fn check_addable(&self, column: &ColumnDefinition) -> Result<(), Refused> {
+    fn check_addable(
+        &self,
+        column: &ColumnDefinition,
+        last_dropped: Option<&DroppedColumn>,
+    ) -> Result<(), Refused> {
         let name = &column.name;
         if column.is_static && self.old.clustering().is_empty() {
             return invalid(
                 "Static columns are only useful (and thus allowed) if the table has at least one clustering column",
             );
         }
-        if let Some(dropped) = self.dropped.get(name.as_str()) {
+        if let Some(dropped) = last_dropped {
             check_compatible(column, dropped)?;
         }
         let full_name = self.old.full_name();

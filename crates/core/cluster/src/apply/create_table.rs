@@ -4,8 +4,8 @@ use super::keyspaces::check_modifiable;
 use super::{invalid, is_plain_name};
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, Keyspace, Metadata, Property, Refused,
-    TableDefinition, TableOptions, TableSchema, system_tables,
+    Change, Column, ColumnDefinition, ColumnKind, DroppedColumns, Keyspace, Metadata, Property,
+    Refused, TableDefinition, TableOptions, TableSchema, system_tables,
 };
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
@@ -151,7 +151,7 @@ impl TableSchema {
             epoch,
             truncated: Epoch::NONE,
             options,
-            dropped_columns: Vec::new(),
+            dropped_columns: DroppedColumns::default(),
             next_column_id: ColumnId(next_column_id),
             is_compact: definition.is_compact,
             indexes: Vec::new(),

@@ -3,6 +3,7 @@
 use super::invalid;
 use crate::{Change, Level, Metadata, Refused, Selection, Snapshot, SnapshotCause};
 use quorate_types::Epoch;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -44,9 +45,7 @@ impl Metadata {
             ttl_secs,
             ..self.snapshot_of(self.catalog(selection, |_| true), SnapshotCause::Manual)
         };
-        self.backups
-            .snapshots
-            .insert(self.epoch, Arc::new(snapshot));
+        Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
         if self.has_too_many_snapshots(true) {
             return invalid(format!(
                 "the limit of {SNAPSHOTS_MAX} manual snapshots, or {CATALOG_BYTES_MAX} bytes of their schemas, is reached; drop a snapshot first"
@@ -89,13 +88,11 @@ impl Metadata {
             return;
         }
         let snapshot = self.snapshot_of(catalog, cause);
-        self.backups
-            .snapshots
-            .insert(self.epoch, Arc::new(snapshot));
+        Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
         while self.has_too_many_snapshots(false)
             && let Some(oldest) = self.snapshot_to_evict()
         {
-            self.backups.snapshots.remove(&oldest);
+            Arc::make_mut(&mut self.backups.snapshots).remove(&oldest);
         }
     }
 
@@ -122,28 +119,30 @@ impl Metadata {
     /// Returns the oldest automatic snapshot of the table that has the most. A table that is truncated all the time
     /// therefore cannot displace the snapshots of others.
     fn snapshot_to_evict(&self) -> Option<Epoch> {
-        let mut by_table: BTreeMap<_, Vec<Epoch>> = BTreeMap::new();
-        for (epoch, snapshot) in self.backups.snapshots.range(..self.epoch) {
-            if snapshot.cause != SnapshotCause::Manual && !self.backups.is_in_use(*epoch) {
-                let table = snapshot
-                    .tables
-                    .first()
-                    .map(|table| (&table.keyspace, &table.name));
-                by_table.entry(table).or_default().push(*epoch);
-            }
-        }
-        let most = by_table.values().map(Vec::len).max()?;
-        by_table
-            .into_values()
-            .filter(|epochs| epochs.len() == most)
-            .flatten()
+        let mut candidates: Vec<_> = self
+            .backups
+            .snapshots
+            .range(..self.epoch)
+            .filter(|(epoch, snapshot)| {
+                snapshot.cause != SnapshotCause::Manual && !self.backups.is_in_use(**epoch)
+            })
+            .map(|(epoch, snapshot)| {
+                let table = snapshot.tables.first();
+                (table.map(|table| (&table.name, &table.keyspace)), *epoch)
+            })
+            .collect();
+        candidates.sort();
+        candidates
+            .chunk_by(|(table, _), (next, _)| table == next)
+            .filter_map(|of_table| Some((Reverse(of_table.len()), of_table.first()?.1)))
             .min()
+            .map(|(_, oldest)| oldest)
     }
 
     pub(super) fn date_snapshots(&mut self, times: &BTreeMap<Epoch, u32>) -> Change {
         let mut change = Change::None;
         for (epoch, time) in times {
-            if let Some(snapshot) = self.backups.snapshots.get_mut(epoch)
+            if let Some(snapshot) = Arc::make_mut(&mut self.backups.snapshots).get_mut(epoch)
                 && snapshot.created_secs.is_none()
             {
                 Arc::make_mut(snapshot).created_secs = Some(*time);
@@ -159,7 +158,10 @@ impl Metadata {
             if self.backups.is_in_use(*epoch) {
                 return invalid("a restore is reading this snapshot; wait for it, or cancel it");
             }
-            if self.backups.snapshots.remove(epoch).is_some() {
+            if Arc::make_mut(&mut self.backups.snapshots)
+                .remove(epoch)
+                .is_some()
+            {
                 change = Change::Backups;
             }
         }

@@ -7,6 +7,8 @@ use crate::{
     RestorePlan, RestoreReport, RestoreSource, RestoreState, RestoreStep, SavedTable, Schedule,
     Selection, Snapshot, SnapshotCause, StagingTable, Task,
 };
+use quorate_types::Epoch;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Encodes a shared value as the value itself.
@@ -24,7 +26,9 @@ macro_rules! coded_shared {
     )*};
 }
 
-coded_shared!(FinishedJob, Job, Snapshot);
+type Snapshots = BTreeMap<Epoch, Arc<Snapshot>>;
+
+coded_shared!(FinishedJob, Job, Snapshot, Snapshots);
 
 coded_struct!(BackupState {
     snapshots,

@@ -4,8 +4,8 @@ use super::wire::{Coded, Reader, coded_struct, read_keyed, write_all};
 use super::{CorruptMetadata, corrupt};
 use crate::schema::TableHead;
 use crate::{
-    Column, ColumnKind, DroppedColumn, Keyspace, Mask, RateLimit, ReadRepair, ReplicationStrategy,
-    SpeculativeRetry, TableOptions, TableSchema,
+    Column, ColumnKind, DroppedColumn, DroppedColumns, Keyspace, Mask, RateLimit, ReadRepair,
+    ReplicationStrategy, SpeculativeRetry, TableOptions, TableSchema,
 };
 use quorate_value::UserType;
 use std::collections::BTreeSet;
@@ -70,8 +70,32 @@ impl Coded for ReplicationStrategy {
     }
 }
 
-impl Coded for Arc<TableSchema> {
+impl DroppedColumn {
+    /// Returns the bytes that the column adds to a snapshot.
+    pub(crate) fn encoded_len(&self) -> usize {
+        let mut out = Vec::new();
+        self.write(&mut out);
+        out.len()
+    }
+}
+
+impl Coded for DroppedColumns {
     fn write(&self, out: &mut Vec<u8>) {
+        write_all(self.iter().collect::<Vec<_>>(), out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        let mut columns = Self::default();
+        for column in Vec::<DroppedColumn>::read(reader)? {
+            columns.push(column);
+        }
+        Ok(columns)
+    }
+}
+
+impl TableSchema {
+    /// Encodes the table as if it had these dropped columns.
+    pub(super) fn write_with(&self, dropped_columns: &DroppedColumns, out: &mut Vec<u8>) {
         #[cfg(test)]
         crate::testing::TABLES_ENCODED.with(|count| count.set(count.get() + 1));
         self.id.write(out);
@@ -81,9 +105,15 @@ impl Coded for Arc<TableSchema> {
         self.truncated.write(out);
         self.next_column_id.write(out);
         write_all(self.columns(), out);
-        self.dropped_columns.write(out);
+        dropped_columns.write(out);
         self.options.write(out);
         self.is_compact.write(out);
+    }
+}
+
+impl Coded for Arc<TableSchema> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.write_with(&self.dropped_columns, out);
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {

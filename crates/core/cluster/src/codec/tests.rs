@@ -184,7 +184,11 @@ fn contradicting_states_are_refused() {
         "table t: invalid column id 1"
     );
     assert_eq!(
-        broken(|table| table.dropped_columns[0].id.0 = 0),
+        broken(|table| {
+            let mut column = table.dropped_columns.iter().next().unwrap().clone();
+            column.id.0 = 0;
+            table.dropped_columns.push(column);
+        }),
         "table t: invalid column id 0"
     );
     assert_eq!(
