@@ -14,7 +14,7 @@ mod joint;
 use crate::Replicas;
 use joint::{JointRequirement, JointTally};
 use quorate_cluster::{Access, QuorumPolicy, Replica, ReplicaSet, ReplicationStrategy};
-use quorate_types::{ConsistencyLevel, HostId, RequestError};
+use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, RequestError};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -336,7 +336,7 @@ impl Tally {
         }
         assert!(
             self.received as usize == self.counted.len()
-                || cfg!(feature = "injected-count-replica-twice"),
+                || ProtocolBug::CountReplicaTwice.is_injected(),
             "B1: every counted replica counts once"
         );
     }
@@ -347,7 +347,7 @@ impl Tally {
         if is_new {
             self.counted.push(host);
         }
-        is_new || cfg!(feature = "injected-count-replica-twice")
+        is_new || ProtocolBug::CountReplicaTwice.is_injected()
     }
 
     /// Returns whether a response from `replica` would bring the level closer to being satisfied.

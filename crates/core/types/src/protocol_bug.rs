@@ -1,8 +1,8 @@
-//! Deliberate protocol bugs, which the simulator injects to show that its checkers can fail.
+//! Deliberate protocol bugs, which tests and the simulator inject to show that their checks can fail.
 //!
 //! The switch exists only in builds with debug assertions. In a release build, [`ProtocolBug::is_injected`] is
 //! the constant `false`, so the compiler removes the code of every bug. The switch is local to a thread, because
-//! the simulator runs a whole cluster in one thread and tests run in parallel.
+//! the simulator runs a whole cluster in one thread and tests run in parallel. A server has no way to set it.
 
 use std::cell::Cell;
 
@@ -10,7 +10,7 @@ thread_local! {
     static INJECTED: Cell<Option<ProtocolBug>> = const { Cell::new(None) };
 }
 
-/// A consistency rule that is deliberately broken.
+/// A consistency or durability rule that is deliberately broken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProtocolBug {
     /// A receipt counts the replicas of all datacenters towards the quorum of one datacenter.
@@ -49,6 +49,22 @@ pub enum ProtocolBug {
     RetrySupersedesItself,
     /// Post-streaming repair, LWT reads, backups and TRUNCATE use majorities instead of the table's quorum sizes.
     MajoritiesForQuorums,
+    /// A repeated response of one replica counts again.
+    CountReplicaTwice,
+    /// A read does not repair stale replicas.
+    SkipReadRepair,
+    /// The storage engine acknowledges a write before it is synced.
+    AckBeforeSync,
+    /// The storage engine purges tombstones regardless of their age.
+    PurgeEarly,
+    /// The storage engine deletes its hints at startup.
+    DropHints,
+    /// A stale index entry is deleted without being checked again.
+    CleanIndexUnchecked,
+    /// The progress of an index build becomes durable before its entries.
+    SaveIndexProgressEarly,
+    /// Bulk ingestion does not update the table's summary of versions.
+    SkipIngestionSummary,
 }
 
 impl ProtocolBug {
@@ -56,6 +72,11 @@ impl ProtocolBug {
     #[inline]
     pub fn is_injected(self) -> bool {
         cfg!(debug_assertions) && INJECTED.get() == Some(self)
+    }
+
+    /// Returns the bug that is injected on the current thread, for code that must pass it to other threads.
+    pub fn injected() -> Option<Self> {
+        INJECTED.get()
     }
 
     /// Injects `bug` on the current thread, replacing any earlier one. Only tests may call this.

@@ -1,9 +1,7 @@
 //! Bugs that tests inject to verify that the checkers detect them. A normal run has none.
 //!
-//! `--inject` selects a bug at the start of a run. The engine's bugs can also be enabled by the cargo feature
-//! of the same name. The features named like [`InjectedBug::SkipReadRepair`] and
-//! [`InjectedBug::CountReplicaTwice`] change the coordinator itself, whereas the variants here only imitate
-//! those bugs. The variants with the name of a [`ProtocolBug`] switch a rule off in the nodes themselves.
+//! `--inject` selects a bug at the start of a run. Most bugs are in the simulated engine or network. The others
+//! use a [`ProtocolBug`] to switch a rule off in the nodes themselves.
 
 use clap::ValueEnum;
 use quorate_types::ProtocolBug;
@@ -179,18 +177,5 @@ impl InjectedBug {
     /// Returns whether the bug keeps nodes from finding out that they have lost writes.
     pub(crate) const fn hides_losses(bug: Option<Self>) -> bool {
         matches!(bug, Some(Self::IgnoreLostWrites | Self::KeepShardId))
-    }
-
-    /// Returns the engine bug that the cargo features enable, if any.
-    pub const fn of_features() -> Option<Self> {
-        if cfg!(feature = "injected-ack-before-sync") {
-            Some(Self::AckBeforeSync)
-        } else if cfg!(feature = "injected-drop-hints") {
-            Some(Self::DropHints)
-        } else if cfg!(feature = "injected-purge-early") {
-            Some(Self::PurgeEarly)
-        } else {
-            None
-        }
     }
 }

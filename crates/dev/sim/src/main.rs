@@ -74,7 +74,7 @@ fn main() -> io::Result<ExitCode> {
         (None, Some(seeds)) => seeds,
         (None, None) => Seeds(0, 20),
     };
-    let injected = args.inject.or_else(InjectedBug::of_features);
+    let injected = args.inject;
     let mut failed = 0_u64;
     let seeds = (from..to).filter(|seed| {
         let plan = Plan::draw(*seed);

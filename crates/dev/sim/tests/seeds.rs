@@ -109,7 +109,7 @@ fn every_guarantee_holds_under_every_seed() {
     let mut reports = check_guarantees(0..SEEDS);
     if first_seed() != 0 {
         // The thresholds below are those of the default seeds.
-        reports = assert_seeds_pass(0..SEEDS, None);
+        reports = assert_seeds_pass(0..SEEDS);
     }
     assert_every_claim_is_checked(&reports);
     reports.retain(|report| report.seed < 20);
@@ -125,23 +125,23 @@ fn every_guarantee_holds_under_further_seeds() {
 /// In this run, a node must receive ranges after its disk was full.
 #[test]
 fn a_node_that_was_full_does_not_block_a_removal() {
-    assert_seeds_pass(10_338..10_339, None);
+    assert_seeds_pass(10_338..10_339);
 }
 
-fn assert_seeds_pass(seeds: Range<u64>, injected: Option<InjectedBug>) -> Vec<Report> {
-    let (failures, reports) = run_seeds(seeds, injected, false);
+fn assert_seeds_pass(seeds: Range<u64>) -> Vec<Report> {
+    let (failures, reports) = run_seeds(seeds, None, false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     reports
 }
 
 fn check_guarantees(offsets: Range<u64>) -> Vec<Report> {
     let seeds = first_seed() + offsets.start..first_seed() + offsets.end;
-    assert_seeds_pass(seeds, InjectedBug::of_features())
+    assert_seeds_pass(seeds)
 }
 
 fn check_seeds(seeds: &[u64]) {
     for &seed in seeds {
-        assert_seeds_pass(seed..seed + 1, None);
+        assert_seeds_pass(seed..seed + 1);
     }
 }
 

@@ -326,14 +326,14 @@ pub fn parse_metadata(json: &str) -> Result<Vec<Package>, String> {
     Ok(packages)
 }
 
-fn text<'a>(value: &'a Value, field: &str) -> Result<&'a str, String> {
+pub(crate) fn text<'a>(value: &'a Value, field: &str) -> Result<&'a str, String> {
     value
         .get(field)
         .and_then(Value::as_str)
         .ok_or_else(|| format!("cargo metadata has no text field `{field}`"))
 }
 
-fn list<'a>(value: &'a Value, field: &str) -> Result<&'a Vec<Value>, String> {
+pub(crate) fn list<'a>(value: &'a Value, field: &str) -> Result<&'a Vec<Value>, String> {
     value
         .get(field)
         .and_then(Value::as_array)

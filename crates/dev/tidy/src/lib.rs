@@ -3,6 +3,7 @@
 //! | Module | Reports |
 //! |---|---|
 //! | [`dependencies`] | a dependency on a higher layer, RocksDB outside its crate, a crate without the shared lints |
+//! | [`features`] | a Cargo feature that could change the server |
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
 //! | [`methods`] | too many methods on `Node` |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
@@ -17,6 +18,7 @@
 
 pub mod dependencies;
 pub mod documents;
+pub mod features;
 pub mod invariants;
 pub mod layers;
 pub mod lengths;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::invariants::Invariants;
-use crate::{Finding, dependencies, documents, layers, lengths, methods, sources, steps};
+use crate::{Finding, dependencies, documents, features, layers, lengths, methods, sources, steps};
 
 /// The number of the longest functions and files that are listed.
 const LONGEST_COUNT: usize = 5;
@@ -116,7 +116,7 @@ fn is_written_by_hand(file: &str) -> bool {
         || ["Makefile", "run"].contains(&file)
 }
 
-/// Checks the dependencies and lints of every workspace crate.
+/// Checks the dependencies, features and lints of every workspace crate.
 fn check_packages(top: &Path, report: &mut Report) -> Result<(), String> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let json = output(
@@ -124,11 +124,14 @@ fn check_packages(top: &Path, report: &mut Report) -> Result<(), String> {
         &cargo,
         &["metadata", "--no-deps", "--format-version", "1"],
     )?;
-    let packages = dependencies::parse_metadata(&json)?;
+    let mut packages = dependencies::parse_metadata(&json)?;
+    // It replaces a published crate, so it has that crate's features and its generated, unsafe declarations.
+    packages.retain(|package| package.name != "rust-librocksdb-sys");
     report.findings.extend(dependencies::check(
         &packages,
         dependencies::ALLOWED_DEPENDENCIES,
     ));
+    report.findings.extend(features::check(&json)?);
     for package in &packages {
         let path = top.join(&package.folder).join("Cargo.toml");
         let manifest =

@@ -1,9 +1,10 @@
 //! The storage engine's settings, and the layout of its directory.
 
-use crate::blob::{blobs_directory, sync_directory};
 use quorate_commitlog::LogConfig;
+use quorate_types::ProtocolBug;
 use std::path::PathBuf;
-use std::{fs, io, thread};
+use std::thread;
+use std::time::Duration;
 
 pub use quorate_commitlog::{CorruptionPolicy, SyncMode};
 
@@ -25,6 +26,10 @@ pub struct EngineConfig {
     pub table_files_max: i32,
     /// New rows are rejected while less disk space than this is free. `None` derives the value from the disk's size.
     pub disk_free_bytes_min: Option<u64>,
+    /// Whether disk space is claimed in advance, for commit log segments and for the reserve file.
+    pub preallocates: bool,
+    /// The bug that a test injected on the thread that created this value. It applies to all threads of the engine.
+    injected: Option<ProtocolBug>,
 }
 
 /// The commit log's durability and size settings.
@@ -86,6 +91,8 @@ impl EngineConfig {
             },
             table_files_max: 512,
             disk_free_bytes_min: None,
+            preallocates: true,
+            injected: ProtocolBug::injected(),
         }
     }
 
@@ -94,10 +101,21 @@ impl EngineConfig {
         self.log_config().record_bytes_max() as usize
     }
 
+    /// Returns whether a test has injected `bug`. This is the constant `false` outside this crate's unit tests.
+    pub(crate) fn is_injected(&self, bug: ProtocolBug) -> bool {
+        cfg!(test) && self.injected == Some(bug)
+    }
+
     pub(crate) fn log_config(&self) -> LogConfig {
         let mut config = LogConfig::new(self.directory.join("commitlog"));
         config.segment_bytes = self.log.segment_bytes;
-        config.sync_mode = effective_sync_mode(self.log.sync_mode);
+        config.preallocates = self.preallocates;
+        config.sync_mode = self.log.sync_mode;
+        if self.is_injected(ProtocolBug::AckBeforeSync) {
+            config.sync_mode = SyncMode::Periodic {
+                interval: Duration::from_hours(1),
+            };
+        }
         config.corruption_policy = self.log.corruption_policy;
         config
     }
@@ -131,35 +149,6 @@ impl EngineConfig {
         self.directory.join("spare")
     }
 
-    /// Deletes the rows, snapshots, hints and state files, which makes this a new node. The state files are removed
-    /// last and atomically, so after a crash they still show that the erase must be repeated.
-    ///
-    /// # Errors
-    /// Fails on an I/O error.
-    pub fn erase(&self) -> io::Result<()> {
-        let gone = |removed: io::Result<()>| match removed {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        };
-        let erased = self.directory.join("erased");
-        for directory in [
-            &self.rocksdb_directory(),
-            &self.log_config().directory,
-            &self.hints_directory(),
-            &self.quarantine_directory(),
-            &self.snapshots_directory(),
-            &erased,
-        ] {
-            gone(fs::remove_dir_all(directory))?;
-        }
-        gone(fs::remove_file(self.truncations_file()))?;
-        gone(fs::remove_file(self.lost_writes_file()))?;
-        sync_directory(&self.directory)?;
-        fs::rename(blobs_directory(&self.directory), &erased)?;
-        sync_directory(&self.directory)?;
-        fs::remove_dir_all(erased)
-    }
-
     pub(crate) fn truncations_file(&self) -> PathBuf {
         self.directory.join("truncations")
     }
@@ -179,18 +168,5 @@ pub(crate) fn guarantee(mode: SyncMode) -> String {
                 window.as_millis()
             )
         }
-    }
-}
-
-/// Returns the configured mode. With the injected bug, returns a mode that acknowledges before any sync.
-#[cfg(not(feature = "injected-ack-before-sync"))]
-fn effective_sync_mode(mode: SyncMode) -> SyncMode {
-    mode
-}
-
-#[cfg(feature = "injected-ack-before-sync")]
-fn effective_sync_mode(_: SyncMode) -> SyncMode {
-    SyncMode::Periodic {
-        interval: std::time::Duration::from_secs(3_600),
     }
 }

@@ -19,8 +19,8 @@ mod worker;
 use crate::{EngineConfig, error};
 use bytes::{Bytes, BytesMut};
 use quorate_engine::{EngineError, Hint, HintPosition, HintSummary};
-use quorate_types::HostId;
 use quorate_types::sync::lock;
+use quorate_types::{HostId, ProtocolBug};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -98,7 +98,9 @@ impl Hints {
         let summaries = Summaries::default();
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let directory = config.hints_directory();
-        delete_hints_if_bug_injected(&directory);
+        if config.is_injected(ProtocolBug::DropHints) {
+            drop(std::fs::remove_dir_all(&directory));
+        }
         let mut worker = HintWorker::open(
             directory.clone(),
             config.hints.file_bytes_max,
@@ -215,14 +217,6 @@ impl Hints {
         }
         sent
     }
-}
-
-#[cfg(not(feature = "injected-drop-hints"))]
-fn delete_hints_if_bug_injected(_: &std::path::Path) {}
-
-#[cfg(feature = "injected-drop-hints")]
-fn delete_hints_if_bug_injected(directory: &std::path::Path) {
-    drop(std::fs::remove_dir_all(directory));
 }
 
 #[cfg(test)]

@@ -32,22 +32,16 @@ use quorate_cluster::TableSchema;
 use quorate_commitlog::LogWriter;
 use quorate_data::key::token_bounds;
 use quorate_engine::{DiskAdmission, EngineError, PurgePolicy, SweepReport};
-use quorate_types::TokenRange;
 use quorate_types::sync::lock;
+use quorate_types::{ProtocolBug, TokenRange};
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns the second before which this table's tombstones may be purged.
-#[cfg(not(feature = "injected-purge-early"))]
 fn purge_before(policy: &PurgePolicy, schema: &TableSchema) -> u32 {
     let allowed = policy.now.0.saturating_sub(schema.options.gc_grace_secs());
     policy.purge_before_secs.min(allowed)
-}
-
-#[cfg(feature = "injected-purge-early")]
-fn purge_before(_: &PurgePolicy, _: &TableSchema) -> u32 {
-    u32::MAX
 }
 
 /// Sweeps a range of a table and reclaims the disk space. Blocks until it is done.
@@ -78,7 +72,11 @@ fn sweep_entries(
 ) -> Result<SweepReport, EngineError> {
     let schema = table.schema().ok_or(EngineError::UnknownTable(table.id))?;
     let _guard = lock(&state.sweep_lock);
-    let purge_before_secs = purge_before(policy, &schema);
+    let purge_before_secs = if state.config.is_injected(ProtocolBug::PurgeEarly) {
+        u32::MAX
+    } else {
+        purge_before(policy, &schema)
+    };
     let report = scan::scan(
         state,
         writer,

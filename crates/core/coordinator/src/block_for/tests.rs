@@ -134,6 +134,13 @@ fn duplicate_response_counts_once() {
 }
 
 #[test]
+#[should_panic(expected = "left: (2, true)")]
+fn injected_double_count_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::CountReplicaTwice));
+    duplicate_response_counts_once();
+}
+
+#[test]
 fn a_local_level_counts_no_other_datacenter() {
     let block_for = BlockFor::read(
         ConsistencyLevel::LocalQuorum,

@@ -3,7 +3,7 @@
 use super::{Contribution, Effect, Phase, Read};
 use crate::{DigestVerdict, Tally};
 use quorate_data::{DataReply, Mutation};
-use quorate_types::HostId;
+use quorate_types::{HostId, ProtocolBug};
 use std::sync::Arc;
 
 impl Read {
@@ -29,7 +29,7 @@ impl Read {
                 contact.repairs_pending = contact.repairs_pending.saturating_add(1);
             }
         }
-        if !self.read_repair || cfg!(feature = "injected-skip-read-repair") {
+        if !self.read_repair || ProtocolBug::SkipReadRepair.is_injected() {
             return self.finish(Ok(merged), effects);
         }
         let mut holders = Box::new(Tally::new(&self.block_for));

@@ -11,7 +11,7 @@ use quorate_data::read::{Chosen, ReadOutput, ReplicaFilter};
 use quorate_data::{
     Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadTarget, Row, Slice,
 };
-use quorate_types::{ConsistencyLevel, Epoch, NowInSeconds, TableId};
+use quorate_types::{ConsistencyLevel, Epoch, NowInSeconds, ProtocolBug, TableId};
 use uuid::Uuid;
 
 fn host(name: char) -> HostId {
@@ -190,6 +190,13 @@ fn read_repair_completes_before_client_is_answered() {
         play(ConsistencyLevel::Quorum, "a=0 b#7 b=7 a~"),
         "data? a; digest? b; data? b; repair a x1; rows 7"
     );
+}
+
+#[test]
+#[should_panic(expected = "data? b; rows 7")]
+fn injected_omission_of_read_repair_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::SkipReadRepair));
+    read_repair_completes_before_client_is_answered();
 }
 
 #[test]

@@ -16,7 +16,7 @@ use quorate_data::key::{partition_prefix, write_partition_prefix};
 use quorate_data::reconcile::merge_or_quarantine;
 use quorate_data::{Entry, EntryKind, Mutation, PartitionData};
 use quorate_engine::{DiskAdmission, EngineError};
-use quorate_types::{Epoch, TableId};
+use quorate_types::{Epoch, ProtocolBug, TableId};
 use rocksdb::{IngestExternalFileOptions, Options, ReadOptions, SstFileWriter};
 use std::collections::BTreeMap;
 use std::iter;
@@ -166,7 +166,11 @@ impl<'a> NewFile<'a> {
         let (summary, summarized) = (self.summary, target.clone());
         run_on_writer(state, writer, move |context| {
             summarized.family(context.state)?;
-            if !cfg!(feature = "injected-skip-summary") {
+            if !context
+                .state
+                .config
+                .is_injected(ProtocolBug::SkipIngestionSummary)
+            {
                 summarized.table.include_summary(&summary);
             }
             Ok(())

@@ -8,7 +8,7 @@ use quorate_commitlog::Sink;
 use quorate_data::key::{header_suffix, paxos_state_suffix, row_suffix, static_suffix};
 use quorate_data::paxos_state::{PaxosState, Proposal};
 use quorate_data::{ReadTarget, Row, Tombstone};
-use quorate_types::{Ballot, HostId, Token};
+use quorate_types::{Ballot, HostId, ProtocolBug, Token};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;

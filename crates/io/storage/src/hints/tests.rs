@@ -87,6 +87,13 @@ fn hints_and_delivery_position_survive_a_crash() {
 }
 
 #[test]
+#[should_panic(expected = "left: []")]
+fn injected_loss_of_hints_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::DropHints));
+    hints_and_delivery_position_survive_a_crash();
+}
+
+#[test]
 fn torn_or_corrupt_file_loses_only_unreadable_hints() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, _) = open(dir.path(), &[]);

@@ -26,7 +26,7 @@ use quorate_data::key::split_key;
 use quorate_data::partition::PairCursor;
 use quorate_data::vector::{Centroids, Sample};
 use quorate_engine::{DiskAdmission, EngineError};
-use quorate_types::Epoch;
+use quorate_types::{Epoch, ProtocolBug};
 use rocksdb::WriteBatch;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -275,7 +275,11 @@ impl IndexJob<'_> {
             let mut batch = WriteBatch::default();
             record.written = stored.written();
             batch.put_cf(&family, stored.generation.prefix, record.encode());
-            if cfg!(feature = "injected-progress-apart") {
+            if context
+                .state
+                .config
+                .is_injected(ProtocolBug::SaveIndexProgressEarly)
+            {
                 write(context, &batch)?;
                 context.state.flush(table)?;
             }

@@ -11,7 +11,7 @@ use quorate_commitlog::LogWriter;
 use quorate_data::index::SuspectEntry;
 use quorate_data::partition::{Built, ReadError, is_stale};
 use quorate_engine::{DiskAdmission, EngineError};
-use quorate_types::NowInSeconds;
+use quorate_types::{NowInSeconds, ProtocolBug};
 use rocksdb::WriteBatch;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -91,7 +91,11 @@ pub(super) fn delete(
     mut suspects: Vec<SuspectEntry>,
 ) -> Result<(), EngineError> {
     let pairs = pairs_of(context.state, table)?.within(STEPS_MAX);
-    if !cfg!(feature = "injected-clean-unchecked") {
+    if !context
+        .state
+        .config
+        .is_injected(ProtocolBug::CleanIndexUnchecked)
+    {
         suspects = stale(context.state, &pairs, table, suspects.into_iter())?;
     }
     let mut batch = WriteBatch::default();

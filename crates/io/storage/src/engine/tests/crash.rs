@@ -110,6 +110,13 @@ fn an_acknowledged_write_had_been_synced() {
 }
 
 #[test]
+#[should_panic(expected = "was answered and could be lost")]
+fn injected_acknowledgement_before_sync_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::AckBeforeSync));
+    an_acknowledged_write_had_been_synced();
+}
+
+#[test]
 fn torn_tail_loses_no_acknowledged_write() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);

@@ -161,6 +161,27 @@ fn index_build_resumes_from_flushed_progress_after_a_crash() {
 }
 
 #[test]
+fn index_is_complete_after_a_crash_that_follows_its_build() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    write(&engine, 0..600, |_| 0, 1);
+    block_on(engine.flush(None)).unwrap();
+    block_on(engine.set_tables(vec![indexed()])).unwrap();
+    until_built(&engine);
+    drop(engine);
+    let (engine, _) = open(dir.path(), &[indexed()]);
+    until_built(&engine);
+    assert_eq!(find(&engine, 0), (600, true), "IX6");
+}
+
+#[test]
+#[should_panic(expected = "rows with 0")]
+fn injected_early_index_progress_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::SaveIndexProgressEarly));
+    index_is_complete_after_a_crash_that_follows_its_build();
+}
+
+#[test]
 fn index_missing_from_the_schema_at_startup_is_rebuilt() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[indexed()]);
@@ -209,6 +230,13 @@ fn index_cleanup_deletes_stale_entries_and_keeps_rewritten_ones() {
         entries(&engine) <= empty + 400
     });
     assert_eq!(find(&engine, 0), (100, true));
+}
+
+#[test]
+#[should_panic(expected = "rows with 0")]
+fn injected_unchecked_index_cleanup_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::CleanIndexUnchecked));
+    index_cleanup_deletes_stale_entries_and_keeps_rewritten_ones();
 }
 
 #[test]

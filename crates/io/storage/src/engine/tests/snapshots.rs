@@ -87,7 +87,7 @@ fn opening_exports_truncated_and_dropped_tables_with_legacy_records() {
             .truncations
             .record(table_id(1), legacy)
             .unwrap();
-        let leftover = dir.path().join("snapshots/5/interrupted");
+        let leftover = dir.path().join(format!("snapshots/5/{}", table_id(9).0));
         fs::create_dir_all(&leftover).unwrap();
         let tables: Vec<_> = tables().into_iter().skip(1).chain(live).collect();
         let engine = reopen(engine, &tables, &[snapshot_request(5, 1, 0)]);
@@ -154,7 +154,7 @@ fn full_disk_evicts_only_automatic_snapshots_and_erase_removes_all() {
     assert_eq!(epochs(&reopen(engine, &tables(), &requests)), [6]);
     crate::BlobStore::open(dir.path()).unwrap();
     config(dir.path()).erase().unwrap();
-    assert!(!dir.path().join("snapshots").exists());
+    assert_eq!(file_names(dir.path()).unwrap(), [""; 0]);
 }
 
 #[test]
@@ -213,6 +213,13 @@ fn ingested_rows_survive_crashes_and_older_writes_until_a_truncation() {
         Err(EngineError::Stale(table_id(2)))
     );
     assert_eq!(import(&engine, 2), Err(EngineError::Stale(table_id(2))));
+}
+
+#[test]
+#[should_panic(expected = "older")]
+fn injected_omission_of_the_summary_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::SkipIngestionSummary));
+    ingested_rows_survive_crashes_and_older_writes_until_a_truncation();
 }
 
 #[test]

@@ -90,6 +90,13 @@ fn tombstone_is_kept_until_gc_grace_ends() {
 }
 
 #[test]
+#[should_panic(expected = "zombie")]
+fn injected_early_purge_is_caught() {
+    ProtocolBug::inject(Some(ProtocolBug::PurgeEarly));
+    tombstone_is_kept_until_gc_grace_ends();
+}
+
+#[test]
 fn purge_policy_cannot_shorten_gc_grace() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
