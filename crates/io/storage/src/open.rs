@@ -22,7 +22,7 @@ use crate::table::{Table, table_of_family};
 use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
 use crate::work_queue::Backlog;
-use crate::{EngineConfig, error, index, snapshot};
+use crate::{EngineConfig, error, index, rocks_log, snapshot};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{
     CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
@@ -200,6 +200,7 @@ fn open_rocksdb(
     }
     let health = Arc::new(Health::default());
     let mut options = shared.database_options();
+    rocks_log::install(&mut options, &path);
     options.set_max_open_files(config.table_files_max);
     options.add_event_listener(BackgroundListener(Arc::clone(&health)));
     let db = DB::open_cf_descriptors(&options, &path, families)

@@ -126,8 +126,9 @@ impl Shared {
         options.set_bytes_per_sync(1 << 20);
         // Let the kernel read ahead of scans.
         options.set_advise_random_on_open(false);
-        options.set_keep_log_file_num(3);
-        options.set_max_log_file_size(4 << 20);
+        // By default, the MANIFEST keeps 1 GiB of dropped tables and deleted files, all of which a start replays. RocksDB
+        // raises this limit to six times the size of the live entries.
+        options.set_max_manifest_file_size(1 << 20);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);
         options

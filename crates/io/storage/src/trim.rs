@@ -25,6 +25,9 @@ const PERIOD: Duration = if cfg!(test) {
     Duration::from_secs(10)
 };
 
+/// The number of dropped tables beyond which their log segments are deleted early.
+pub(crate) const DROP_RECORDS_MAX: usize = 1_000;
+
 /// Starts the thread.
 pub(crate) fn spawn_trimmer(
     state: Arc<State>,
@@ -52,7 +55,20 @@ pub(crate) fn spawn_trimmer(
 /// Deletes obsolete segments. If the log still exceeds its limit, flushes the tables that need the oldest segments and
 /// tries again.
 pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
-    let needed = discard(state, writer)?;
+    let mut needed = discard(state, writer)?;
+    // Every DROP and TRUNCATE rewrites the records of earlier drops, which must stay for as long as their segments do.
+    // A node with few writes might never fill a segment.
+    let drops = state
+        .truncations
+        .drop_segments(needed.first().map_or(0, |oldest| oldest.id));
+    if drops.len() > DROP_RECORDS_MAX
+        && state.health.disk_admission() == DiskAdmission::Everything
+        && let Some(last) = drops.into_iter().max()
+    {
+        run_on_writer(state, writer, move |context| close_segment(context, last))?;
+        flush_through(state, last)?;
+        needed = discard(state, writer)?;
+    }
     let cap = state.config.log.bytes_max;
     let bytes: u64 = needed.iter().map(|segment| segment.bytes_on_disk).sum();
     if bytes <= cap || state.health.disk_admission() == DiskAdmission::Nothing {
@@ -62,12 +78,37 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
     let excess = bytes - cap / 4 * 3;
     let segments = excess.div_ceil(u64::from(state.config.log.segment_bytes).max(1));
     let last = needed.first().map_or(0, |oldest| oldest.id) + segments.saturating_sub(1);
+    flush_through(state, last)?;
+    discard(state, writer).map(drop)
+}
+
+/// Continues the log in a new segment, if `segment` is still the active one.
+fn close_segment(context: &mut WriterContext<'_>, segment: u64) -> Result<(), EngineError> {
+    let end = LogPosition {
+        segment,
+        offset: u32::MAX,
+    };
+    let closed = context
+        .log
+        .advance_past(end)
+        .map_err(|error| error::of_append(&error));
+    if let Err(error) = &closed
+        && context.log.is_poisoned()
+    {
+        context.state.health.poison(error);
+    }
+    publish_segments(context.state, context.log);
+    closed
+}
+
+/// Flushes the tables that need the segment `last` or an earlier one.
+fn flush_through(state: &State, last: u64) -> Result<(), EngineError> {
     for table in state.all_tables() {
         if table.dirty_segment.load(Relaxed) <= last {
             state.flush(&table)?;
         }
     }
-    discard(state, writer).map(drop)
+    Ok(())
 }
 
 /// Returns the segments that the tables still need. A flush would not free those that are held for the archive.

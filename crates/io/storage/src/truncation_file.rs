@@ -64,6 +64,15 @@ impl Truncations {
         self.lock().clone()
     }
 
+    /// Returns the log segment of each drop that was recorded in the segment `oldest` or later.
+    pub(crate) fn drop_segments(&self, oldest: u64) -> Vec<u64> {
+        self.lock()
+            .values()
+            .filter(|record| record.epoch == Epoch::NONE && record.position.segment >= oldest)
+            .map(|record| record.position.segment)
+            .collect()
+    }
+
     /// Durably records a truncation.
     pub(crate) fn record(&self, table: TableId, truncation: Truncation) -> Result<(), EngineError> {
         self.change(|by_table| {

@@ -1,7 +1,8 @@
-//! Tests of dropping many tables at once.
+//! Tests of dropping many tables.
 
 use super::*;
 use crate::table::family_name;
+use crate::trim::DROP_RECORDS_MAX;
 use std::sync::atomic::Ordering::Relaxed;
 
 const TABLES: u128 = 30;
@@ -64,4 +65,48 @@ fn rows_that_await_deletion_never_return() {
     });
     assert_eq!(rows(&engine, TABLES - 1), [false; 3]);
     assert_eq!(rows(&engine, TABLES), [false, false, true]);
+}
+
+/// RocksDB's own logger would repeat each table's options in every later file.
+#[test]
+fn rocksdb_log_does_not_accumulate_the_options_of_dropped_tables() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[]);
+    for number in 1..=TABLES {
+        block_on(engine.set_tables(vec![schema(number, 0)])).unwrap();
+    }
+    drop(engine);
+    let log = fs::read_to_string(dir.path().join("rocksdb/LOG")).unwrap();
+    assert!(log.contains("Dropped column family"), "{log}");
+    assert!(log.len() < 2_000 * TABLES as usize, "{log}");
+}
+
+#[test]
+fn drop_records_are_removed_although_the_log_segment_never_fills() {
+    let dir = temp_dir();
+    let tables = [1, 2, 3].map(|number| schema(number, 0));
+    let (engine, _) = open(dir.path(), &tables);
+    apply(&engine, insert(1, b"k", 1, b"before", 1));
+    apply(&engine, insert(3, b"k", 1, b"dropped", 1));
+    block_on(engine.set_tables(tables[..2].to_vec())).unwrap();
+    let Inner { state, writer, .. } = &*engine.inner;
+    run_on_writer(state, writer, |context| {
+        let ids = (100..).take(DROP_RECORDS_MAX).map(table_id);
+        context
+            .state
+            .truncations
+            .record_drops(ids, context.position, |_, _| false)
+    })
+    .unwrap();
+    trim(state, writer).unwrap();
+    apply(&engine, insert(1, b"k", 2, b"after", 1));
+    block_on(engine.set_tables(tables[..1].to_vec())).unwrap();
+    assert_eq!(state.truncations.all().len(), 1);
+
+    drop(engine);
+    let (engine, report) = open(dir.path(), &tables);
+    assert_eq!(report.lost_writes, None);
+    assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "before");
+    assert_eq!(value(&engine, 1, b"k", 2).unwrap(), "after");
+    assert_eq!(value(&engine, 3, b"k", 1), None);
 }
