@@ -4,7 +4,7 @@ use crate::repository::TestRepository;
 use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency::{All, One, Quorum};
-use quorate_tests::{copy_directory, until, with_cluster};
+use quorate_tests::{copy_directory, old_release, until, with_cluster};
 use std::fs;
 use std::path::Path;
 
@@ -163,8 +163,8 @@ fn a_schedule_backs_up_incrementally_verifies_and_prunes() -> anyhow::Result<()>
 #[test]
 fn the_backups_of_all_formats_restore_with_their_roles() -> anyhow::Result<()> {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility/backups");
-    if let Some(name) = std::env::var_os("WRITE_BACKUP_FIXTURE") {
-        write_fixture(&fixtures.join(name))?;
+    if let Ok(release) = std::env::var("WRITE_BACKUP_FIXTURE") {
+        write_fixture(&release, &fixtures.join(&release))?;
     }
     for fixture in fs::read_dir(fixtures)? {
         let repository = TestRepository::new()?;
@@ -271,10 +271,17 @@ fn a_backup_is_verified_without_a_cluster() -> anyhow::Result<()> {
 /// The change between the two backups of a fixture, which the second stores as a delta.
 const FIXTURE_UPDATE: &str = "UPDATE shop.events SET body = 'changed' WHERE k = 0 AND n = 30";
 
-fn write_fixture(directory: &Path) -> anyhow::Result<()> {
+fn write_fixture(release: &str, directory: &Path) -> anyhow::Result<()> {
+    ensure!(
+        !directory.exists(),
+        "release {release} already has a fixture"
+    );
     let repository = TestRepository::new()?;
     with_cluster(
-        shop::setup(1).secured().set(&repository.setting()),
+        shop::setup(1)
+            .secured()
+            .set(&repository.setting())
+            .running(old_release(release)?),
         async |cluster| {
             shop::create(cluster, 1).await?;
             shop::fill(cluster).await?;

@@ -4,6 +4,7 @@ mod blobs;
 mod fixture;
 mod newer_format;
 mod single_node;
+mod snapshots;
 mod three_nodes;
 mod transcript;
 mod upgrade;

@@ -22,6 +22,7 @@ impl Fixture {
     pub(super) const LEVEL_1: Self = Self::new("0.1.0", 1);
     pub(super) const LEVEL_2: Self = Self::new("0.2.0", 2);
     pub(super) const LEVEL_3: Self = Self::new("0.3.0", 3);
+    pub(super) const LEVEL_4: Self = Self::new("0.4.0", 4);
 
     const fn new(release: &'static str, level: u32) -> Self {
         Self {

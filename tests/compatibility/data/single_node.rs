@@ -36,6 +36,11 @@ fn level_3_data_opens_and_upgrades() -> anyhow::Result<()> {
     opens_and_upgrades(Fixture::LEVEL_3)
 }
 
+#[test]
+fn level_4_data_opens_and_upgrades() -> anyhow::Result<()> {
+    opens_and_upgrades(Fixture::LEVEL_4)
+}
+
 /// The migration has one write: the converted metadata log goes to a temporary file, which is then renamed.
 #[test]
 fn legacy_data_opens_after_a_crash_at_each_step_of_the_migration() -> anyhow::Result<()> {

@@ -76,6 +76,11 @@ fn a_level_3_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<
     opens_and_upgrades(Fixture::LEVEL_3.on_three_nodes())
 }
 
+#[test]
+fn a_level_4_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<()> {
+    opens_and_upgrades(Fixture::LEVEL_4.on_three_nodes())
+}
+
 /// A node that joins after the upgrade does not know when the legacy build truncated a table.
 #[test]
 fn a_batch_from_before_a_legacy_truncate_does_not_reach_a_replacement_node() -> anyhow::Result<()> {

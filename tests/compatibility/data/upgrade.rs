@@ -87,7 +87,7 @@ async fn run(cluster: &Cluster, statement: &str) -> anyhow::Result<()> {
     outcome.map(drop).with_context(|| statement.to_owned())
 }
 
-async fn expect(cluster: &Cluster, query: &str, rows: &[&str]) -> anyhow::Result<()> {
+pub(super) async fn expect(cluster: &Cluster, query: &str, rows: &[&str]) -> anyhow::Result<()> {
     let answer = transcript::answer(&cluster.client_address(1)?, query, Consistency::All).await?;
     ensure!(
         answer.lines().skip(1).eq(rows.iter().copied()),

@@ -1,9 +1,9 @@
-//! Compares the output of every `quorate admin` verb with `--output json`.
+//! Compares the output of `quorate admin` with `--output json`. The verbs that print a report are in `reports.rs`.
 
 use super::admin_mock::Fields;
 use super::baseline::Facts;
 use super::json_shape::shape;
-use super::{admin_mock, baseline, cli};
+use super::{admin_mock, baseline, cli, reports};
 use anyhow::ensure;
 use quorate_tests::program;
 use tokio::process::Command;
@@ -15,6 +15,14 @@ const VERBS: &[&str] = &[
     "apply rebalance",
     "apply remove ID",
     "apply replication shop dc1=3",
+    "backup archive main",
+    "backup init main",
+    "backup list main",
+    "backup prune main --keep 1",
+    "backup prune main --keep 1 --dry-run",
+    "backup run main",
+    "backup schedule main",
+    "backup verify main",
     "compact",
     "describecluster",
     "drain",
@@ -22,6 +30,11 @@ const VERBS: &[&str] = &[
     "flush",
     "getendpoints shop carts ada",
     "gossipinfo",
+    "job cancel 1",
+    "job list",
+    "job pause 1",
+    "job resume 1",
+    "job wait 1",
     "leave",
     "listpendinghints",
     "movement",
@@ -40,10 +53,21 @@ const VERBS: &[&str] = &[
     "repair --why",
     "restart",
     "restart --rolling",
+    "restore main",
+    "restore main --dry-run",
     "ring",
+    "snapshot create first",
+    "snapshot drop first",
+    "snapshot list",
+    "staleness",
+    "staleness shop.carts",
     "status",
     "status shop",
     "tablestats",
+    "tasks cancel 1",
+    "undrop shop",
+    "verify",
+    "whatif shop.carts --read ONE",
 ];
 
 async fn run(address: &str, verb: &str) -> anyhow::Result<String> {
@@ -53,8 +77,9 @@ async fn run(address: &str, verb: &str) -> anyhow::Result<String> {
         .args(arguments.split(' '))
         .output()
         .await?;
+    // `verify` exits with 3 if the mock's responses describe a cluster that fails verification.
     ensure!(
-        output.status.success(),
+        output.status.success() || (verb == "verify" && output.status.code() == Some(3)),
         "`admin {verb}` failed: {}",
         String::from_utf8_lossy(&output.stderr)
     );
@@ -72,6 +97,7 @@ async fn admin_verbs_print_their_released_keys() -> anyhow::Result<()> {
         for name in cli::subcommands("quorate admin")? {
             let is_listed = VERBS
                 .iter()
+                .chain(reports::VERBS)
                 .any(|verb| verb.split(' ').next() == Some(&name));
             ensure!(is_listed, "add `{name}` to VERBS before recording");
         }

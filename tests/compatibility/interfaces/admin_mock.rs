@@ -1,4 +1,4 @@
-//! A mock of the `Admin` gRPC service that builds its responses from the descriptors.
+//! A mock of the admin gRPC services that builds its responses from the descriptors.
 //!
 //! A real cluster fills some lists only during a failure or a movement, and verbs such as `recover`
 //! need lost nodes. The mock returns every field at once and needs no change when an RPC is added.
@@ -12,8 +12,9 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Fields that are never set, as pairs of method and field. They would make a verb wait or fail.
-const UNSET: [(&str, &str); 4] = [
+const UNSET: [(&str, &str); 5] = [
     ("Apply", "id"),
+    ("GetJob", "progress"),
     ("Status", "full"),
     ("Status", "conditions"),
     ("Status", "not_ready"),
@@ -29,23 +30,19 @@ pub(super) enum Fields {
 }
 
 struct Mock {
-    file: FileDescriptorProto,
+    files: Vec<FileDescriptorProto>,
     fields: Fields,
     address: String,
 }
 
 /// Starts the mock on a loopback port and returns its address. It stops with the runtime.
 pub(super) async fn start(fields: Fields) -> anyhow::Result<String> {
-    let mut files = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS)?
-        .file
-        .into_iter();
-    let file = files
-        .find(|file| file.name() == "quorate/v1/admin.proto")
-        .context("no admin.proto")?;
+    let mut files = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS)?.file;
+    files.retain(|file| file.package() == "quorate.v1");
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
     let mock = Arc::new(Mock {
-        file,
+        files,
         fields,
         address: address.clone(),
     });
@@ -81,7 +78,11 @@ impl Mock {
 
     /// Returns the response of a method as one uncompressed gRPC message.
     fn response(&self, method: &str) -> anyhow::Result<Bytes> {
-        let mut methods = self.file.service.iter().flat_map(|service| &service.method);
+        let mut methods = self
+            .files
+            .iter()
+            .flat_map(|file| &file.service)
+            .flat_map(|service| &service.method);
         let found = methods
             .find(|candidate| candidate.name() == method)
             .context("unknown method")?;
@@ -93,17 +94,21 @@ impl Mock {
     }
 
     fn descriptor(&self, type_name: &str) -> Option<&DescriptorProto> {
-        let (mut scope, mut found) = (&self.file.message_type, None);
-        for name in type_name.strip_prefix(".quorate.v1.")?.split('.') {
-            let message = scope.iter().find(|message| message.name() == name)?;
-            (scope, found) = (&message.nested_type, Some(message));
-        }
-        found
+        let mut names = type_name.strip_prefix(".quorate.v1.")?.split('.');
+        let outermost = names.next()?;
+        let mut messages = self.files.iter().flat_map(|file| &file.message_type);
+        let message = messages.find(|message| message.name() == outermost)?;
+        names.try_fold(message, |outer, name| {
+            outer
+                .nested_type
+                .iter()
+                .find(|nested| nested.name() == name)
+        })
     }
 
     fn encode(&self, method: &str, type_name: &str) -> anyhow::Result<Vec<u8>> {
         let mut out = Vec::new();
-        // A message from another file stays empty.
+        // A message from another package stays empty.
         let Some(message) = self.descriptor(type_name) else {
             return Ok(out);
         };
@@ -120,6 +125,9 @@ impl Mock {
                 }
                 Type::String if field.name() == "key" => {
                     encoding::string::encode(tag, &"*".to_owned(), &mut out);
+                }
+                Type::String if (method, field.name()) == ("GetJob", "state") => {
+                    encoding::string::encode(tag, &"succeeded".to_owned(), &mut out);
                 }
                 _ if self.fields == Fields::Absent => {}
                 Type::String => {

@@ -28,7 +28,7 @@ async fn current_facts(address: &str, released: &Facts, index: &str) -> anyhow::
     let words = released
         .iter()
         .map(String::as_str)
-        .chain([index, "/"])
+        .chain([index, "/", "/api/v1/overview"])
         .flat_map(str::split_whitespace);
     let paths: BTreeSet<&str> = words.filter(|word| word.starts_with('/')).collect();
     let mut facts = Facts::new();

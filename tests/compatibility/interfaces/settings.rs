@@ -21,6 +21,7 @@ const ADDRESS: &str = "127.0.0.1";
 /// Values of enumerated settings other than the defaults. Each group is used for one node.
 const ALTERNATIVES: [&[&str]; 2] = [
     &[
+        r#"audit_on_full = "drop""#,
         r#"commit_log_damage = "skip""#,
         r#"commit_log_sync = "periodic""#,
         r#"default_consistency = "ONE""#,
@@ -65,6 +66,9 @@ async fn effective_settings(host: &str, source: Source, facts: &Facts) -> anyhow
         .arg("serve")
         .current_dir(&directory)
         .env("QUORATE_INITIAL_SUPERUSER_PASSWORD", SUPERUSER_PASSWORD)
+        // The variables of other commands are not settings, so the node must ignore them.
+        .env("QUORATE_FROM_USERNAME", "importer")
+        .env("QUORATE_FROM_PASSWORD", "for the source")
         .stdout(Stdio::null())
         .stderr(fs::File::create(&log)?)
         .kill_on_drop(true);

@@ -150,7 +150,7 @@ fn pack(directory: &Path, count: u8, archive: &Path) -> anyhow::Result<()> {
         .args(["--owner=0", "--group=0", "--numeric-owner", "--mtime=@0"])
         .args([
             "--exclude=LOG",
-            "--exclude=LOG.old.*",
+            "--exclude=LOG.old*",
             "--exclude=spare",
             "--file",
         ])

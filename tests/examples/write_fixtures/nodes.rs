@@ -125,6 +125,10 @@ impl Nodes {
         consistency: proto::Consistency,
     ) -> anyhow::Result<()> {
         for line in lines {
+            if line.starts_with("admin ") {
+                self.run_command(line)?;
+                continue;
+            }
             let (node, statement) = transcript::connect(&Self::address(1), line)?;
             self.timestamp += 1;
             let options = proto::Options {
@@ -135,6 +139,17 @@ impl Nodes {
             let outcome = node.execute_with(statement, Vec::new(), options).await;
             outcome.with_context(|| statement.to_owned())?;
         }
+        Ok(())
+    }
+
+    fn run_command(&self, line: &str) -> anyhow::Result<()> {
+        let output = Command::new(&self.program)
+            .args(line.split(' '))
+            .args(["--host", &Self::address(1), "--username", SUPERUSER])
+            .env_clear()
+            .env("QUORATE_PASSWORD", SUPERUSER_PASSWORD)
+            .output()?;
+        ensure!(output.status.success(), "{line}: {output:?}");
         Ok(())
     }
 

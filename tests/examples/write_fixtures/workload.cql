@@ -1,5 +1,6 @@
 -- The contents of the data fixtures, one statement on each line. A heading names a section and,
 -- optionally, the levels that it applies to. A line that begins with "role/password: " runs as that role.
+-- A line that begins with "admin " is a command of `quorate admin`.
 
 -- [flushed]
 CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': $NODES}
@@ -82,6 +83,18 @@ CREATE FUNCTION shop.f (a int, b int) RETURNS NULL ON NULL INPUT RETURNS int LAN
 CREATE AGGREGATE shop.initial (int) SFUNC f STYPE int INITCOND 42
 GRANT EXECUTE ON FUNCTION shop.f (int, int) TO readers
 
+-- [flushed] from-level 4
+CREATE TABLE shop.reviews (k int PRIMARY KEY, body text, labels text) WITH $GC_GRACE
+CREATE CUSTOM INDEX ON shop.reviews (body) USING 'org.apache.cassandra.index.sasi.SASIIndex' WITH OPTIONS = {'analyzer_class': 'org.apache.cassandra.index.sasi.analyzer.StandardAnalyzer', 'tokenization_normalize_lowercase': 'true', 'tokenization_enable_stemming': 'true'}
+CREATE CUSTOM INDEX ON shop.reviews (labels) USING 'org.apache.cassandra.index.sasi.SASIIndex' WITH OPTIONS = {'analyzer_class': 'org.apache.cassandra.index.sasi.analyzer.DelimiterAnalyzer'}
+INSERT INTO shop.reviews (k, body, labels) VALUES (1, 'Brewed in two minutes.', 'tea,quick')
+INSERT INTO shop.reviews (k, body, labels) VALUES (2, 'Too bitter.', 'coffee')
+CREATE TABLE shop.deep (k int PRIMARY KEY, v frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<frozen<list<int>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>>) WITH $GC_GRACE
+INSERT INTO shop.deep (k, v) VALUES (1, [[[[[[[[[[[[[[[[[[7]]]]]]]]]]]]]]]]]])
+CREATE TABLE shop.tuned (k int PRIMARY KEY) WITH consistency = {'min_write_level': 'QUORUM', 'max_staleness': '200ms'} AND per_partition_rate_limit = {'max_reads_per_second': 1000, 'max_writes_per_second': 100} AND allow_auto_snapshot = false
+admin settings set slow_query_ms 1234
+admin snapshot create manual shop
+
 -- [truncation]
 INSERT INTO shop.emptied (k, v) VALUES (2, 'unflushed before TRUNCATE')
 TRUNCATE shop.emptied
@@ -103,6 +116,9 @@ UPDATE shop.counters SET n = n - 2 WHERE k = 1
 -- [unflushed] from-level 3
 UPDATE shop.items SET name = 'quince', price = 9 WHERE k = 2
 INSERT INTO shop.items (k, name, price, tags, look) VALUES (3, 'cherry', 4, {'red'}, [1, 1])
+
+-- [unflushed] from-level 4
+INSERT INTO shop.reviews (k, body, labels) VALUES (3, 'It brews slowly.', 'slow,tea')
 
 -- [unflushed]
 ALTER KEYSPACE resized WITH durable_writes = false
@@ -193,3 +209,10 @@ SELECT k FROM shop.items ORDER BY look ANN OF [0, 1] LIMIT 2
 SELECT name, k, price FROM shop.items_by_name
 SELECT k, shop.f(price, k) FROM shop.items
 SELECT shop.initial(price) FROM shop.items
+
+-- [queries] from-level 4
+SELECT k FROM shop.reviews WHERE body LIKE 'brewing'
+SELECT k FROM shop.reviews WHERE labels LIKE 'tea'
+SELECT k, v FROM shop.deep
+DESCRIBE TABLE shop.tuned
+SELECT value FROM system_views.settings WHERE name = 'slow_query_ms'
