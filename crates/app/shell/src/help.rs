@@ -24,7 +24,7 @@ const TOPICS: [(&str, &str); 50] = [
          Common options: HEADER, DELIMITER, QUOTE, ESCAPE, NULL, DATETIMEFORMAT, DECIMALSEP, THOUSANDSSEP,\n\
          BOOLSTYLE, NUMPROCESSES, MAXATTEMPTS, REPORTFREQUENCY, ENCODING, ESCAPEFORMULAS, FORMAT.\n\
          COPY FROM: SKIPROWS, MAXROWS, SKIPCOLS, MAXPARSEERRORS, MAXINSERTERRORS, ERRFILE, CHUNKSIZE,\n\
-         MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME, TRIM.\n\
+         MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME, TRIM, SKIPNULLS.\n\
          COPY TO: PAGESIZE, BEGINTOKEN, ENDTOKEN.\n\
          COPY FROM detects the delimiter, encoding, header and quoting style; options override this.\n\
          Without a column list, it takes the column names from the header.\n\

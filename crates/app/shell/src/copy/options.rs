@@ -84,6 +84,7 @@ pub(crate) struct CopyOptions {
     /// The character that starts a comment line.
     pub(super) comment: Option<u8>,
     pub(super) resume: bool,
+    pub(super) skip_nulls: bool,
 
     pub(super) page_rows: u32,
     /// The exclusive lower bound of the exported tokens.
@@ -127,6 +128,7 @@ impl Default for CopyOptions {
             ttl_secs: None,
             comment: None,
             resume: false,
+            skip_nulls: false,
             page_rows: 1_000,
             begin_token: None,
             end_token: None,
@@ -154,7 +156,7 @@ const BOTH: [&str; 16] = [
     "THOUSANDSSEP",
 ];
 
-const FROM: [&str; 14] = [
+const FROM: [&str; 15] = [
     "CHUNKSIZE",
     "COMMENT",
     "ERRFILE",
@@ -166,6 +168,7 @@ const FROM: [&str; 14] = [
     "MINBATCHSIZE",
     "RESUME",
     "SKIPCOLS",
+    "SKIPNULLS",
     "SKIPROWS",
     "TRIM",
     "TTL",
@@ -318,6 +321,7 @@ impl CopyOptions {
             "HEADER" => self.header = Some(boolean(value)?),
             "TRIM" => self.trim = Some(boolean(value)?),
             "ESCAPEFORMULAS" => self.escape_formulas = boolean(value)?,
+            "SKIPNULLS" => self.skip_nulls = boolean(value)?,
             "RESUME" => self.resume = boolean(value)?,
             "DELIMITER" => self.delimiter = Some(byte(value)?),
             "QUOTE" if value.is_empty() => self.quote = None,

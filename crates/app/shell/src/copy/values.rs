@@ -42,6 +42,7 @@ pub(super) struct Notation {
     booleans: Option<(String, String)>,
     escapes_formulas: bool,
     warns_of_spaces: bool,
+    skips_nulls: bool,
 }
 
 impl Notation {
@@ -55,6 +56,7 @@ impl Notation {
             booleans: options.booleans.clone(),
             escapes_formulas: options.escape_formulas,
             warns_of_spaces: options.trim.is_none(),
+            skips_nulls: options.skip_nulls,
         }
     }
 
@@ -84,7 +86,7 @@ impl Notation {
                 *warning = Some(QUOTED_EMPTY);
             }
             // A counter cannot be set to null, so it is left unchanged.
-            return Ok(if *cql_type == Scalar::Counter {
+            return Ok(if self.skips_nulls || *cql_type == Scalar::Counter {
                 Value::Unset
             } else {
                 Value::Null

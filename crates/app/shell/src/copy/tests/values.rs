@@ -1,6 +1,8 @@
 //! The spellings of values.
 
-use super::{Loaded, load};
+use super::{CopyCommand, Loaded, load, open, table};
+use quorate_client::Value;
+use std::io::Cursor;
 
 /// Loads one row for each text into a column `v` of this type.
 fn column(type_name: &str, texts: &[&str], options: &str) -> Loaded {
@@ -210,4 +212,26 @@ fn postgres_null_marker_in_text_gets_a_warning() {
         "WITH NULL = '\\N' AND ESCAPE = '\\'",
     )
     .gives(&["1|<null>"]);
+}
+
+#[test]
+fn skipnulls_leaves_null_fields_unset() {
+    let columns = table("k int; n int; t text; l list<int>");
+    for data in ["1,,,\n", r#"{"k": 1, "n": null, "t": null, "l": null}"#] {
+        let format = if data.starts_with('{') {
+            "jsonl"
+        } else {
+            "csv"
+        };
+        for (skips, expected) in [(true, Value::Unset), (false, Value::Null)] {
+            let text = format!("COPY t FROM 'f' WITH FORMAT = '{format}' AND SKIPNULLS = {skips}");
+            let command = CopyCommand::parse(&text).unwrap();
+            let mut opened = open(Box::new(Cursor::new(data)), &command, &columns).unwrap();
+            let record = opened.records.next().unwrap().unwrap();
+            let row = opened.converter.convert(&record).unwrap().unwrap();
+            assert_eq!(row.values[1..], vec![expected; 3], "{text}");
+        }
+    }
+    load("k int; n int", "1,2\n,3\n", "WITH SKIPNULLS = true")
+        .fails(&["1|2"], "key column k is empty");
 }
