@@ -6,6 +6,7 @@ mod clock;
 mod corruption;
 mod failing_log;
 mod fencing;
+mod foreign_files;
 mod kill;
 mod stalled_disk;
 mod truncate;

@@ -3,6 +3,8 @@
 mod rotating_file;
 mod writer;
 
+pub(crate) use rotating_file::is_file_of_log;
+
 pub(crate) use writer::LineWriter;
 
 use crate::settings::Settings;

@@ -7,6 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::{fs, io};
 
+/// A dedicated file system has this directory, which only root may read.
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 /// The permission bits of the group and of other users.
 const OTHERS: u32 = 0o077;
 
@@ -21,8 +23,7 @@ pub(crate) fn make_private(directory: &Path) -> io::Result<()> {
     let mut left = vec![directory.to_owned()];
     while let Some(path) = left.pop() {
         let found = fs::symlink_metadata(&path)?;
-        // A dedicated file system has this folder, which only root may read.
-        if found.is_symlink() || path.ends_with("lost+found") {
+        if found.is_symlink() || path.ends_with(LOST_AND_FOUND) {
             continue;
         }
         let mode = found.permissions().mode();

@@ -2,7 +2,7 @@
 //! (`docs/formats/snapshot.md`).
 
 use crate::blob::{read_checked, sync_directory, write_checked};
-use crate::error;
+use crate::{error, ownership};
 use quorate_engine::{EngineError, SnapshotRequest, StoredSnapshot};
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, TableId};
@@ -116,7 +116,8 @@ impl Catalog {
             }
             let is_incomplete = epoch_of(&name, "")
                 .is_some_and(|epoch| !lock(&catalog.manifests).contains_key(&epoch));
-            if is_incomplete || path.extension().is_some_and(|it| it == "tmp") {
+            let is_temporary = path.extension().is_some_and(|extension| extension == "tmp");
+            if (is_incomplete || is_temporary) && ownership::is_snapshot_entry(&path) {
                 delete(&path);
             }
         }
@@ -288,7 +289,9 @@ impl Catalog {
         if exports.exists() {
             // If this fails and a crash brings the manifest back, an import reports the missing files.
             let _ = sync_directory(&self.directory);
-            delete(&exports);
+            ownership::exports_in(&exports).for_each(|table| delete(&table));
+            // This fails if the directory also holds an operator's files.
+            let _ = fs::remove_dir(&exports);
         }
     }
 }
@@ -322,14 +325,7 @@ pub(crate) fn file_names(directory: &Path) -> Result<Vec<String>, EngineError> {
 
 /// Deletes a file or directory if it exists, and logs a failure.
 pub(crate) fn delete(path: &Path) {
-    let deleted = if path.is_dir() {
-        fs::remove_dir_all(path)
-    } else {
-        fs::remove_file(path)
-    };
-    if let Err(error) = deleted
-        && error.kind() != io::ErrorKind::NotFound
-    {
+    if let Err(error) = ownership::remove(path) {
         tracing::warn!(path = %path.display(), %error, "failed to delete snapshot files; they still use disk space");
     }
 }

@@ -206,7 +206,8 @@ fn check_space(state: &State, has_reserve: &mut bool) {
     if admission == DiskAdmission::Nothing {
         delete_reserve(config);
         *has_reserve = false;
-    } else if !*has_reserve
+    } else if config.preallocates
+        && !*has_reserve
         && free >= resume_threshold(mark).saturating_add(reserve)
         && !is_compaction_starved(state, for_compactions.saturating_sub(reserve))
     {

@@ -1,12 +1,17 @@
 //! A file of lines that is rotated by size: `NAME` becomes `NAME.1`, `NAME.1` becomes `NAME.2`, and so on.
+//! A number is skipped if a file of another program has it.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// The number of files that are kept, including the current one.
-const FILES_MAX: u32 = 10;
+const FILES_MAX: usize = 10;
+/// Text near the start of every audit record, and of every line of spans.
+const RECORD_MARKERS: [&str; 2] = [r#"","category":""#, r#"{"resourceSpans":"#];
+/// The length of the start of a file in which a marker is sought. It allows for the longest host name.
+const HEAD_BYTES: u64 = 512;
 
 /// The current file of a log.
 pub(super) struct RotatingFile {
@@ -51,18 +56,40 @@ impl RotatingFile {
 
     fn rotate(&mut self) -> io::Result<()> {
         self.sync()?;
-        let numbered = |number: u32| match number {
-            0 => self.path.clone(),
-            _ => self.path.with_added_extension(number.to_string()),
-        };
-        // Stop at the first gap, so that retries of a failed rotation do not delete one old file after another.
-        let last = (1..FILES_MAX).find(|number| !numbered(*number).exists());
-        for number in (0..last.unwrap_or(FILES_MAX - 1)).rev() {
-            fs::rename(numbered(number), numbered(number + 1))?;
+        let mut names = vec![self.path.clone()];
+        for number in 1..u32::MAX {
+            let name = self.path.with_added_extension(number.to_string());
+            let is_free = name.symlink_metadata().is_err();
+            if is_free || has_records(&name) {
+                names.push(name);
+            }
+            // Stop at the first gap, so that retries of a failed rotation do not delete one old file after another.
+            if is_free || names.len() == FILES_MAX {
+                break;
+            }
+        }
+        for (from, to) in names.iter().zip(names.iter().skip(1)).rev() {
+            fs::rename(from, to)?;
         }
         self.file = open_for_append(&self.path)?;
         Ok(())
     }
+}
+
+/// Returns whether `path` is the current file of a log or one of its rotated files.
+pub(crate) fn is_file_of_log(path: &Path, log: &Path) -> bool {
+    path == log || (path.with_extension("") == log && has_records(path))
+}
+
+/// Returns whether a path is a regular file that begins with a record of a node's log.
+fn has_records(path: &Path) -> bool {
+    let mut head = Vec::new();
+    let is_readable = path.symlink_metadata().is_ok_and(|found| found.is_file())
+        && File::open(path)
+            .and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head))
+            .is_ok();
+    let head = String::from_utf8_lossy(&head);
+    is_readable && RECORD_MARKERS.iter().any(|marker| head.contains(marker))
 }
 
 /// Opens or creates a file durably, and ends its last line if a crash has left that incomplete.
@@ -95,19 +122,41 @@ fn open_for_append(path: &Path) -> io::Result<File> {
 mod tests {
     use super::*;
 
+    fn record(number: u32) -> String {
+        format!("{{\"resourceSpans\":{number}}}\n")
+    }
+
+    /// Writes the records 10 to 39 to `a.log`, two in each file.
+    fn fill(directory: &Path) {
+        let bytes_max = 2 * record(10).len() as u64;
+        let mut file = RotatingFile::open(&directory.join("a.log"), bytes_max).unwrap();
+        for number in 10..40 {
+            file.append(record(number).as_bytes()).unwrap();
+        }
+    }
+
     #[test]
     fn rotation_keeps_the_ten_newest_files() {
         let directory = tempfile::tempdir().unwrap();
-        let mut file = RotatingFile::open(&directory.path().join("a.log"), 6).unwrap();
-        for number in 10..40 {
-            file.append(format!("{number}\n").as_bytes()).unwrap();
-        }
+        fill(directory.path());
         let read = |name| fs::read_to_string(directory.path().join(name)).unwrap();
         assert_eq!(
             ["a.log", "a.log.1", "a.log.9"].map(read),
-            ["38\n39\n", "36\n37\n", "20\n21\n"]
+            [38, 36, 20].map(|first| record(first) + &record(first + 1))
         );
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 10);
+    }
+
+    #[test]
+    fn rotation_skips_the_names_of_other_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        fs::write(path("a.log.9"), "notes").unwrap();
+        std::os::unix::fs::symlink("missing", path("a.log.1")).unwrap();
+        fill(directory.path());
+        assert_eq!(fs::read_to_string(path("a.log.9")).unwrap(), "notes");
+        assert!(path("a.log.1").is_symlink());
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 12);
     }
 
     #[test]
