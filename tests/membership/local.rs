@@ -1,15 +1,28 @@
 //! Tests `quorate dev`, which runs a local cluster, including address conflicts with other processes.
 
+mod command;
+mod files;
+mod startup;
+
 use anyhow::{Context, ensure};
-use quorate_tests::{Setup, program, signal, until, with_cluster};
+use quorate_tests::{Setup, binary, program, signal, until, with_cluster};
+use serde_json::Value;
 use std::fs::File;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
 const WITHIN: Duration = Duration::from_secs(40);
+
+/// A script that fails if it runs twice.
+const SCHEMA: &str = "\
+    CREATE KEYSPACE k WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
+    CREATE TABLE k.t (k int PRIMARY KEY, v text);
+    INSERT INTO k.t (k, v) VALUES (1, 'tea');";
 
 /// A running `quorate dev` process. It is stopped on drop.
 struct DevCluster {
@@ -36,6 +49,31 @@ impl DevCluster {
         Ok(Self { process, directory })
     }
 
+    /// Starts `quorate dev` on free ports, in a new directory and a process group of its own.
+    fn spawn(arguments: &[&str]) -> anyhow::Result<Self> {
+        let directory = tempfile::tempdir()?;
+        let process = dev(directory.path())?
+            .args(arguments)
+            .process_group(0)
+            .stdout(File::create(directory.path().join("json"))?)
+            .stderr(File::create(directory.path().join("said"))?)
+            .spawn()?;
+        Ok(Self { process, directory })
+    }
+
+    /// Waits for the output of `--output json`, and returns its nodes.
+    async fn nodes(&self) -> anyhow::Result<Vec<Value>> {
+        until("the cluster is announced", WITHIN, async || {
+            let json = std::fs::read(self.directory.path().join("json"))?;
+            let json: Value = serde_json::from_slice(&json).context(self.stderr_text()?)?;
+            json.get("nodes")
+                .and_then(Value::as_array)
+                .cloned()
+                .context("the JSON has no nodes")
+        })
+        .await
+    }
+
     fn stderr_text(&self) -> anyhow::Result<String> {
         Ok(std::fs::read_to_string(self.directory.path().join("said"))?)
     }
@@ -59,12 +97,62 @@ impl DevCluster {
 
 impl Drop for DevCluster {
     fn drop(&mut self) {
-        // SIGKILL would leave its nodes running. An error only means that the process has already exited.
+        // An error only means that the process has already exited.
         if matches!(self.process.try_wait(), Ok(None)) {
             let _ = signal(self.process.id(), "TERM");
             let _ = self.process.wait();
         }
     }
+}
+
+/// Returns `quorate dev --free-ports`, with `directory` as its working and temporary directory. Scripts find the
+/// program in `$Q`.
+fn dev(directory: &Path) -> anyhow::Result<Command> {
+    let mut command = program()?;
+    command
+        .args(["dev", "--free-ports"])
+        .current_dir(directory)
+        .env("TMPDIR", directory)
+        .env("Q", binary()?)
+        .stdin(Stdio::null());
+    Ok(command)
+}
+
+/// Returns a command that passes `inner` to a launcher as its last arguments.
+fn under(launcher: &str, arguments: &[&str], inner: &Command) -> Command {
+    let mut command = Command::new(launcher);
+    command
+        .args(arguments)
+        .arg(inner.get_program())
+        .args(inner.get_args());
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    if let Some(directory) = inner.get_current_dir() {
+        command.current_dir(directory);
+    }
+    command
+}
+
+/// Runs a command, checks its exit code and a part of its standard error, and returns its standard output.
+fn expect(command: &mut Command, code: i32, message: &str) -> anyhow::Result<String> {
+    let output = command.output()?;
+    ensure!(
+        output.status.code() == Some(code)
+            && String::from_utf8_lossy(&output.stderr).contains(message),
+        "expected status {code} and '{message}' from {command:?}: {output:?}"
+    );
+    Ok(String::from_utf8(output.stdout)?.replace('\r', ""))
+}
+
+/// Removes the progress lines, which appear only on a slow machine.
+fn without_progress(text: &str) -> String {
+    text.split_inclusive('\n')
+        .filter(|line| !line.starts_with("waiting for "))
+        .collect()
 }
 
 /// Returns the process ID of the node that listens on `address`.
@@ -89,7 +177,7 @@ fn dev_reports_an_address_in_use_and_joins_no_other_cluster() -> anyhow::Result<
         let mut local = DevCluster::start(3, &taken)?;
         let status = local.until_ended().await?;
         assert_eq!(
-            local.stderr_text()?,
+            without_progress(&local.stderr_text()?),
             format!(
                 "error: node 1 did not start: cannot listen on {taken}:7000: Address already in use (os error 98)\n"
             )
@@ -220,7 +308,10 @@ fn one_node_of_a_local_cluster_can_be_stopped_and_started() -> anyhow::Result<()
                 .arg(local.directory.path())
                 .output()?;
             let stderr_text = String::from_utf8_lossy(&output.stderr);
-            ensure!(stderr_text.starts_with(expected), "{stderr_text}");
+            ensure!(
+                without_progress(&stderr_text).starts_with(expected),
+                "{stderr_text}"
+            );
             assert_eq!(output.status.success(), !expected.starts_with("error"));
             assert_eq!(process_at(&network.host(1)).is_ok(), is_running);
             let mut fresh = program()?;
@@ -251,17 +342,6 @@ fn doctor_reports_nothing_about_a_new_dev_cluster() -> anyhow::Result<()> {
             let local = DevCluster::start_as(&mut dev, nodes, &network.host(1))?;
             local.wait_for_output("open a shell").await?;
             for number in 1..=nodes {
-                // A node can serve before its peers have received the reply to their first echo request.
-                until("all peers are up", WITHIN, async || {
-                    let status = program()?
-                        .args(["admin", "status", "--host", &network.host(number)])
-                        .output()?;
-                    let text = String::from_utf8(status.stdout)?;
-                    let up = text.lines().filter(|line| line.starts_with("UN")).count();
-                    ensure!(up == usize::from(nodes), "{text}");
-                    Ok(())
-                })
-                .await?;
                 let output = program()?
                     .args(["admin", "doctor", "--host", &network.host(number)])
                     .output()?;

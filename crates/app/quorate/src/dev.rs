@@ -1,251 +1,201 @@
-//! `quorate dev N`: a cluster of N nodes on this machine, each a process of its own, on
-//! 127.0.0.1, 127.0.0.2 and so on.
+//! `quorate dev`: a cluster on this machine, for development and tests. Each node is a child process.
 //!
-//! Another process may already use such an address, perhaps a cluster of the same name. So
-//! readiness is not checked over the network: each node reports it on its standard output.
+//! A run claims the data directory and the ports, starts the nodes, waits until they are ready, runs the initial
+//! scripts, and announces the cluster. It ends on a signal, or when the user's command exits.
 
+mod child;
+mod cluster;
+mod command;
 mod control;
+mod directory;
+mod init;
 mod node;
+mod node_files;
+mod plan;
+mod ports;
+mod report;
+mod signals;
+mod status;
+mod temporary;
 
-use crate::serve::{LISTENING, stop_signal};
-use anyhow::{Context, ensure};
-use clap::Args;
-use control::{Action, Listener, Request};
-use futures_util::future::try_join_all;
-use node::Node;
-use std::cell::Cell;
-use std::fs::{File, TryLockError};
-use std::net::Ipv4Addr;
+pub(crate) use status::answer_status_requests;
+
+use anyhow::{bail, ensure};
+use clap::{Args, ValueEnum};
+use cluster::Cluster;
+use control::{Action, Listener};
+use plan::Plan;
+use report::{Description, say};
+use signals::Signals;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::thread;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use temporary::TemporaryDirectory;
 
-/// The setting with the first node's address.
-const ADDRESS: &str = "listen_address=";
+const NODES_MAX: u8 = 20;
+const DEFAULT_DIRECTORY: &str = "quorate-dev";
 
 /// The arguments of `quorate dev`.
 #[derive(Args)]
-#[command(subcommand_negates_reqs = true)]
+#[command(subcommand_value_name = "ACTION")]
 pub(crate) struct DevArgs {
     #[command(subcommand)]
     action: Option<Action>,
-    /// Number of nodes, from 1 to 20
-    #[arg(required = true)]
+    /// Number of nodes, from 1 to 20. By default, a new cluster has one node, and an existing one keeps its size
     nodes: Option<u8>,
-    /// Directory for the nodes' data and logs; existing data is reused
-    #[arg(long, global = true, default_value = "quorate-dev")]
-    data_directory: PathBuf,
-    /// Delete the data directory first and start an empty cluster
+    /// Directory for the nodes' data and logs; existing data is reused [default: quorate-dev]
+    #[arg(long, global = true)]
+    data_directory: Option<PathBuf>,
+    /// Delete the nodes' data and logs first, and start an empty cluster. Other files are kept
     #[arg(long)]
     fresh: bool,
+    /// Use a new temporary directory, and delete it at the end. DROP and TRUNCATE take no snapshots
+    #[arg(long, conflicts_with = "data_directory")]
+    temporary: bool,
+    /// Use free ports instead of the default ones, so that several clusters can run at once
+    #[arg(long)]
+    free_ports: bool,
+    /// Run a CQL script before announcing the cluster, once for each data directory; may be repeated
+    #[arg(long, value_name = "FILE")]
+    init: Vec<PathBuf>,
+    /// How to announce the cluster
+    #[arg(long, value_enum, value_name = "FORMAT", default_value_t = Output::Text)]
+    output: Output,
     /// Override a setting on every node, such as `page_size=100`; may be repeated. `listen_address`
     /// applies to the first node, and the others use consecutive addresses
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<String>,
+    /// Run this command with the cluster's addresses in its environment, then stop the cluster and exit with the
+    /// command's status
+    #[arg(last = true)]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    helper: HelperArgs,
 }
 
-impl DevArgs {
-    fn nodes(&self) -> u8 {
-        self.nodes.unwrap_or_default()
-    }
+// The arguments with which `quorate dev` starts its own helper processes.
+#[derive(Args)]
+struct HelperArgs {
+    /// Execute the command so that it receives a signal when the parent exits
+    #[arg(long, hide = true, num_args = 2, value_names = ["PARENT", "SIGNAL"])]
+    internal_child: Vec<i32>,
+    /// Delete the nodes in this directory when standard input ends
+    #[arg(long, hide = true)]
+    internal_cleanup: Option<PathBuf>,
 }
 
-/// Runs the cluster until it is interrupted, a node does not start, or every node has ended.
-pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
-    if let Some(action) = args.action {
-        eprintln!("{}", control::send(&args.data_directory, action).await?);
-        return Ok(ExitCode::SUCCESS);
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Output {
+    /// Sentences on standard error
+    Text,
+    /// Also one line of JSON on standard output
+    Json,
+}
+
+/// Runs `quorate dev`. The process must not have started a thread yet.
+pub(crate) fn run(args: &DevArgs) -> anyhow::Result<ExitCode> {
+    if let [parent, signal] = *args.helper.internal_child.as_slice() {
+        return child::execute(parent, signal, &args.command);
     }
-    ensure!(
-        (1..=20).contains(&args.nodes()),
-        "expected 1 to 20 nodes, got {}",
-        args.nodes()
-    );
-    if args.fresh && args.data_directory.exists() {
-        ensure!(
-            !control::is_running(&args.data_directory).await,
-            "a cluster is running in {}, so nothing was removed; stop it before using --fresh",
-            args.data_directory.display()
-        );
-        remove_data(&args.data_directory)?;
+    if let Some(directory) = &args.helper.internal_cleanup {
+        return temporary::clean_up(directory).map(|()| ExitCode::SUCCESS);
     }
-    check_first_node(&args.data_directory)?;
-    let mut nodes = Vec::new();
-    let outcome = tokio::select! {
-        // Ctrl-C in a terminal also reaches the nodes, so check for it first and do not report
-        // their exits.
-        biased;
-        () = stop_signal() => Ok(ExitCode::SUCCESS),
-        () = terminal_closed() => Ok(ExitCode::SUCCESS),
-        outcome = run_nodes(&args, &mut nodes) => outcome,
+    // The signal mask and the parent-death signals of the children belong to a thread, so all tasks run on this one.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let Some(action) = args.action else {
+        return runtime.block_on(run_cluster(args));
     };
-    stop(&mut nodes);
-    outcome
-}
-
-/// Deletes an earlier cluster's data, unless one of its nodes still runs.
-fn remove_data(directory: &Path) -> anyhow::Result<()> {
-    let cannot = || format!("cannot remove {}", directory.display());
-    for node in std::fs::read_dir(directory).with_context(cannot)? {
-        let lock = node.with_context(cannot)?.path().join("commitlog/lock");
-        let lock = File::open(lock).map(|lock| lock.try_lock());
-        ensure!(
-            !matches!(lock, Ok(Err(TryLockError::WouldBlock))),
-            "a cluster is running in {}, so nothing was removed; stop it before using --fresh",
-            directory.display()
-        );
-    }
-    std::fs::remove_dir_all(directory).with_context(cannot)
-}
-
-/// Fails if other nodes have data but the first does not. It is the only seed, and would create a
-/// second cluster.
-fn check_first_node(directory: &Path) -> anyhow::Result<()> {
-    let has_data = |number: u8| {
-        let node = directory.join(format!("node{number}"));
-        node.join("commitlog").exists()
-    };
-    ensure!(
-        has_data(1) || !(2..=20).any(has_data),
-        "{} has data for other nodes but not for node 1; restore its node1 directory, or start an empty cluster with --fresh",
-        directory.display()
-    );
-    Ok(())
-}
-
-async fn run_nodes(args: &DevArgs, nodes: &mut Vec<Node>) -> anyhow::Result<ExitCode> {
-    for number in 1..=args.nodes() {
-        nodes.push(Node::start(args, number)?);
-        if let [seed] = nodes.as_mut_slice() {
-            // Wait until the seed has bound its ports: the others join whichever cluster answers at
-            // its address.
-            seed.wait_for_stage(LISTENING).await?;
-        }
-    }
-    let addresses = try_join_all(nodes.iter_mut().map(Node::ready)).await?;
-    let listener = Listener::bind(&args.data_directory)?;
-    if let Some(url) = nodes.first().and_then(|node| node.console.as_ref()) {
-        eprintln!("open the web console at: {url}");
-    }
-    let client = addresses
-        .first()
-        .and_then(|address| address.split(' ').next_back());
-    eprintln!(
-        "open a shell with: quorate shell --host {}    stop with Ctrl-C",
-        client.unwrap_or_default()
-    );
-    let exited = Cell::new(0);
-    let (queues, supervisors): (Vec<_>, Vec<_>) = (nodes.iter_mut())
-        .map(|node| {
-            let (queue, requests) = mpsc::channel(16);
-            (queue, supervise(args, node, requests, &exited))
-        })
-        .unzip();
-    tokio::try_join!(listener.dispatch(&queues), try_join_all(supervisors))?;
+    let directory = args
+        .data_directory
+        .clone()
+        .or_else(|| std::env::var_os(command::DIRECTORY_VARIABLE).map(PathBuf::from))
+        .unwrap_or_else(|| DEFAULT_DIRECTORY.into());
+    say(runtime.block_on(control::send(&directory, action))?);
     Ok(ExitCode::SUCCESS)
 }
 
-/// Stops and starts a node on request. `exited` counts the nodes that have exited without a request, and it is an
-/// error when all have.
-async fn supervise(
+async fn run_cluster(args: &DevArgs) -> anyhow::Result<ExitCode> {
+    check_arguments(args)?;
+    let signals = Signals::block()?;
+    let temporary = args
+        .temporary
+        .then(TemporaryDirectory::create)
+        .transpose()?;
+    let directory = match (&temporary, &args.data_directory) {
+        (Some(temporary), _) => temporary.path(),
+        (None, Some(directory)) => directory.as_path(),
+        (None, None) => Path::new(DEFAULT_DIRECTORY),
+    };
+    // The settings are checked first, so that --fresh deletes nothing if they are wrong.
+    let plan = Plan::new(args, directory)?;
+    let listener = directory::claim(directory, plan.nodes.len(), args.fresh)?;
+    for warning in plan.first()?.settings.security_warnings() {
+        say(format_args!("warning: {warning}"));
+    }
+    let cluster = Cluster::new(&plan);
+    let outcome = start_and_supervise(args, &plan, &cluster, &listener, &signals).await;
+    cluster.stop(&signals).await;
+    outcome
+}
+
+fn check_arguments(args: &DevArgs) -> anyhow::Result<()> {
+    if let Some(nodes) = args.nodes {
+        ensure!(
+            (1..=NODES_MAX).contains(&nodes),
+            "expected 1 to {NODES_MAX} nodes, got {nodes}"
+        );
+    }
+    ensure!(
+        args.output == Output::Text || args.command.is_empty(),
+        "--output json cannot be used with a command, which owns standard output; the command finds the JSON in QUORATE_DEV_JSON"
+    );
+    init::check_readable(&args.init)
+}
+
+async fn start_and_supervise(
     args: &DevArgs,
-    node: &mut Node,
-    mut requests: mpsc::Receiver<Request>,
-    exited: &Cell<u8>,
-) -> anyhow::Result<()> {
-    let (mut is_running, mut has_exited) = (true, false);
-    loop {
-        let request = tokio::select! {
-            () = node.report_exit(), if is_running => {
-                (is_running, has_exited) = (false, true);
-                exited.set(exited.get() + 1);
-                ensure!(exited.get() < args.nodes(), "all nodes have exited");
-                continue;
-            }
-            request = requests.recv() => request.context("the control socket is closed")?,
-        };
-        let outcome = match request.action {
-            Action::Stop { node: number } if is_running => {
-                node.stop().await;
-                is_running = false;
-                Ok(format!("node {number} has stopped"))
-            }
-            Action::Stop { node: number } => Ok(format!("node {number} is not running")),
-            Action::Start { node: number } if is_running => {
-                Ok(format!("node {number} is already running"))
-            }
-            Action::Start { node: number } => {
-                exited.set(exited.get() - u8::from(std::mem::take(&mut has_exited)));
-                let started = async {
-                    check_first_node(&args.data_directory)?;
-                    node.restart(args).await
-                };
-                let started = started.await;
-                is_running = started.is_ok();
-                started.map(|()| format!("node {number} has started"))
-            }
-        };
-        request.reply(outcome).await;
+    plan: &Plan,
+    cluster: &Cluster<'_>,
+    listener: &Listener,
+    signals: &Signals,
+) -> anyhow::Result<ExitCode> {
+    let description = tokio::select! {
+        biased;
+        signal = signals.next() => {
+            let signal = signal?.signal;
+            // A command that never ran must not appear to have succeeded.
+            let code = if args.command.is_empty() { 0 } else { 128 + signal as u8 };
+            return Ok(ExitCode::from(code));
+        }
+        description = start(args, plan, cluster) => description?,
+    };
+    description.announce(args)?;
+    let end = async {
+        if !args.command.is_empty() {
+            return command::run(&args.command, plan, &description, signals).await;
+        }
+        tokio::select! {
+            biased;
+            signal = signals.next() => signal.map(|_| ExitCode::SUCCESS),
+            () = cluster.all_exited() => bail!("all nodes have exited"),
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = end => outcome,
+        Err(error) = cluster.supervise(listener) => Err(error),
     }
 }
 
-/// Returns the settings of node `number`: defaults for a local cluster, then the user's overrides,
-/// then the node's own directory and address.
-fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
-    let mut wanted = args.settings.iter().rev();
-    let first = wanted.find_map(|setting| setting.strip_prefix(ADDRESS));
-    let first = first.unwrap_or("127.0.0.1");
-    let address = first.parse::<Ipv4Addr>().ok();
-    let address = address.and_then(|first| first.to_bits().checked_add(u32::from(number) - 1));
-    let address = address
-        .with_context(|| format!("listen_address is '{first}', expected an IPv4 address"))?;
-    let cores = thread::available_parallelism().map_or(1, usize::from);
-    let mut settings = vec![
-        format!("seeds={first}"),
-        format!("rack=rack{number}"),
-        // A local cluster notices a stopped node in seconds.
-        "gossip_interval_ms=200".to_owned(),
-        "hint_dispatch_interval_ms=1000".to_owned(),
-        // The nodes share this machine.
-        format!(
-            "worker_threads={}",
-            (cores / usize::from(args.nodes())).max(1)
-        ),
-        // Allow a trial on a nearly full disk.
-        "disk_free_bytes_min=268435456".to_owned(),
-        // There is no load balancer to wait for.
-        "stop_delay_ms=0".to_owned(),
-        // Loopback addresses are not reachable from other machines.
-        "authentication=false".to_owned(),
-        "block_cache_bytes=67108864".to_owned(),
-        "write_buffer_bytes=67108864".to_owned(),
-    ];
-    settings.extend_from_slice(&args.settings);
-    let directory = args.data_directory.join(format!("node{number}"));
-    settings.push(format!("data_directory={}", directory.display()));
-    settings.push(format!("{ADDRESS}{}", Ipv4Addr::from_bits(address)));
-    Ok(settings)
-}
-
-/// Asks the nodes to exit, and waits until they have.
-fn stop(nodes: &mut [Node]) {
-    nodes.iter_mut().for_each(Node::terminate);
-    nodes.iter_mut().for_each(Node::wait);
-}
-
-/// Completes on SIGHUP, unless that is ignored as under `nohup`. Nodes survive the signal and must be stopped.
-async fn terminal_closed() {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // The lowest bit of the mask stands for SIGHUP.
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    if ignored.is_none_or(|mask| mask & 1 == 0)
-        && let Ok(mut hangups) = signal(SignalKind::hangup())
-    {
-        hangups.recv().await;
-        return;
+async fn start(args: &DevArgs, plan: &Plan, cluster: &Cluster<'_>) -> anyhow::Result<Description> {
+    let runs_scripts = init::is_due(&args.init, &plan.directory)?;
+    let description = cluster.start().await?;
+    if runs_scripts {
+        init::run(&args.init, plan, &description).await?;
+        // Every node must know the new schema.
+        cluster.wait_until_ready().await?;
     }
-    std::future::pending::<()>().await;
+    Ok(description)
 }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod budget;
+mod data_directory;
 mod dev;
 mod first_start;
 mod limits;
@@ -25,15 +26,27 @@ mod world;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
+use quorate_cluster::Level;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// The text that `--version` prints after the program's name.
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "{} (commit {}, format level {})",
+        env!("CARGO_PKG_VERSION"),
+        env!("BUILD_COMMIT"),
+        Level::NEWEST
+    )
+});
+
 /// A leaderless, replicated, wide-column database.
 #[derive(Parser)]
-#[command(version, about)]
+#[command(version = VERSION.as_str(), about)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -78,7 +91,7 @@ fn main() -> ExitCode {
         Command::Shell(args) => run(quorate_shell::run(args)),
         Command::Admin(args) => run(quorate_admin::run(args)),
         Command::Import(args) => run(quorate_import::run(*args)),
-        Command::Dev(args) => run(dev::run(args)),
+        Command::Dev(args) => dev::run(&args),
         Command::VerifyBackup(args) => run(verify_backup::run(args)),
         Command::Completions { shell } => manual::print_completions(shell),
         Command::Man { directory } => manual::write_man_pages(&directory),

@@ -2,12 +2,13 @@
 //! gracefully.
 
 use crate::addresses::{own_address, own_aliases};
+use crate::data_directory::{self, HOST_ID_BLOB};
 use crate::limits::FileBudget;
 use crate::logs::{LineWriter, Logs};
 use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
 use crate::operator::NodeOperator;
-use crate::permissions::{keep_new_files_private, make_private};
+use crate::permissions::keep_new_files_private;
 use crate::settings::{Identities, Settings};
 use crate::telemetry::ProcessLog;
 use crate::threads::Threads;
@@ -40,8 +41,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-/// The blob with this node's host id.
-const HOST_ID_BLOB: &str = "host-id";
 /// Prefix of the line on standard output that reports that all ports are bound.
 pub(crate) const LISTENING: &str = "listening at ";
 /// Prefix of the line on standard output that reports the URL of the web console.
@@ -83,6 +82,9 @@ pub(crate) struct ServeArgs {
     /// Writes that only the lost node had are not recovered. May be repeated
     #[arg(long, value_name = "HOST_ID")]
     accept_data_loss: Vec<Uuid>,
+    /// Answer the status requests of `quorate dev` on standard input
+    #[arg(long, hide = true)]
+    report_status: bool,
 }
 
 /// Runs a node until it receives a signal or an admin command to stop.
@@ -111,6 +113,10 @@ async fn serve(
     started: Instant,
 ) -> anyhow::Result<()> {
     let monitor = Arc::new(Monitor::new(settings));
+    if args.report_status {
+        crate::dev::answer_status_requests(Arc::clone(&monitor))
+            .context("cannot start the status thread")?;
+    }
     // Use one signal listener for the node's whole run. A signal between two listeners would be
     // lost, and so would one before the first if this is a container's init process.
     let mut stop_signal = pin!(stop_signal());
@@ -430,12 +436,7 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
             })?;
     }
     let lock = lock_directory(directory)?;
-    make_private(&settings.data_directory).with_context(|| {
-        format!(
-            "cannot check the file permissions in {}",
-            directory.display()
-        )
-    })?;
+    data_directory::claim(settings)?;
     let open = || {
         BlobStore::open(directory)
             .with_context(|| format!("cannot open the metadata files in {}", directory.display()))
@@ -504,7 +505,7 @@ fn log_serving(node: &Node<RealWorld>, started: Instant) {
 
 /// Reports a startup stage to the parent process on standard output. Logs are unsuitable, because
 /// they can be filtered and have more than one format.
-fn print_stage(stage: &str, detail: impl Display) {
+pub(crate) fn print_stage(stage: &str, detail: impl Display) {
     // Standard output may be closed.
     let _ = writeln!(std::io::stdout(), "{stage}{detail}");
 }
@@ -729,7 +730,7 @@ async fn until(mut stopped: watch::Receiver<bool>) {
 }
 
 /// Completes at SIGTERM or SIGINT.
-pub(crate) async fn stop_signal() {
+async fn stop_signal() {
     let (Ok(mut terminate), Ok(mut interrupt)) = (
         signal(SignalKind::terminate()),
         signal(SignalKind::interrupt()),

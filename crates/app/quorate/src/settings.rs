@@ -35,6 +35,8 @@ use toml::{Table, Value};
 
 /// Prefix of a setting's name in the environment.
 const ENVIRONMENT_PREFIX: &str = "QUORATE_";
+/// Prefix of the variables that `quorate dev` sets for its command. They are not settings.
+const DEV_PREFIX: &str = "QUORATE_DEV_";
 /// The environment variable with the password of `initial_superuser`. It is not a setting, so it
 /// appears in no file and no settings table.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_INITIAL_SUPERUSER_PASSWORD";
@@ -43,11 +45,13 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// Minimum of `memory_bytes`. With less, a node would constantly reject requests.
 const MEMORY_BYTES_MIN: usize = 256 << 20;
 /// Environment variables with the prefix that are not node settings.
-const ENVIRONMENT_OTHERS: [&str; 11] = [
+const ENVIRONMENT_OTHERS: [&str; 13] = [
     "QUORATE_CONFIG",
     "QUORATE_HOST",
     "QUORATE_CACHE",
     "QUORATE_BIN",
+    "QUORATE_COMMIT",
+    "QUORATE_ROCKSDB",
     "QUORATE_USERNAME",
     "QUORATE_PASSWORD",
     "QUORATE_FROM_USERNAME",
@@ -117,6 +121,8 @@ pub(crate) struct Settings {
     pub(crate) commit_log_bytes_max: u64,
     pub(crate) commit_log_damage: String,
     pub(crate) disk_free_bytes_min: u64,
+    pub(crate) disk_preallocation: bool,
+    pub(crate) auto_snapshot: bool,
     pub(crate) memory_bytes: usize,
     pub(crate) block_cache_bytes: usize,
     pub(crate) write_buffer_bytes: usize,
@@ -218,6 +224,8 @@ impl Default for Settings {
             commit_log_bytes_max: engine.log.bytes_max,
             commit_log_damage: "refuse".to_owned(),
             disk_free_bytes_min: 0,
+            disk_preallocation: engine.preallocates,
+            auto_snapshot: node.auto_snapshot,
             memory_bytes: 0,
             block_cache_bytes: 0,
             write_buffer_bytes: 0,
@@ -272,7 +280,10 @@ impl Settings {
                 password = Secret(value);
                 continue;
             }
-            if ENVIRONMENT_OTHERS.contains(&name.as_str()) || is_of_kubernetes(&name, &value) {
+            if ENVIRONMENT_OTHERS.contains(&name.as_str())
+                || name.starts_with(DEV_PREFIX)
+                || is_of_kubernetes(&name, &value)
+            {
                 continue;
             }
             if let Some(setting) = name.strip_prefix(ENVIRONMENT_PREFIX) {
@@ -492,6 +503,7 @@ impl Settings {
             replaces: None,
             lost_for_good: Vec::new(),
             replace_same_name: self.replace_same_name,
+            auto_snapshot: self.auto_snapshot,
             num_tokens: self.num_tokens,
             default_consistency: self.consistency()?,
             page_size: self.page_size,
@@ -596,6 +608,7 @@ impl Settings {
         engine.log.bytes_max = self.commit_log_bytes_max;
         engine.memory = self.budget().engine;
         engine.disk_free_bytes_min = Some(self.disk_free_bytes_min).filter(|bytes| *bytes > 0);
+        engine.preallocates = self.disk_preallocation;
         engine.hints.file_bytes_max = self.hint_file_bytes;
         if self.read_threads > 0 {
             engine.read_threads = self.read_threads;

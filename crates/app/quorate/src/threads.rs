@@ -22,6 +22,8 @@ use tokio::sync::{Notify, watch};
 
 /// Time limit for the remaining tasks to end at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Unoptimized code needs several times the default stack of 2 MiB for the same nesting.
+const DEVELOPMENT_STACK_BYTES: usize = 8 << 20;
 
 thread_local! {
     /// Wakes this thread's commit task. Unset on threads that do not commit inline.
@@ -59,7 +61,10 @@ impl Threads {
                 drop(runtime);
                 drop(ending);
             };
-            let thread = thread::Builder::new().name(format!("core-{number}"));
+            let mut thread = thread::Builder::new().name(format!("core-{number}"));
+            if cfg!(debug_assertions) {
+                thread = thread.stack_size(DEVELOPMENT_STACK_BYTES);
+            }
             thread.spawn(run).context("cannot start a worker thread")?;
         }
         Ok(Self {

@@ -2,15 +2,19 @@
 //!
 //! It lies in Linux's abstract namespace and is named after the inode of the data directory, so it leaves no file
 //! behind and does not limit the length of the directory's path. A request is two bytes: the action and the node.
+//! The reply is any number of progress lines, and then the result.
 
+use super::report::{WAITING, say};
 use crate::FAILURE;
 use anyhow::{Context, anyhow, bail};
 use clap::Subcommand;
+use std::convert::Infallible;
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 
@@ -40,6 +44,11 @@ pub(super) struct Request {
 }
 
 impl Request {
+    pub(super) fn report_progress(&self, line: &str) {
+        // A client that does not read must not block the cluster.
+        let _ = self.client.try_write(format!("{line}\n").as_bytes());
+    }
+
     pub(super) async fn reply(mut self, outcome: anyhow::Result<String>) {
         let text = outcome.unwrap_or_else(|error| format!("{FAILURE}{error:#}"));
         // The client may have been interrupted.
@@ -61,19 +70,30 @@ pub(super) struct Listener {
     socket: UnixListener,
     /// The user who runs the cluster. Abstract sockets have no permissions of their own.
     owner: u32,
+    /// Keeps the inode from being reused if the directory is deleted.
+    _directory: File,
 }
 
 impl Listener {
-    pub(super) fn bind(directory: &Path) -> anyhow::Result<Self> {
-        let socket = socket_name(directory).and_then(UnixListener::bind);
-        Ok(Self {
-            socket: socket.context("cannot open the control socket of the local cluster")?,
+    /// Opens the socket. Returns `None` if a process runs a cluster in `directory`, even one whose nodes are stopped.
+    pub(super) fn bind(directory: &Path) -> anyhow::Result<Option<Self>> {
+        let socket = match socket_name(directory).and_then(UnixListener::bind) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Ok(None),
+            result => result.context("cannot open the control socket of the local cluster")?,
+        };
+        Ok(Some(Self {
+            socket,
             owner: UnixStream::pair()?.0.peer_cred()?.uid(),
-        })
+            _directory: File::open(directory)
+                .with_context(|| format!("cannot open {}", directory.display()))?,
+        }))
     }
 
     /// Passes each request to the queue of its node. Returns only if the socket fails.
-    pub(super) async fn dispatch(&self, queues: &[mpsc::Sender<Request>]) -> anyhow::Result<()> {
+    pub(super) async fn dispatch(
+        &self,
+        queues: &[mpsc::Sender<Request>],
+    ) -> anyhow::Result<Infallible> {
         loop {
             let (mut client, _) = self.socket.accept().await?;
             let mut bytes = [0; 2];
@@ -123,17 +143,18 @@ pub(super) async fn send(directory: &Path, action: Action) -> anyhow::Result<Str
     };
     server.write_all(&request).await?;
     let mut reply = String::new();
-    server.read_to_string(&mut reply).await?;
+    let mut server = BufReader::new(server);
+    while server.read_line(&mut reply).await? > 0 {
+        if reply.starts_with(WAITING) {
+            say(reply.trim_end());
+            reply.clear();
+        }
+    }
     match reply.strip_prefix(FAILURE) {
         Some(error) => bail!("{error}"),
         None if reply.is_empty() => bail!("the local cluster has exited"),
         None => Ok(reply),
     }
-}
-
-/// Returns whether a process runs a cluster in `directory`, even if all of its nodes are stopped.
-pub(super) async fn is_running(directory: &Path) -> bool {
-    connect(directory).await.is_ok()
 }
 
 async fn connect(directory: &Path) -> io::Result<UnixStream> {

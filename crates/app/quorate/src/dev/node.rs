@@ -1,131 +1,181 @@
 //! The process of one node of a local cluster.
 
-use super::{DevArgs, settings};
+use super::plan::NodePlan;
+use super::report::NodeDescription;
+use super::status::{STATUS, Status};
+use super::{child, node_files};
 use crate::FAILURE;
-use crate::serve::{CONSOLE, SERVING};
-use anyhow::{Context, anyhow};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::serve::{CONSOLE, LISTENING, SERVING};
+use anyhow::Context;
+use nix::sys::signal::Signal;
+use quorate_types::Endpoint;
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use std::process::{Child, Stdio};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
+use tokio::sync::watch;
 
 /// Number of bytes at the end of a log that are searched for the cause of a failure.
 const LOG_END_BYTES: u64 = 65_536;
+/// The time after which a node that has not sent its status is reported as silent. It is then asked again.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node that runs as a child process.
 pub(super) struct Node {
-    number: u8,
     process: Child,
-    /// The process's standard output, on which it reports startup stages. Ends when the process
-    /// exits.
-    stdout: Lines<BufReader<pipe::Receiver>>,
+    /// The channel closes when the process exits.
+    output: watch::Receiver<NodeOutput>,
+    status_requests: u64,
     log: PathBuf,
     /// The offset in the log at which this run begins.
     log_start: u64,
-    /// The URL of the web console, once the node has reported it.
-    pub(super) console: Option<String>,
+}
+
+/// The reports that a node has printed on its standard output.
+#[derive(Default)]
+struct NodeOutput {
+    is_listening: bool,
+    console: Option<String>,
+    /// The node's addresses, once it serves clients.
+    addresses: Option<String>,
+    /// The latest status, as JSON.
+    status: String,
+    status_replies: u64,
+}
+
+async fn read_output(stdout: pipe::Receiver, sender: watch::Sender<NodeOutput>) {
+    let mut lines = BufReader::new(stdout).lines();
+    while let Ok(Some(line)) = lines.next_line().await {
+        sender.send_modify(|output| {
+            if line.starts_with(LISTENING) {
+                output.is_listening = true;
+            } else if let Some(url) = line.strip_prefix(CONSOLE) {
+                output.console = Some(url.to_owned());
+            } else if let Some(addresses) = line.strip_prefix(SERVING) {
+                output.addresses = Some(addresses.to_owned());
+            } else if let Some(status) = line.strip_prefix(STATUS) {
+                status.clone_into(&mut output.status);
+                output.status_replies += 1;
+            }
+        });
+    }
 }
 
 impl Node {
-    pub(super) fn start(args: &DevArgs, number: u8) -> anyhow::Result<Self> {
-        let directory = args.data_directory.join(format!("node{number}"));
-        std::fs::create_dir_all(&directory)
-            .with_context(|| format!("cannot create {}", directory.display()))?;
-        let log = directory.join("log");
-        let log_file = File::options().create(true).append(true).open(&log);
-        let log_file = log_file.with_context(|| format!("cannot open {}", log.display()))?;
+    pub(super) fn start(plan: &NodePlan) -> anyhow::Result<Self> {
+        let directory = &plan.settings.data_directory;
+        node_files::create(directory)?;
+        let log = directory.join(node_files::LOG);
+        let log_file = File::options()
+            .create(true)
+            .append(true)
+            .open(&log)
+            .with_context(|| format!("cannot open {}", log.display()))?;
         let log_start = log_file.metadata()?.len();
-        let mut command =
-            Command::new(std::env::current_exe().context("cannot locate the quorate executable")?);
-        command.arg("serve").stdout(Stdio::piped()).stderr(log_file);
-        for setting in settings(args, number)? {
-            command.args(["--set", &setting]);
-        }
-        let mut process = command.spawn().context("cannot start a node process")?;
-        let output = process
+        // SIGKILL also ends a paused node, and frees the ports at once. The commit log has the data.
+        let mut process = child::command(child::own_program()?, Signal::SIGKILL)?
+            .args(["serve", "--report-status"])
+            .args(plan.flags.iter().flat_map(|flag| ["--set", flag]))
+            // Ctrl-C must not stop the nodes while the user's command still needs them.
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(log_file)
+            .spawn()
+            .context("cannot start a node process")?;
+        let stdout = process
             .stdout
             .take()
             .context("cannot read the node's output")?;
-        let output = pipe::Receiver::from_owned_fd(OwnedFd::from(output))?;
+        let stdout = pipe::Receiver::from_owned_fd(OwnedFd::from(stdout))?;
+        let (sender, output) = watch::channel(NodeOutput::default());
+        tokio::spawn(read_output(stdout, sender));
         Ok(Self {
-            number,
             process,
-            stdout: BufReader::new(output).lines(),
+            output,
+            status_requests: 0,
             log,
             log_start,
-            console: None,
         })
     }
 
-    /// Waits for an output line that starts with `stage`, and returns the rest of it.
-    pub(super) async fn wait_for_stage(&mut self, stage: &str) -> anyhow::Result<String> {
-        while let Some(line) = self.stdout.next_line().await? {
-            if let Some(url) = line.strip_prefix(CONSOLE) {
-                self.console = Some(url.to_owned());
-            }
-            if let Some(rest) = line.strip_prefix(stage) {
-                return Ok(rest.to_owned());
+    pub(super) fn is_listening(&self) -> bool {
+        self.output.borrow().is_listening
+    }
+
+    /// Returns whether the process was stopped by a signal such as SIGSTOP.
+    pub(super) fn is_paused(&self) -> bool {
+        std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))
+            .is_ok_and(|status| status.contains("State:\tT"))
+    }
+
+    /// Asks the node for its status, unless a request is still unanswered.
+    pub(super) fn status(&mut self) -> impl Future<Output = Status> + use<> {
+        if self.output.borrow().status_replies == self.status_requests {
+            self.status_requests += 1;
+            if let Some(stdin) = &mut self.process.stdin {
+                // The write fails only if the node has exited.
+                let _ = stdin.write_all(b"\n");
             }
         }
-        let (number, why) = (self.number, self.exit_reason());
-        Err(anyhow!("node {number} did not start: {why}"))
+        let request = self.status_requests;
+        let mut output = self.output.clone();
+        async move {
+            let reply = output.wait_for(|output| output.status_replies >= request);
+            let Ok(Ok(output)) = tokio::time::timeout(STATUS_TIMEOUT, reply).await else {
+                return Status::Waiting("the process does not respond".to_owned());
+            };
+            match serde_json::from_str(&output.status) {
+                Ok(Status::Serving(_) | Status::Retired) if output.addresses.is_none() => {
+                    Status::Waiting("starting the server for Cassandra drivers".to_owned())
+                }
+                Ok(status) => status,
+                Err(error) => Status::Waiting(format!("its status cannot be read: {error}")),
+            }
+        }
     }
 
-    /// Waits until the node serves clients, then prints and returns its addresses.
-    pub(super) async fn ready(&mut self) -> anyhow::Result<String> {
-        let address = self.wait_for_stage(SERVING).await?;
-        let (number, log) = (self.number, self.log.display());
-        eprintln!("node {number}: {address}, log in {log}");
-        Ok(address)
+    pub(super) fn describe(&self, plan: &NodePlan) -> NodeDescription {
+        let output = self.output.borrow();
+        let grpc = Endpoint {
+            host: plan.settings.advertised().to_owned(),
+            port: plan.settings.client_port,
+        };
+        NodeDescription {
+            number: plan.number,
+            pid: self.process.id(),
+            grpc: grpc.to_string(),
+            host: grpc.host,
+            native_port: plan.settings.native_port,
+            http_port: plan.settings.http_port,
+            console: output.console.clone(),
+            log: self.log.clone(),
+            addresses: output.addresses.clone().unwrap_or_default(),
+        }
     }
 
-    /// Waits until the node has exited, and prints the reason.
-    pub(super) async fn report_exit(&mut self) {
-        while let Ok(Some(_)) = self.stdout.next_line().await {}
-        let (number, why) = (self.number, self.exit_reason());
-        eprintln!("node {number} exited: {why}");
-    }
-
-    /// Stops the node gracefully, and waits until it has exited.
-    pub(super) async fn stop(&mut self) {
-        self.terminate();
-        while let Ok(Some(_)) = self.stdout.next_line().await {}
-        self.wait();
-        eprintln!("node {} stopped", self.number);
-    }
-
-    /// Starts a node that has exited, and waits until it serves.
-    pub(super) async fn restart(&mut self, args: &DevArgs) -> anyhow::Result<()> {
-        *self = Self::start(args, self.number)?;
-        self.ready().await.map(drop)
-    }
-
-    /// Sends SIGTERM, unless the process has exited and its ID may have been reused.
+    /// Asks the node to stop gracefully.
     pub(super) fn terminate(&mut self) {
-        if !matches!(self.process.try_wait(), Ok(None)) {
-            return;
-        }
-        let id = Pid::from_raw(self.process.id() as i32);
-        // A paused process must continue in order to exit.
-        if let Err(error) = kill(id, Signal::SIGTERM).and_then(|()| kill(id, Signal::SIGCONT)) {
-            eprintln!("cannot send SIGTERM to node {}: {error}", self.number);
-        }
+        child::send(&mut self.process, Signal::SIGTERM);
     }
 
-    pub(super) fn wait(&mut self) {
-        if let Err(error) = self.process.wait() {
-            eprintln!("cannot wait for node {} to exit: {error}", self.number);
-        }
+    /// Completes when the process has closed its output, which it does by exiting.
+    pub(super) fn exit(&self) -> impl Future<Output = ()> + use<> {
+        let mut output = self.output.clone();
+        async move { while output.changed().await.is_ok() {} }
     }
 
-    /// Returns the error that the process logged, or else its exit status. Its output must have
-    /// ended.
-    fn exit_reason(&mut self) -> String {
+    pub(super) fn has_exited(&self) -> bool {
+        self.output.has_changed().is_err()
+    }
+
+    /// Reaps the process, and returns the error that it logged, or else its exit status.
+    pub(super) fn reap(mut self) -> String {
         let status = match self.process.wait() {
             Ok(status) => status.to_string(),
             Err(error) => error.to_string(),
@@ -142,10 +192,9 @@ impl Node {
         let mut bytes = Vec::new();
         log.take(LOG_END_BYTES).read_to_end(&mut bytes).ok()?;
         let text = String::from_utf8_lossy(&bytes);
-        let failure = text
-            .lines()
-            .rev()
-            .find_map(|line| line.strip_prefix(FAILURE));
-        failure.map(str::to_owned)
+        // The error is the last output, and may have several lines.
+        let text = format!("\n{text}");
+        let (_, failure) = text.rsplit_once(&format!("\n{FAILURE}"))?;
+        Some(failure.trim_end().to_owned())
     }
 }

@@ -32,7 +32,7 @@ impl Settings {
         }
     }
 
-    fn security_warnings(&self) -> Vec<String> {
+    pub(crate) fn security_warnings(&self) -> Vec<String> {
         let mut open = Vec::new();
         let host = &self.listen_address;
         if is_loopback(host) {

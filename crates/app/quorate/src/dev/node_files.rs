@@ -1,0 +1,266 @@
+//! Tells the files of a node from the user's files, which are never removed or overwritten.
+//!
+//! A directory must first prove that it is a node's. Within it, files are recognized by their names, and are removed
+//! one by one. Symbolic links are always the user's. Unknown entries at the top of the directory are kept. Further down
+//! they prevent the removal, because a new node could mistake them for its own state.
+
+use crate::permissions::LOST_AND_FOUND;
+use anyhow::{Context, ensure};
+use quorate_storage::ownership::{
+    has_name, is_commit_log_file, is_named_by_id, is_rocksdb_file, is_snapshot_entry,
+};
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+/// An empty file that marks a node's directory, even if the node has not written anything yet.
+const MARKER: &str = ".quorate-dev";
+pub(super) const INIT_STARTED: &str = ".quorate-dev-init-started";
+pub(super) const INIT_DONE: &str = ".quorate-dev-init-done";
+pub(super) const LOG: &str = "log";
+const RESERVE: &str = "spare";
+
+/// The state files in `blobs`.
+const BLOBS: &[&str] = &[
+    "archive",
+    "copied",
+    "counter-shard",
+    "fence",
+    "generation",
+    "host-id",
+    "lag",
+    "leaving",
+    "lineage",
+    "metadata-log",
+    "metadata-state",
+    "movement",
+    "peer-progress",
+    "promises",
+    "proofs",
+    "restore",
+];
+/// The ways in which the log of a node with invalid settings begins.
+const SETTINGS_ERRORS: &[&str] = &[
+    "error: in --set ",
+    "error: in environment variable QUORATE_",
+    "error: expected --set ",
+    "error: the node cannot start until ",
+];
+
+/// A kind of directory within a node's data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Node,
+    Blobs,
+    CommitLog,
+    Database,
+    Hints,
+    HintsOfHost,
+    Snapshots,
+    Snapshot,
+    /// Work in progress, which a node deletes at its next start.
+    Scratch,
+}
+
+impl Kind {
+    fn subdirectory(self, path: &Path) -> Option<Self> {
+        Some(match (self, path.file_name()?.to_str()?) {
+            (Self::Node, "blobs" | "blobs.erased") => Self::Blobs,
+            (Self::Node, "commitlog") => Self::CommitLog,
+            (Self::Node, "rocksdb" | "quarantine") => Self::Database,
+            (Self::Node, "hints") => Self::Hints,
+            (Self::Node, "snapshots") => Self::Snapshots,
+            (Self::Hints, _) if is_named_by_id(path) => Self::HintsOfHost,
+            (Self::Snapshots, _) if has_name(path, &["#"]) => Self::Snapshot,
+            (Self::Snapshots, _) if has_name(path, &["scratch-#.tmp"]) => Self::Scratch,
+            (Self::Snapshot, _) if is_named_by_id(path) => Self::Database,
+            (Self::Scratch, _) => Self::Scratch,
+            _ => return None,
+        })
+    }
+
+    fn has_file(self, path: &Path) -> bool {
+        // A file that is replaced atomically has this extension while it is written.
+        let final_path = match path.extension() {
+            Some(extension) if extension == "tmp" => &path.with_extension(""),
+            _ => path,
+        };
+        match self {
+            Self::Node => {
+                has_name(path, &[MARKER, INIT_STARTED, INIT_DONE, LOG, RESERVE])
+                    || has_name(final_path, &["truncations", "lost-writes"])
+            }
+            Self::Blobs => has_name(final_path, BLOBS),
+            Self::CommitLog => is_commit_log_file(path),
+            Self::Database => is_rocksdb_file(path),
+            Self::HintsOfHost => has_name(final_path, &["#.hints", "delivered"]),
+            Self::Snapshots => is_snapshot_entry(path),
+            Self::Hints | Self::Snapshot => false,
+            Self::Scratch => true,
+        }
+    }
+}
+
+/// Returns the first bytes of a regular file.
+fn head(path: &Path) -> Option<Vec<u8>> {
+    if !fs::symlink_metadata(path).ok()?.is_file() {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    File::open(path)
+        .ok()?
+        .take(4_096)
+        .read_to_end(&mut bytes)
+        .ok()?;
+    Some(bytes)
+}
+
+/// Returns whether a directory is a node's. Those of release 0.4.0 have no marker. They have a host ID with its
+/// checksum, or else the log of a failed start.
+pub(super) fn is_node(node: &Path) -> bool {
+    node.join(MARKER).is_file()
+        || head(&node.join("blobs/host-id")).is_some_and(|id| id.len() == 20)
+        || head(&node.join(LOG)).is_some_and(|log| {
+            SETTINGS_ERRORS
+                .iter()
+                .any(|error| log.starts_with(error.as_bytes()))
+        })
+}
+
+fn foreign(path: &Path) -> String {
+    format!(
+        "{} was not created by Quorate; move it away, or choose another --data-directory",
+        path.display()
+    )
+}
+
+fn entries(directory: &Path) -> anyhow::Result<Vec<fs::DirEntry>> {
+    fs::read_dir(directory)
+        .and_then(Iterator::collect)
+        .with_context(|| format!("cannot read {}", directory.display()))
+}
+
+/// Fails if a node in this directory could overwrite one of the user's files.
+pub(super) fn check_usable(node: &Path) -> anyhow::Result<()> {
+    if fs::symlink_metadata(node).is_err() {
+        return Ok(());
+    }
+    ensure!(node.is_dir(), foreign(node));
+    let mut entries = entries(node)?;
+    entries.retain(|entry| entry.file_name() != LOST_AND_FOUND);
+    ensure!(entries.is_empty() || is_node(node), foreign(node));
+    for entry in entries {
+        let path = entry.path();
+        if Kind::Node.has_file(&path) {
+            // Most local nodes have no reserve file, so the user may have taken its name.
+            let is_other_file = path.ends_with(RESERVE)
+                && head(&path).is_none_or(|bytes| bytes.iter().any(|byte| *byte != 0));
+            ensure!(
+                entry.file_type()?.is_file() && !is_other_file,
+                foreign(&path)
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Creates and marks a node's directory, unless that has been done.
+pub(super) fn create(node: &Path) -> anyhow::Result<()> {
+    check_usable(node)?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(node)
+        .and_then(|()| {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(node.join(MARKER))
+        })
+        .with_context(|| format!("cannot create {}", node.display()))?;
+    Ok(())
+}
+
+/// The files and directories that one node has created.
+pub(super) struct NodeFiles {
+    node: PathBuf,
+    files: Vec<PathBuf>,
+    /// Each directory precedes its parent.
+    directories: Vec<PathBuf>,
+    has_other_files: bool,
+}
+
+impl NodeFiles {
+    pub(super) fn list(node: PathBuf) -> anyhow::Result<Self> {
+        ensure!(!node.is_symlink(), foreign(&node));
+        check_usable(&node)?;
+        let mut list = Self {
+            node,
+            files: Vec::new(),
+            directories: Vec::new(),
+            has_other_files: false,
+        };
+        list.add(&list.node.clone(), Kind::Node)?;
+        Ok(list)
+    }
+
+    fn add(&mut self, directory: &Path, kind: Kind) -> anyhow::Result<()> {
+        for entry in entries(directory)? {
+            let path = entry.path();
+            let file_type = entry.file_type()?;
+            if file_type.is_file() && kind.has_file(&path) {
+                self.files.push(path);
+            } else if let Some(inner) = kind.subdirectory(&path) {
+                ensure!(file_type.is_dir(), foreign(&path));
+                self.add(&path, inner)?;
+                self.directories.push(path);
+            } else {
+                ensure!(kind == Kind::Node, foreign(&path));
+                self.has_other_files = true;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove(self) -> anyhow::Result<()> {
+        let cannot_remove = |path: &Path| format!("cannot remove {}", path.display());
+        // The marker stays to the end, so that an interrupted removal can be repeated.
+        create(&self.node)?;
+        let marker = self.node.join(MARKER);
+        for file in self.files.iter().filter(|file| **file != marker) {
+            fs::remove_file(file).with_context(|| cannot_remove(file))?;
+        }
+        for directory in &self.directories {
+            fs::remove_dir(directory).with_context(|| cannot_remove(directory))?;
+        }
+        if !self.has_other_files {
+            fs::remove_file(&marker)
+                .and_then(|()| fs::remove_dir(&self.node))
+                .with_context(|| cannot_remove(&self.node))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Some state files are written only in rare situations, so no test with a real node would notice a missing name.
+    #[test]
+    fn every_state_file_in_the_sources_is_listed() {
+        let mut pending = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("..")];
+        let mut names = Vec::new();
+        while let Some(path) = pending.pop() {
+            if path.is_dir() {
+                pending.extend(entries(&path).unwrap().iter().map(fs::DirEntry::path));
+            } else if let Ok(source) = fs::read_to_string(path) {
+                let definitions = source.split("BLOB: &str = \"").skip(1);
+                names.extend(definitions.map(|rest| rest.split('"').next().unwrap().to_owned()));
+            }
+        }
+        names.sort();
+        assert_eq!(names, BLOBS);
+    }
+}

@@ -1,0 +1,16 @@
+//! Tests that need a database. Run them under `quorate dev`.
+
+use quorate_client::Client;
+
+#[tokio::test]
+#[ignore = "manual: needs quorate dev"]
+async fn cart_keeps_its_items() -> Result<(), Box<dyn std::error::Error>> {
+    let client = Client::connect(&std::env::var("QUORATE_HOST")?).await?;
+    let insert = "INSERT INTO shop.carts (user, item, quantity) VALUES (?, ?, ?)";
+    client.execute(insert, ("ada", "tea", 2)).await?;
+
+    let select = "SELECT quantity FROM shop.carts WHERE user = ? AND item = ?";
+    let quantity: i32 = client.execute(select, ("ada", "tea")).await?.single()?;
+    assert_eq!(quantity, 2);
+    Ok(())
+}
