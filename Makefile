@@ -1,16 +1,19 @@
 # `make demo` and `make test` work on a fresh machine: each target installs the tools that it needs.
 # CONTRIBUTING.md describes the test targets.
 #
-# scripts/env.sh sets the target directory and the RocksDB library for every cargo command. To run
-# cargo directly: eval "$(scripts/env.sh)".
+# scripts/env.sh sets the target directory for every cargo command. After `make setup`, plain cargo uses it too.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
+# Cargo would run this script too, but would hide its progress.
+ROCKSDB := crates/io/storage/rocksdb/library.sh
+DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install`.'
+RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 37
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
@@ -18,11 +21,24 @@ PREFIX ?= /usr/local
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' Makefile
 
-demo: build ## build the release binary and show a cluster at work that grows, shrinks and loses nodes
-	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate exec scripts/demo.sh'
+demo: server ## three nodes load real flights at QUORUM, while one is killed and returns
+	@$(DEVELOPMENT_NOTE)
+	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/debug/quorate exec scripts/demo.sh'
 
-build: setup ## the release binary, its symbols beside it; prints where
-	@$(IN_ENV) scripts/release.sh
+dev: server ## run three nodes until Ctrl-C, and keep their data in quorate-dev; or make dev NODES=1
+	@$(DEVELOPMENT_NOTE)
+	@$(IN_ENV) bash -c 'echo "to use quorate in another terminal: export PATH=$${CARGO_TARGET_DIR@Q}/debug:\$$PATH" >&2; \
+		exec "$$CARGO_TARGET_DIR/debug/quorate" dev $(or $(NODES),3)'
+
+tour: build ## the long demo, with the release binary: a cluster grows, shrinks, loses nodes and is restored
+	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate exec scripts/tour.sh'
+
+server: setup ## the development build, which make demo, make dev and make test share
+	@$(ROCKSDB) debug >/dev/null
+	@$(IN_ENV) scripts/progress.sh 'Compiling the development build' 12 cargo server
+
+build: rocksdb ## the release binary, its symbols beside it; prints where
+	@$(RELEASE_STEP) scripts/release.sh
 
 install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 	@$(IN_ENV) bash -c 'install -D "$$CARGO_TARGET_DIR/dist/quorate" "$(PREFIX)/bin/quorate"'
@@ -31,9 +47,9 @@ install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 package: build ## a Debian package of it, and a tarball; prints where
 	@$(IN_ENV) scripts/package.sh
 
-image: ## a container image with the static binary alone, as an OCI layout; prints where
+image: rocksdb ## a container image with the static binary alone, as an OCI layout; prints where
 	@scripts/setup.sh image
-	@$(IN_ENV) scripts/static.sh
+	@$(RELEASE_STEP) scripts/static.sh
 	@$(IN_ENV) bash -c 'scripts/image.sh "$$CARGO_TARGET_DIR/dist/static/quorate" "$$CARGO_TARGET_DIR/dist/image"'
 
 kubernetes: image ## deploy/kubernetes under the original controllers, in containers (root, Go)
@@ -48,7 +64,8 @@ endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB eac
 		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
 
 # tidy is not a prerequisite because it also runs as a test.
-test: setup-test fmt-check lint clippy ## the fast tier: format, lints and tests; run it for every change
+test: setup-test fmt-check lint clippy server ## the fast tier: format, lints and tests; run it for every change
+	@$(IN_ENV) scripts/progress.sh 'Compiling the tests' 9 cargo test --workspace --no-run
 	@$(IN_ENV) scripts/run_tests.py
 
 test-release: ## the release tier, or some parts of it: make test-release PARTS="fuzz budget"
@@ -60,20 +77,20 @@ check: ## lints and tests of one crate, while you work on it: make check CRATE=q
 
 verify: setup-test fmt-check lint clippy doc tidy ## format, lints, documentation and tidy, without tests
 
-bench: ## all benchmarks of benches/
+bench: rocksdb ## all benchmarks of benches/
 	@scripts/setup.sh budget java latte
-	@$(IN_ENV) cargo build --release -p quorate
+	@$(RELEASE_STEP) cargo build --release -p quorate
 	@$(IN_ENV) cargo bench -p quorate-benches --no-fail-fast
 
-budget: ## what a request costs in instructions, allocations and context switches; fails if that is too much
+budget: rocksdb ## what a request costs in instructions, allocations and context switches; fails if that is too much
 	@scripts/setup.sh budget
-	@$(IN_ENV) scripts/static.sh
+	@$(RELEASE_STEP) scripts/static.sh
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
-compare: setup ## Quorate and Cassandra under the same requests (about 90 minutes; Cassandra needs Java 17 and Maven)
+compare: rocksdb ## Quorate and Cassandra under the same requests (about 90 minutes; Cassandra needs Java 17 and Maven)
 	@scripts/setup.sh latte
-	@$(IN_ENV) cargo build --release -p quorate
+	@$(RELEASE_STEP) cargo build --release -p quorate
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
 		cargo bench --profile dev -p quorate-benches --bench compare'
 
@@ -86,13 +103,14 @@ fuzz: setup ## the codec of the native protocol against a minute of malformed in
 docs: ## the manual as a searchable site; prints where
 	@scripts/docs.sh
 
-rocksdb: setup ## the RocksDB library, once per machine (4 minutes on two processors)
-	@$(IN_ENV) bash -c 'echo "RocksDB: $$ROCKSDB_LIB_DIR"'
+rocksdb: ## the RocksDB library of release builds, compiled once per machine
+	@scripts/setup.sh
+	@library=$$($(ROCKSDB) release) && echo "RocksDB: $$library/lib"
 
 setup: ## the system packages that building needs
-	@scripts/setup.sh
+	@scripts/setup.sh dev
 
-setup-test:
+setup-test: ## the system packages that the tests need
 	@scripts/setup.sh test
 
 # The cheap checks first: a wrong space should not cost a build.
@@ -108,7 +126,8 @@ tidy:
 	@$(IN_ENV) cargo run --quiet -p quorate-tidy
 
 clippy:
-	@$(IN_ENV) cargo clippy --workspace --all-targets -- -D warnings
+	@$(ROCKSDB) debug >/dev/null
+	@$(IN_ENV) scripts/progress.sh 'Running clippy' 6 cargo clippy --workspace --all-targets -- -D warnings
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:

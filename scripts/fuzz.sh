@@ -16,8 +16,7 @@ if [[ ! ${1:-60} =~ ^([1-9][0-9]*|merge)$ ]]; then
     exit 1
 fi
 
-# Nothing here links RocksDB: no need to build it first, only to know where builds go.
-environment=$(ROCKSDB_LIB_DIR=none "$here/env.sh")
+environment=$("$here/env.sh")
 eval "$environment"
 finds=$CARGO_TARGET_DIR/fuzzing
 

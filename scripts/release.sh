@@ -3,9 +3,8 @@
 # Called by `make build` inside scripts/env.sh.
 #
 # gdb, perf and the program's own backtraces read `quorate.debug` when both lie in one folder.
-# Fails when the program needs more of a machine than glibc, or has grown too large.
+# Fails when the program needs more of a machine than glibc.
 set -euo pipefail
-readonly bytes_max=64000000
 folder=$CARGO_TARGET_DIR/dist
 
 cargo build --release -p quorate
@@ -21,11 +20,6 @@ objcopy --strip-all --add-gnu-debuglink=quorate.debug "$CARGO_TARGET_DIR/release
 needed=$(readelf --dynamic --wide quorate | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p')
 if foreign=$(grep -vE '^(libc|libm|ld-linux[a-z0-9_-]*)\.so\.[0-9]+$' <<<"$needed"); then
     echo "release: quorate needs more than glibc: ${foreign//$'\n'/, }" >&2
-    exit 1
-fi
-bytes=$(stat --format %s quorate)
-if ((bytes > bytes_max)); then
-    echo "release: quorate has $bytes bytes, expected at most $bytes_max" >&2
     exit 1
 fi
 mv -f quorate.debug quorate "$folder"

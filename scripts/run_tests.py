@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the tests of the workspace and runs them. Run it through scripts/env.sh.
+"""Builds the tests of the workspace and runs them.
 
 Tests run in three groups. The first two run at the same time:
 
@@ -158,7 +158,9 @@ def plan(programs: list[Program], part: str | None, filters: list[str]) -> list[
 class Runner:
     """Runs jobs, each in a process group of its own so that it can be stopped together with its nodes."""
 
-    def __init__(self) -> None:
+    def __init__(self, total: int) -> None:
+        self.total = total
+        self.finished = 0
         self.lock = threading.Lock()
         self.running: set[int] = set()
         self.stopped = False
@@ -206,7 +208,9 @@ class Runner:
             for done in as_completed([pools[job.group].submit(self.run, job) for job in jobs if job.group in pools]):
                 outcome = done.result()
                 verdict = "FAILED" if outcome.failed else "SKIPPED" if outcome.skipped else "ok"
-                print(f"{verdict:7} {outcome.seconds:6.1f} s  {outcome.job.name}", flush=True)
+                self.finished += 1
+                position = f"{self.finished:3}/{self.total}"
+                print(f"{position} {verdict:7} {outcome.seconds:6.1f} s  {outcome.job.name}", flush=True)
                 outcomes.append(outcome)
         except BaseException:
             self.stop()
@@ -267,7 +271,9 @@ def main() -> int:
         seconds = json.loads(times_file.read_text())
     jobs.sort(key=lambda job: -seconds.get(job.name, JOB_SECONDS_MAX))
 
-    runner = Runner()
+    if arguments.part is None and not arguments.filters:
+        print("== Running the tests: expect 10 to 20 minutes on two cores, and less on more", flush=True)
+    runner = Runner(len(jobs))
     outcomes = runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
     outcomes += runner.run_groups(jobs, {Group.REAL_TIME: 1})
     times_file.write_text(json.dumps(seconds | {outcome.job.name: round(outcome.seconds, 1) for outcome in outcomes}))

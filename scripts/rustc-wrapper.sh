@@ -6,8 +6,8 @@
 set -euo pipefail
 
 case " $* " in
-    # These tests would lose more time running than they gain. The shell's would overflow their stack.
-    *" --crate-name quorate_cluster "* | *" --crate-name quorate_paxos "* | *" --crate-name quorate_shell "*) ;;
+    # These tests would lose more time running than they gain.
+    *" --crate-name quorate_paxos "*) ;;
     *" --test "*) set -- "${@/#opt-level=1/opt-level=0}" ;;
 esac
 exec "$@"

@@ -4,6 +4,7 @@
 #   scripts/setup.sh [JOB...]
 #
 #   build        compiling Quorate (the default)
+#   dev          development builds, which download RocksDB
 #   test         make test
 #   budget       make budget
 #   image        make image
@@ -15,7 +16,7 @@
 #   wasm         the WebAssembly examples
 #   processor    the tests on emulated processors
 #   s3           the tests with an S3 server and an Azure emulator
-#   go, java, node, shellcheck   these tools alone
+#   go, java, node, openssl, shellcheck   these tools alone
 #
 # Debian packages need root, or sudo without a password. Otherwise the script prints the command to
 # run and fails.
@@ -82,11 +83,17 @@ check() { # job
             need_program make make "builds jemalloc"
             "$here/../crates/io/storage/rocksdb/build.sh" --has-libclang || need libclang-dev "reads RocksDB's C header"
             ;;
-        test)
+        dev)
             check build
+            need_conda_tools RocksDB
+            ;;
+        test)
+            check dev
+            check openssl
             check shellcheck
             check console
             { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1 || rustup_add component rustfmt clippy
+            need_program ip iproute2 "sets up the network namespaces of tests"
             need_program kill procps "sends signals to test nodes"
             need_program python3 python3 "runs the tests and the Python drivers"
             need_program promtool prometheus "checks the metrics and alert rules"
@@ -129,9 +136,9 @@ check() { # job
                 need_conda_tools "Java 8"
             fi
             ;;
-        latte)
-            need_program pkg-config pkg-config "compiles latte"
-            pkg-config --exists openssl 2>/dev/null || need libssl-dev "compiles latte"
+        latte | openssl)
+            need_program pkg-config pkg-config "finds OpenSSL"
+            pkg-config --exists openssl 2>/dev/null || need libssl-dev "compiles ScyllaDB's driver"
             ;;
         wasm)
             [[ -d $(rustc --print target-libdir --target wasm32-unknown-unknown) ]] || rustup_add target wasm32-unknown-unknown
@@ -206,12 +213,7 @@ install_from_conda() { # directory in the cache, package, SHA-256, program
     [[ $(uname -m) == x86_64 ]] || die "please install ${2%-*} as $cache/$1/bin/$4"
     echo "setup: installing ${2%-*} into $cache/$1" >&2
     rm -rf "$partial" "${cache:?}/$1"
-    mkdir -p "$partial"
-    curl --silent --show-error --fail --location --output "$partial/package.zip" \
-        "https://conda.anaconda.org/conda-forge/linux-64/$2.conda"
-    sha256sum --check --quiet <<<"$3  $partial/package.zip"
-    unzip -p "$partial/package.zip" "pkg-$2.tar.zst" | tar --zstd -x -C "$partial"
-    rm "$partial/package.zip"
+    "$here/conda-package.sh" "$2" "$3" "$partial"
     mv "$partial" "$cache/$1"
 }
 
@@ -225,6 +227,17 @@ install_from_npm() { # directory in the cache, packages...
     mv "$partial" "$cache/$1"
 }
 
+# Lets plain cargo reuse what make has compiled. CARGO_TARGET_DIR overrides this for both.
+share_target_directory() {
+    local file=$here/../.cargo/local.toml directory=${cache//\\/\\\\}/target setting
+    setting="build.target-dir = \"${directory//\"/\\\"}\" # written by scripts/setup.sh"
+    # A file without that comment is the user's.
+    if [[ ! -e $file ]] || [[ $(<"$file") == build.target-dir*setup.sh && $(<"$file") != "$setting" ]]; then
+        echo "$setting" >"$file"
+    fi
+}
+
+[[ ! -w $here/../.cargo ]] || share_target_directory
 for job in "${@:-build}"; do
     check "$job"
 done

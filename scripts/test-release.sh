@@ -7,7 +7,8 @@
 # CONTRIBUTING.md describes the parts.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly all=(lint process console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget kubernetes install demo)
+readonly all=(lint process storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget kubernetes install size demo cargo)
+readonly binary_bytes_max=64000000
 
 rust_tests() { # arguments of run_tests.py
     scripts/setup.sh test
@@ -22,10 +23,31 @@ fresh_seeds() {
         durability::kill cql::bad_input cql::indexes cql::random_statements
 }
 
-# The demo must pass on an overloaded machine, and must leave no file behind.
+# Makes test nodes run the binary that is shipped.
+use_release_binary() {
+    make build || return
+    QUORATE_BIN=$(scripts/env.sh printenv CARGO_TARGET_DIR)/dist/quorate
+    export QUORATE_BIN
+}
+
+# The fast tier runs these tests with a downloaded RocksDB of another version.
+shipped_storage() {
+    use_release_binary
+    QUORATE_ROCKSDB=source rust_tests quorate_storage:: durability:: limits:: compatibility::data::
+}
+
+binary_size() {
+    local bytes
+    use_release_binary
+    bytes=$(stat --format %s "$QUORATE_BIN")
+    echo "the binary has $bytes bytes; the limit is $binary_bytes_max"
+    ((bytes <= binary_bytes_max))
+}
+
+# Both demos must pass on an overloaded machine, and must leave no file behind.
 busy_demo() {
     local before
-    make build
+    make server build
     before=$(git status --porcelain --ignored)
     scratch=$(mktemp -d)
     busy=()
@@ -34,7 +56,7 @@ busy_demo() {
         timeout 1h sh -c 'while :; do :; done' &
         busy+=($!)
     done
-    TMPDIR=$scratch make demo
+    TMPDIR=$scratch make demo tour
     diff <(echo "$before") - <<<"$(git status --porcelain --ignored)"
     rmdir "$scratch"
 }
@@ -43,7 +65,9 @@ run_part() {
     case $1 in
         lint) scripts/setup.sh test && make doc && tests/scripts/lint.sh ;;
         process | console | upgrade) rust_tests --part "$1" ;;
-        drivers | migration | wasm | processor | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
+        drivers | migration | wasm | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
+        storage) shipped_storage ;;
+        processor) scripts/setup.sh processor && use_release_binary && rust_tests --part processor ;;
         latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
         differential) scripts/setup.sh build java && scripts/env.sh tests/differential/run.sh --at-least 50000 ;;
         seeds) fresh_seeds ;;
@@ -51,7 +75,9 @@ run_part() {
         fuzz | budget) make "$1" ;;
         kubernetes) QUORATE_KUBERNETES=required make kubernetes ;;
         install) make package && scripts/env.sh tests/scripts/install.sh ;;
+        size) binary_size ;;
         demo) busy_demo ;;
+        cargo) scripts/setup.sh test && env -u QUORATE_BIN cargo test --no-fail-fast ;;
         *) false ;;
     esac
 }

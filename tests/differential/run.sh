@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 readonly host=127.0.249.2
-cargo build --quiet --workspace --bin quorate --example cassandra
+cargo server --quiet --example cassandra
 
 work=$(mktemp -d)
 "$CARGO_TARGET_DIR/debug/quorate" serve --set "data_directory=$work/data" --set "listen_address=$host" \

@@ -70,9 +70,7 @@ fn command_for(name: &str, cluster: &Cluster) -> anyhow::Result<Command> {
     let (mut command, address) = if name == "compute" {
         (program("../../../examples/compute.py")?, cluster.host(1))
     } else {
-        let test = std::env::current_exe()?;
-        let built = test.ancestors().nth(2).context("no build directory")?;
-        let command = Command::new(built.join("examples").join(name));
+        let command = Command::new(quorate_harness::example(name)?);
         (command, cluster.client_address(1)?)
     };
     command.arg(address);

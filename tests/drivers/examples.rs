@@ -2,18 +2,14 @@
 
 use crate::clients::{host, run_client, wait_for_native_port};
 use crate::native_python::program;
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use quorate_harness::tools::run;
 use quorate_tests::{Setup, with_cluster};
 use std::process::Command;
 
 #[test]
 fn rust_lwt_example_runs() -> anyhow::Result<()> {
-    let test = std::env::current_exe()?;
-    let built = test.parent().and_then(|folder| folder.parent());
-    let example = built
-        .context("no build folder")?
-        .join("examples/conditional");
+    let example = quorate_harness::example("conditional")?;
     with_cluster(Setup::nodes(3), async |cluster| {
         let mut command = Command::new(example);
         command.arg(cluster.client_address(2)?);

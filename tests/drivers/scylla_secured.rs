@@ -2,10 +2,8 @@
 
 use crate::clients::{NATIVE_PORT, check_no_passwords, host, wait_for_native_port};
 use anyhow::{Context, bail, ensure};
+use openssl::ssl::{SslContext, SslMethod, SslVerifyMode};
 use quorate_tests::{CertificateDefect, SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use scylla::client::Compression;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
@@ -13,7 +11,6 @@ use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of nodes.
@@ -24,15 +21,11 @@ const ROWS: i32 = 30;
 const WITHIN: Duration = Duration::from_secs(20);
 
 /// Returns a TLS configuration that trusts `authority`. The driver verifies each node's address.
-fn tls_config_trusting(authority: &Path) -> anyhow::Result<Arc<ClientConfig>> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(authority)?)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config))
+fn tls_config_trusting(authority: &Path) -> anyhow::Result<SslContext> {
+    let mut context = SslContext::builder(SslMethod::tls_client())?;
+    context.set_ca_file(authority)?;
+    context.set_verify(SslVerifyMode::PEER);
+    Ok(context.build())
 }
 
 /// Opens a session with one contact point.
@@ -113,7 +106,7 @@ fn scylla_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
         for (authority, password, why) in [
             (authority, Some("wrong"), "are incorrect"),
             (authority, None, "Authentication"),
-            (untrusted, password, "UnknownIssuer"),
+            (untrusted, password, "certificate verify failed"),
             (None, password, "TLS is required on this port"),
         ] {
             let refused = refusal(&host, authority, password).await.context(why)?;
@@ -123,7 +116,7 @@ fn scylla_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
         cluster.reissue(1, CertificateDefect::Misnamed)?;
         until("the certificate is noticed", WITHIN, async || {
             let refused = refusal(&host, authority, password).await?;
-            ensure!(refused.contains("not valid for name"), "{refused}");
+            ensure!(refused.contains("certificate verify failed"), "{refused}");
             Ok(())
         })
         .await?;

@@ -13,12 +13,8 @@ fn rocksdb_writes_no_options_file() -> anyhow::Result<()> {
         let mut files = paths_below(&cluster.data_directory(1)?.join("rocksdb"));
         ensure!(!files.is_empty());
         files.retain(|path| path.to_string_lossy().contains("/OPTIONS-"));
-        // See crates/app/quorate/build.rs.
-        assert_eq!(
-            files.is_empty(),
-            option_env!("ROCKSDB_INCLUDE_DIR").is_some(),
-            "{files:?}"
-        );
+        // See crates/io/storage/rocksdb/no_options_file.cc.
+        ensure!(files.is_empty(), "{files:?}");
         Ok(())
     })
 }

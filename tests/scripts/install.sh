@@ -2,8 +2,7 @@
 # Installs Quorate with `cargo install --git` and from the Debian package, each into a temporary
 # directory, and uses both programs from there. Run it through scripts/env.sh after `make package`.
 #
-# cargo installs the last commit, not the working tree. It links the RocksDB library from the cache;
-# with QUORATE_ROCKSDB_FROM_SOURCE=1 it compiles RocksDB, as it does on a user's machine.
+# cargo installs the last commit, not the working tree.
 set -euo pipefail
 checkout=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 work=$(mktemp -d)
@@ -41,6 +40,8 @@ check() { # program
     [[ $row == 7,tea ]] || fail "$1: expected the row 7,tea, got $row"
     stop_cluster
 
+    [[ -n $(find "$directory" -name 'MANIFEST-*') ]] || fail "$1: found no RocksDB directory"
+    [[ -z $(find "$directory" -name 'OPTIONS-*') ]] || fail "$1 lets RocksDB write its OPTIONS file"
     MALLOC_CONF=stats_print:true "$1" --version >allocator 2>&1
     grep -q 'opt.dirty_decay_ms: 1000\b' allocator || fail "$1 lacks the allocator options"
     echo "ok: $1"
@@ -58,7 +59,11 @@ bash -c '. package/usr/share/bash-completion/completions/quorate && complete -p 
 mkdir target
 cp -a "$CARGO_TARGET_DIR/release" target/
 rm -rf target/release/.fingerprint/quorate-*
-[[ -z ${QUORATE_ROCKSDB_FROM_SOURCE:-} ]] || unset ROCKSDB_LIB_DIR ROCKSDB_INCLUDE_DIR ROCKSDB_STATIC
-CARGO_TARGET_DIR=$work/target cargo install --locked --git "file://$checkout" --root "$work/cargo" quorate
+# The build sees only the variables that locate the toolchain and give access to the network.
+mapfile -t clean < <(env | grep -iE '^(HOME|PATH|CARGO_HOME|RUSTUP_.*|CARGO_(HTTP|NET|REGISTR).*|SSL_CERT_.*|[a-z]+_proxy)=')
+commit=$(git -C "$checkout" rev-parse --short=8 HEAD)
+env -i "${clean[@]}" cargo install --locked --git "file://$checkout" --target-dir target --root "$work/cargo" quorate
 rm -rf target
 check "$work/cargo/bin/quorate"
+installed=$(cargo/bin/quorate --version)
+[[ $installed == "quorate $version (commit $commit"* ]] || fail "expected version $version and commit $commit: $installed"

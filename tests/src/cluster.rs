@@ -193,6 +193,7 @@ pub fn with_cluster(
         .enable_all()
         .build()?;
     runtime.block_on(async {
+        let _permit = crate::admission::admit().await?;
         let mut cluster = Cluster::start_all(setup)?;
         let outcome = match cluster.wait_until_ready().await {
             Ok(()) => test(&mut cluster).await,

@@ -10,8 +10,9 @@
 //! fixed time, tests use [`until`] to poll a condition. When a test fails, the logs of its nodes are printed.
 //! The code that runs the processes is in `quorate-harness`, which the benchmarks share.
 //!
-//! `QUORATE_BIN` names the binary under test. The default is `target/under-test/quorate` in this checkout.
+//! `QUORATE_BIN` names the binary under test. Without it, the tests have cargo bring the server up to date.
 
+mod admission;
 mod cluster;
 mod direct;
 mod files;

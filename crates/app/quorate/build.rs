@@ -5,8 +5,9 @@
 //! script copies their static archives into a folder that is searched before the system's.
 //!
 //! Also links jemalloc's options into the program. `.cargo/config.toml` cannot supply them, because
-//! `cargo install --git` does not read that file. A check of the processor and `no_options_file.cc` are
-//! linked in the same way.
+//! `cargo install --git` does not read that file. A check of the processor is linked in the same way.
+//!
+//! Finally, finds the commit that `--version` prints.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -34,11 +35,9 @@ __attribute__((constructor(101))) static void check_processor(void) {
 #endif
 "#;
 
-/// The mangled name of `rocksdb::DBImpl::WriteOptionsFile`. `tests/limits/tables.rs` fails if a new RocksDB changes it.
-const WRITE_OPTIONS_FILE: &str = "_ZN7rocksdb6DBImpl16WriteOptionsFileERKNS_12WriteOptionsEb";
-
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rustc-env=BUILD_COMMIT={}", commit());
     if std::env::var("CARGO_CFG_TARGET_ENV")? != "gnu" {
         return Ok(());
     }
@@ -54,25 +53,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("cargo::rustc-link-search=native={}", folder.display());
     let malloc_conf = format!("const char *malloc_conf = \"{MALLOC_CONF}\";\n");
-    link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf, &[])?;
-    link_c(
-        &linker,
-        &folder.join("processor_check.c"),
-        PROCESSOR_CHECK,
-        &[],
-    )?;
-    println!("cargo::rerun-if-env-changed=ROCKSDB_INCLUDE_DIR");
-    // Only the Makefile's builds provide the headers. Other builds work too, with slower schema changes.
-    if let Ok(headers) = std::env::var("ROCKSDB_INCLUDE_DIR") {
-        let flags = ["-std=c++20", "-O1", "-DNDEBUG", "-I", &headers];
-        link_c(
-            &linker,
-            &folder.join("no_options_file.cc"),
-            include_str!("no_options_file.cc"),
-            &flags,
-        )?;
-        println!("cargo::rustc-link-arg-bins=-Wl,--defsym={WRITE_OPTIONS_FILE}=skip_options_file");
-    }
+    link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf)?;
+    link_c(&linker, &folder.join("processor_check.c"), PROCESSOR_CHECK)?;
     if std::env::var("PROFILE")? == "release" {
         // Saves a megabyte. Requires glibc 2.36 or later.
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
@@ -80,16 +62,40 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Compiles C or C++ code and links it into the program. In Rust, the same definitions would need unsafe code.
-fn link_c(compiler: &str, source: &Path, code: &str, flags: &[&str]) -> Result<(), Box<dyn Error>> {
+/// Returns `QUORATE_COMMIT`, or else the abbreviated commit of the checkout, or `unknown` if there is no checkout.
+fn commit() -> String {
+    println!("cargo::rerun-if-env-changed=QUORATE_COMMIT");
+    if let Ok(commit) = std::env::var("QUORATE_COMMIT") {
+        return commit;
+    }
+    // Without --git-dir, a source archive unpacked within another repository would report that repository's commit.
+    let rev_parse = |arguments: &[&str]| {
+        let output = Command::new("git")
+            .args(["--git-dir=../../../.git", "rev-parse"])
+            .args(arguments)
+            .output()
+            .ok()?;
+        let text = String::from_utf8(output.stdout).ok()?;
+        output.status.success().then(|| text.trim().to_owned())
+    };
+    let branch = rev_parse(&["--symbolic-full-name", "HEAD"]).unwrap_or_else(|| "HEAD".to_owned());
+    for name in ["HEAD", "logs/HEAD", &branch] {
+        // Cargo would run this script in every build if a watched file were missing.
+        if let Some(path) = rev_parse(&["--git-path", name])
+            && Path::new(&path).exists()
+        {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    rev_parse(&["--short=8", "HEAD"]).unwrap_or_else(|| "unknown".to_owned())
+}
+
+/// Compiles C code and links it into the program. In Rust, the same definitions would need unsafe code.
+fn link_c(compiler: &str, source: &Path, code: &str) -> Result<(), Box<dyn Error>> {
     let object = source.with_extension("o");
     std::fs::write(source, code)?;
     let mut compile = Command::new(compiler);
-    compile
-        .args(flags)
-        .args(["-fPIC", "-c", "-o"])
-        .arg(&object)
-        .arg(source);
+    compile.args(["-fPIC", "-c", "-o"]).arg(&object).arg(source);
     if !compile.status()?.success() {
         return Err(format!("{compiler} failed to compile {}", source.display()).into());
     }

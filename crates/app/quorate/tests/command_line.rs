@@ -11,10 +11,17 @@ fn quorate(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn version_flag_prints_version() {
+fn version_flag_prints_version_commit_and_format_level() {
     let output = quorate(&["--version"]);
     let text = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(text, format!("quorate {}\n", env!("CARGO_PKG_VERSION")));
+    let version = env!("CARGO_PKG_VERSION");
+    // tests/scripts/install.sh compares the commit with the repository's.
+    let commit = env!("BUILD_COMMIT");
+    let level = quorate_cluster::Level::NEWEST;
+    assert_eq!(
+        text,
+        format!("quorate {version} (commit {commit}, format level {level})\n")
+    );
 }
 
 #[test]

@@ -10,12 +10,12 @@ pub mod cassandra;
 mod network;
 mod process;
 mod proxy;
+mod server;
 pub mod tools;
 mod wait;
 
 pub use network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, NATIVE_PORT, Network};
-pub use process::{
-    Limits, Process, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped,
-};
+pub use process::{Limits, Process, SUPERUSER, SUPERUSER_PASSWORD, program, signal, skipped};
 pub use proxy::{Delay, DelayProxy};
+pub use server::{binary, cargo, example};
 pub use wait::until;

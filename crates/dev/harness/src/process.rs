@@ -1,5 +1,6 @@
 //! Manages the process of one node: its resource limits, signals, data directory and log.
 
+use crate::binary;
 use anyhow::{Context, ensure};
 use std::ffi::OsStr;
 use std::fmt::Write;
@@ -331,21 +332,6 @@ fn command(launcher: &[String], program: &Path, prelude: &str) -> Command {
         }
     }
     command
-}
-
-/// Returns the path of the binary under test.
-///
-/// # Errors
-/// If the binary does not exist.
-pub fn binary() -> anyhow::Result<PathBuf> {
-    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../target/under-test/quorate");
-    let path = std::env::var_os("QUORATE_BIN").map_or(checkout, PathBuf::from);
-    ensure!(
-        path.is_file(),
-        "there is no program {}: `make test` puts it there, or QUORATE_BIN names another",
-        path.display()
-    );
-    Ok(path)
 }
 
 #[cfg(test)]

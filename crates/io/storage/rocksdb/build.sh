@@ -4,6 +4,8 @@
 #   crates/io/storage/rocksdb/build.sh          the folder, on standard output
 #   crates/io/storage/rocksdb/build.sh --env    `export …` lines for a shell to eval
 #   crates/io/storage/rocksdb/build.sh --has-libclang    only its exit status says
+#   crates/io/storage/rocksdb/build.sh --check-tools     fails with a message if a tool is missing
+#   crates/io/storage/rocksdb/build.sh --source          the folder of the published sys crate
 #
 # Why: the sys crate compiles about 350 C++ files one by one, and parsing the
 # same headers again dominates: 25 to 35 minutes on two cores, once per profile.
@@ -14,7 +16,7 @@
 #
 #   ROCKSDB_LIB_DIR   ROCKSDB_INCLUDE_DIR   ROCKSDB_STATIC=1
 #
-# Without them a plain `cargo build` still works, slowly.
+# Earlier releases are built that way; this one calls the script from build.rs.
 #
 # What is compiled is the sys crate's own choice: its list of files and, read out
 # of its build.rs, its defines, include folders and language standard. So a new
@@ -34,7 +36,7 @@ set -euo pipefail
 
 readonly chunk_count=24
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-manifest=${QUORATE_ROCKSDB_MANIFEST:-$here/../../../../Cargo.toml}
+manifest=${QUORATE_ROCKSDB_MANIFEST:-$here/upstream/Cargo.toml}
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}/rocksdb
 cxx=${CXX:-c++}
 
@@ -109,7 +111,7 @@ as_flags() {
 # Fills `flags`, `includes` and `sources`.
 read_recipe() {
     local build_rs=$sys/build.rs linux_arm standard
-    [[ $(uname -s) == Linux ]] || die "only Linux is known to this script; use a plain cargo build"
+    [[ $(uname -s) == Linux ]] || die "the Quorate server builds only on Linux"
 
     standard=$(sed -nE 's/^const DEFAULT_CXX_STD: &str = "([^"]+)";/\1/p' "$build_rs")
     linux_arm=$(rust_function apply_target_os "$build_rs" | awk '/"linux" => \{/ { on = 1 } on { print } on && /SourceLayout::Posix/ { exit }')
@@ -151,9 +153,9 @@ read_recipe() {
     flags+=(-DNPERF_CONTEXT)
     # RocksDB picks its checksum instructions at compile time. SSE 4.2 is part of
     # x86-64-v2. PCLMUL is in no x86-64 level, and many virtual processors lack it.
-    case $(uname -m) in
-        x86_64) flags+=(-march=x86-64 -msse4.2) ;;
-        aarch64) flags+=(-march=armv8-a+crc+crypto) ;;
+    case $("$cxx" -dumpmachine) in
+        x86_64-*) flags+=(-march=x86-64 -msse4.2) ;;
+        aarch64-*) flags+=(-march=armv8-a+crc+crypto) ;;
     esac
     # shellcheck disable=SC2206 # several flags in one variable
     flags+=(${CXXFLAGS:-})
@@ -204,7 +206,7 @@ build() {
 
     mkdir -p "$partial/lib"
     write_chunks
-    say "compiling ${#sources[@]} files in $chunk_count chunks, $jobs at a time (about 7 minutes of one processor) into $result"
+    say "compiling ${#sources[@]} files in $chunk_count chunks, $jobs at a time (expect $((12 / jobs + 1)) to $((25 / jobs + 1)) minutes) into $result"
     export CHUNK_CXX=$cxx CHUNK_COUNT=$chunk_count
     export -f compile_chunk
     printf '%s\n' "$partial"/chunk-*.cc |
@@ -228,8 +230,13 @@ if [[ ${1:-} == --has-libclang ]]; then
     exit
 fi
 need_tools
-metadata=$(cargo metadata --format-version 1 --manifest-path "$manifest") # fetches what is missing
+[[ ${1:-} != --check-tools ]] || exit 0
+metadata=$("${CARGO:-cargo}" metadata --locked --format-version 1 --manifest-path "$manifest") # fetches what is missing
 sys=$(crate_folder rust-librocksdb-sys "$metadata")
+if [[ ${1:-} == --source ]]; then
+    echo "$sys"
+    exit
+fi
 lz4=$(crate_folder lz4-sys "$metadata")
 zstd=$(crate_folder zstd-sys "$metadata")
 read_recipe

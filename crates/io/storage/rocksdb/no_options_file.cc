@@ -9,7 +9,7 @@
 using namespace rocksdb;
 
 // The first parameter stands for `this`. The original also returns with the database's mutex as it found it.
-Status skip_options_file(void*, const WriteOptions&, bool) asm("skip_options_file");
+Status skip_options_file(void*, const WriteOptions&, bool) asm(WRITE_OPTIONS_FILE);
 
 Status skip_options_file(void*, const WriteOptions&, bool) {
     return Status::OK();
