@@ -43,7 +43,9 @@ fn an_interrupted_removal_must_be_repeated() -> anyhow::Result<()> {
 fn fresh_removes_only_the_files_of_nodes() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let top = directory.path();
-    fs::write(top.join("schema.cql"), format!("{SCHEMA} TRUNCATE k.t;"))?;
+    // TRUNCATE leaves a snapshot to remove, and needs a quorum of the replicas.
+    let schema = SCHEMA.replace("'dc1': 3", "'dc1': 1");
+    fs::write(top.join("schema.cql"), format!("{schema} TRUNCATE k.t;"))?;
     let mut fresh = in_place(top, &["--fresh", "--init=schema.cql"])?;
     expect(&mut fresh, 0, "")?;
     let host_id = || fs::read(top.join("node1/blobs/host-id"));

@@ -195,8 +195,15 @@ async fn receipt_log_gets_one_line_for_each_page_until_it_is_turned_off() {
     assert!(sink.take().contains("Could not open"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn source_runs_files_and_rejects_recursion() {
+#[test]
+fn source_runs_files_and_rejects_recursion() {
+    // The shell runs on the main thread, whose stack is four times as large as a test's.
+    let thread = std::thread::Builder::new().stack_size(8 << 20);
+    thread.spawn(check_source).unwrap().join().unwrap();
+}
+
+#[tokio::main]
+async fn check_source() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.cql");
     std::fs::write(&path, "any;\nEXIT\nbad;").unwrap();
