@@ -207,7 +207,9 @@ fn pipelined_large_responses_are_all_delivered() -> anyhow::Result<()> {
 
 #[test]
 fn throw_on_overload_returns_errors_instead_of_backpressure() -> anyhow::Result<()> {
-    with_abuse(Setup::nodes(1), async |cluster| {
+    // An unoptimized server needs most of the default timeout to work through the burst that it admits.
+    let setup = Setup::nodes(1).set("write_timeout_ms=10000");
+    with_abuse(setup, async |cluster| {
         let host = cluster.host(1);
         let mut refused = Vec::new();
         let mut native = None;

@@ -88,7 +88,8 @@ async fn run(address: &str, verb: &str) -> anyhow::Result<String> {
         text.lines().count() == 1,
         "`admin {verb}` must print one line: {text}"
     );
-    Ok(text)
+    // The mock fills strings with its address, and some of them become keys.
+    Ok(text.replace(address, "*"))
 }
 
 #[tokio::test]
