@@ -127,7 +127,7 @@ tidy:
 
 clippy:
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_ENV) scripts/progress.sh 'Running clippy' 6 cargo clippy --workspace --all-targets -- -D warnings
+	@$(IN_ENV) scripts/progress.sh 'Running clippy' 12 cargo clippy --workspace --all-targets -- -D warnings
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:

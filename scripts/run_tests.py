@@ -272,7 +272,7 @@ def main() -> int:
     jobs.sort(key=lambda job: -seconds.get(job.name, JOB_SECONDS_MAX))
 
     if arguments.part is None and not arguments.filters:
-        print("== Running the tests: expect 10 to 20 minutes on two cores, and less on more", flush=True)
+        print("== Running the tests: expect 20 to 40 minutes on two cores, and less on more", flush=True)
     runner = Runner(len(jobs))
     outcomes = runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
     outcomes += runner.run_groups(jobs, {Group.REAL_TIME: 1})
