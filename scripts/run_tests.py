@@ -33,6 +33,8 @@ ROOT = Path(__file__).resolve().parent.parent
 PARTS = ["process", "console", "drivers", "latte", "migration", "processor", "s3", "upgrade", "wasm"]
 # This suite floods a node and checks that it still answers other clients in time.
 REAL_TIME_SUITE = "untrusted"
+# The tests of this program take minutes each, so each is a job of its own.
+SIMULATOR_SUITE = "seeds"
 # Clusters mostly wait, so more of them than there are processors can run at once.
 CLUSTERS_AT_ONCE = min(len(os.sched_getaffinity(0)) + 1, 8)
 # A job that takes longer is considered hung. Some tests first compile a tool or an old release.
@@ -141,7 +143,7 @@ def plan(programs: list[Program], part: str | None, filters: list[str]) -> list[
             if test_part != part or (filters and not matching):
                 continue
             unused -= matching
-            if (group := group_of(program, test)) == Group.IN_PROCESS:
+            if (group := group_of(program, test)) == Group.IN_PROCESS and program.name != SIMULATOR_SUITE:
                 in_process.append(test)
             else:
                 jobs.append(job(program, name, group, [test]))
