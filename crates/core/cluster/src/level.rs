@@ -10,6 +10,7 @@
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
+//! | 5 | 0.5.0 | version 13 of the metadata |
 //!
 //! # Invariants
 //!
@@ -30,7 +31,7 @@ impl Level {
     /// The level of builds whose name has no level.
     pub const FIRST: Self = Self(1);
     /// The level of this build.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
 
     /// The first level with secondary indexes.
     pub(crate) const INDEXES: Self = Self(3);
@@ -162,7 +163,7 @@ mod tests {
 
         let (finalized, _) = upgraded.apply(&FINALIZE).unwrap();
         assert_eq!(finalized.level, Level::NEWEST);
-        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (12, 12));
+        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (13, 13));
         assert_eq!(Metadata::decode(&finalized.encode()).unwrap(), finalized);
         assert_eq!(Transformation::decode(&FINALIZE.encode()), Ok(FINALIZE));
         assert_eq!(finalized.apply(&FINALIZE).unwrap().1, Change::None);
