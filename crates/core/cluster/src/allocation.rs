@@ -11,12 +11,9 @@
 //! The result of [`allocate_tokens`] is therefore part of the data format, and must never change.
 
 use crate::{Metadata, Node, NodePosition, NodeState};
+use quorate_ring::balance::{Balance, Owner};
 use quorate_types::{HostId, Token, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
-
-mod balance;
-
-use balance::Balance;
 
 /// How many tokens a node can own.
 pub(crate) const NUM_TOKENS_MAX: u32 = 256;
@@ -31,6 +28,14 @@ fn position_of(token: Token) -> u64 {
 
 fn token_at(position: u64) -> Token {
     Token::from_sorted_bytes(position.to_be_bytes())
+}
+
+fn owners<'a>(nodes: &[&'a Node]) -> Vec<Owner<'a>> {
+    let owner = |node: &&'a Node| Owner {
+        rack: &node.rack,
+        positions: node.tokens.iter().copied().map(position_of).collect(),
+    };
+    nodes.iter().map(owner).collect()
 }
 
 /// Allocates tokens for `joining`, which must not be on the ring yet. Returns `num_tokens` unused tokens, with the
@@ -49,7 +54,7 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
     let positions = if locals.is_empty() {
         evenly_spaced(seed, num_tokens)
     } else {
-        let mut balance = Balance::new(&locals, joining, num_tokens);
+        let mut balance = Balance::new(&owners(&locals), &joining.rack, num_tokens);
         balance.split_largest_ranges(num_tokens);
         search(&mut balance, seed);
         balance.positions_of(locals.len())
@@ -84,7 +89,7 @@ pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, NodePosition> {
         let members =
             members.filter(|node| node.state == NodeState::Normal && node.datacenter == datacenter);
         let members: Vec<&Node> = members.collect();
-        let Some(mut balance) = Balance::of_all(&members) else {
+        let Some(mut balance) = Balance::of_all(&owners(&members)) else {
             continue;
         };
         if balance.is_even() {

@@ -4,6 +4,7 @@
 //! nodes on the ring, and walks the ring to choose the replicas of a range. Nodes and tokens are identified by their
 //! index, so the crate does not depend on the cluster's metadata.
 
+pub mod balance;
 mod replication;
 mod topology;
 

@@ -203,7 +203,7 @@ fn initial_splits_keep_primary_ownership_within_a_tenth() {
     for number in 2..=12 {
         let joining = testing::node(number, "dc1", "r1");
         let locals: Vec<&Node> = metadata.nodes.values().collect();
-        let mut balance = Balance::new(&locals, &joining, 16);
+        let mut balance = Balance::new(&owners(&locals), &joining.rack, 16);
         balance.split_largest_ranges(16);
         let tokens = balance.positions_of(locals.len()).into_iter().map(token_at);
         let node = Node {

@@ -1,7 +1,7 @@
 //! A cost function that measures how unevenly a datacenter's ring is owned, and the operations that reduce it.
+//!
+//! Nodes repeat token allocation when they replay the metadata log, so these results must never change.
 
-use super::position_of;
-use crate::Node;
 use std::collections::BTreeMap;
 
 /// The replication factor at which balance is evaluated, in addition to the primary ranges.
@@ -15,8 +15,16 @@ const SPREAD_ENTRIES_MAX: usize = 10_000_000;
 /// The largest deviation at which a ring counts as balanced, so that no range is moved.
 const BALANCED_DEVIATION_MAX: i64 = MILLION / 20;
 
+/// A node that has tokens.
+pub struct Owner<'a> {
+    /// The name of its rack.
+    pub rack: &'a str,
+    /// Its tokens, as unsigned numbers that sort like them.
+    pub positions: Vec<u64>,
+}
+
 /// A datacenter's ring with the joining node's tokens in it.
-pub(super) struct Balance {
+pub struct Balance {
     /// Positions and their owners, sorted by position. Positions are unique.
     entries: Vec<(u64, usize)>,
     members: Vec<Member>,
@@ -37,12 +45,12 @@ const WHOLE: i64 = 1 << 32;
 
 impl Balance {
     /// The ring of `locals`, who have tokens; the joining node has none yet.
-    pub(super) fn new(locals: &[&Node], joining: &Node, num_tokens: usize) -> Self {
+    pub fn new(locals: &[Owner<'_>], joining_rack: &str, num_tokens: usize) -> Self {
         let mut racks = BTreeMap::new();
         let weights: Vec<(usize, i64)> = locals
             .iter()
-            .map(|node| (&node.rack, node.tokens.len()))
-            .chain([(&joining.rack, num_tokens)])
+            .map(|node| (node.rack, node.positions.len()))
+            .chain([(joining_rack, num_tokens)])
             .map(|(rack, weight)| {
                 let next = racks.len();
                 let rack = *racks.entry(rack).or_insert(next);
@@ -78,9 +86,9 @@ impl Balance {
             .iter()
             .enumerate()
             .flat_map(|(member, node)| {
-                node.tokens
+                node.positions
                     .iter()
-                    .map(move |token| (position_of(*token), member))
+                    .map(move |position| (*position, member))
             })
             .collect();
         entries.sort_unstable();
@@ -92,12 +100,11 @@ impl Balance {
     }
 
     /// Returns the ring of existing members, with no joining node, or `None` if `members` is empty.
-    pub(super) fn of_all(members: &[&Node]) -> Option<Self> {
+    pub fn of_all(members: &[Owner<'_>]) -> Option<Self> {
         let (last, others) = members.split_last()?;
-        let mut balance = Self::new(others, last, last.tokens.len());
+        let mut balance = Self::new(others, last.rack, last.positions.len());
         let joining = balance.joining();
-        let tokens = last.tokens.iter();
-        let entries = tokens.map(|token| (position_of(*token), joining));
+        let entries = last.positions.iter().map(|position| (*position, joining));
         balance.entries.extend(entries);
         balance.entries.sort_unstable();
         Some(balance)
@@ -107,15 +114,18 @@ impl Balance {
         self.members.len() - 1
     }
 
-    pub(super) fn entry_count(&self) -> usize {
+    /// Returns the number of tokens on the ring.
+    pub fn entry_count(&self) -> usize {
         self.entries.len()
     }
 
-    pub(super) fn mean_width(&self) -> u64 {
+    /// Returns the mean width of a range.
+    pub fn mean_width(&self) -> u64 {
         u64::MAX / u64::try_from(self.entries.len()).unwrap_or(1)
     }
 
-    pub(super) fn positions_of(&self, member: usize) -> Vec<u64> {
+    /// Returns the positions of a member's tokens.
+    pub fn positions_of(&self, member: usize) -> Vec<u64> {
         self.entries
             .iter()
             .filter(|(_, owner)| *owner == member)
@@ -124,13 +134,13 @@ impl Balance {
     }
 
     /// The index of an entry, chosen by `random`.
-    pub(super) fn random_entry(&self, random: u64) -> usize {
+    pub fn random_entry(&self, random: u64) -> usize {
         let count = u64::try_from(self.entries.len().max(1)).unwrap_or(1);
         usize::try_from(random % count).unwrap_or(0)
     }
 
     /// The index of one of the joining node's entries, chosen by `random`.
-    pub(super) fn random_of_joining(&self, random: u64) -> usize {
+    pub fn random_of_joining(&self, random: u64) -> usize {
         let joining = self.joining();
         let count = self.members.last().map_or(1, |member| member.tokens);
         let mut skipped = random % count.max(1).unsigned_abs();
@@ -145,12 +155,13 @@ impl Balance {
         0
     }
 
-    pub(super) fn position(&self, index: usize) -> u64 {
+    /// Returns the position of an entry.
+    pub fn position(&self, index: usize) -> u64 {
         self.entries.get(index).map_or(0, |(position, _)| *position)
     }
 
     /// Moves an entry and returns its new index, or `None` if the position is taken.
-    pub(super) fn move_entry(&mut self, index: usize, position: u64) -> Option<usize> {
+    pub fn move_entry(&mut self, index: usize, position: u64) -> Option<usize> {
         let at = self.entries.partition_point(|(other, _)| *other < position);
         if self
             .entries
@@ -173,7 +184,7 @@ impl Balance {
 
     /// Adds the joining node's tokens. Each takes an equal part of the node's share from the widest range of the
     /// member that most exceeds its target.
-    pub(super) fn split_largest_ranges(&mut self, num_tokens: usize) {
+    pub fn split_largest_ranges(&mut self, num_tokens: usize) {
         let joining = self.joining();
         let share = self
             .members
@@ -228,7 +239,7 @@ impl Balance {
 
     /// Repeatedly shifts each token in favour of the neighbour that owns less, counting both primary and replicated
     /// ranges. Takes time proportional to the size of the ring.
-    pub(super) fn spread(&mut self) {
+    pub fn spread(&mut self) {
         let count = self.entries.len();
         let tokens: Vec<i64> = self.members.iter().map(|member| member.tokens).collect();
         let of = |list: &[i64], member: usize| list.get(member).copied().unwrap_or(0);
@@ -315,18 +326,18 @@ impl Balance {
     }
 
     /// Returns whether every member's ownership is close to its target.
-    pub(super) fn is_even(&self) -> bool {
+    pub fn is_even(&self) -> bool {
         let largest = self.with_replicas(self.primary_deviations()).largest;
         largest <= i128::from(BALANCED_DEVIATION_MAX).pow(2)
     }
 
     /// Grows with the squares of the members' relative deviations, and most with the largest.
-    pub(super) fn cost(&self) -> i128 {
+    pub fn cost(&self) -> i128 {
         self.cost_of(self.with_replicas(self.primary_deviations()))
     }
 
     /// Returns the cost, unless it exceeds `limit`. The primary ranges alone rule out most moves of a search.
-    pub(super) fn cost_within(&self, limit: i128) -> Option<i128> {
+    pub fn cost_within(&self, limit: i128) -> Option<i128> {
         let primary = self.primary_deviations();
         if self.cost_of(primary) > limit {
             return None;
