@@ -40,12 +40,7 @@ impl Rows {
     }
 
     fn value(&self, key: i64) -> Vec<u8> {
-        let mut random = Random::new(key.cast_unsigned());
-        let mut value = Vec::with_capacity(self.bytes);
-        while value.len() < self.bytes {
-            value.extend_from_slice(&random.number().to_le_bytes());
-        }
-        value
+        Random::new(key.cast_unsigned()).bytes(self.bytes)
     }
 
     pub(crate) async fn write(&self, key: i64) -> anyhow::Result<()> {

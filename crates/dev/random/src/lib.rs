@@ -66,8 +66,12 @@ impl Random {
 
     /// Returns incompressible bytes.
     pub fn bytes(&mut self, count: usize) -> Vec<u8> {
-        let words = (0..count.div_ceil(8)).flat_map(|_| self.number().to_le_bytes());
-        words.take(count).collect()
+        let mut bytes = vec![0; count.next_multiple_of(8)];
+        for word in bytes.as_chunks_mut().0 {
+            *word = self.number().to_le_bytes();
+        }
+        bytes.truncate(count);
+        bytes
     }
 }
 

@@ -27,15 +27,11 @@ impl Record {
 
     /// Returns whether a read with `guarantee` must include the result of this successful request.
     fn obliges(&self, read: &Self, guarantee: &Guarantee) -> bool {
-        // A write that is not complete may be visible in the base table before it is in the view.
-        if self.is_read() && !self.reads_view() && read.reads_view() {
-            return false;
-        }
         let is_earlier = self.completed < Some(read.invoked);
         // A session sends one request at a time.
         let is_same_session =
             read.request.session.is_some() && self.request.session == read.request.session;
-        match guarantee {
+        let is_covered = match guarantee {
             Guarantee::ReadAfterWrite(scope) => {
                 is_earlier
                     && self.guarantees.iter().any(|given| {
@@ -53,7 +49,9 @@ impl Record {
             | Guarantee::Eventual
             | Guarantee::Hinted
             | Guarantee::AtomicBatch => false,
-        }
+        };
+        // A write that is not complete may be visible in the base table before it is in the view.
+        is_covered && !(self.is_read() && read.reads_view() && !self.reads_view())
     }
 }
 
