@@ -10,6 +10,26 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
+/// The state files in `blobs`.
+pub const BLOBS: &[&str] = &[
+    "archive",
+    "copied",
+    "counter-shard",
+    "fence",
+    "generation",
+    "host-id",
+    "lag",
+    "leaving",
+    "lineage",
+    "metadata-log",
+    "metadata-state",
+    "movement",
+    "peer-progress",
+    "promises",
+    "proofs",
+    "restore",
+];
+
 /// A directory that the engine fills.
 struct Subdirectory {
     path: PathBuf,
@@ -47,16 +67,17 @@ impl EngineConfig {
                 directory.erase()?;
             }
         }
-        let erased = self.erased_directory();
-        for path in self.files().iter().chain([&erased]) {
-            remove(path)?;
+        self.files().iter().try_for_each(|path| remove(path))?;
+        let (blobs, erased) = (blobs_directory(&self.directory), self.erased_directory());
+        if erased.exists() {
+            // The rename below can replace only an empty directory.
+            remove_entries(&erased, is_blob_file)?;
+            move_entries(&erased, &blobs)?;
         }
         sync_directory(&self.directory)?;
-        fs::rename(blobs_directory(&self.directory), &erased)?;
+        fs::rename(&blobs, &erased)?;
         sync_directory(&self.directory)?;
-        for entry in fs::read_dir(&erased)? {
-            remove(&entry?.path())?;
-        }
+        remove_entries(&erased, is_blob_file)?;
         if self
             .subdirectories()
             .iter()
@@ -64,7 +85,7 @@ impl EngineConfig {
         {
             return Ok(());
         }
-        fs::remove_dir(&erased)
+        remove_if_empty(&erased)
     }
 
     /// Returns the directory that an erase leaves if it keeps other files. It shows that the data directory is a
@@ -97,23 +118,54 @@ impl EngineConfig {
 
 impl Subdirectory {
     fn erase(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.path)? {
-            let path = entry?.path();
-            if (self.is_own)(&path) {
-                remove(&path)?;
-            }
-        }
+        remove_entries(&self.path, self.is_own)?;
         // The directory stays if it has other files, or if it is a mount point or a symbolic link.
         fs::remove_dir(&self.path).or_else(|_| sync_directory(&self.path))
     }
 }
 
-/// Removes a file or a directory tree if it exists.
+fn remove_entries(directory: &Path, is_own: fn(&Path) -> bool) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if is_own(&path) {
+            remove(&path)?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves all entries of a directory into another. One whose name is taken gets the extension `old`.
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let mut target = to.join(entry.file_name());
+        while target.symlink_metadata().is_ok() {
+            target.add_extension("old");
+        }
+        fs::rename(entry.path(), target)?;
+    }
+    Ok(())
+}
+
+fn remove_if_empty(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => Ok(()),
+        other => other,
+    }
+}
+
+/// Removes one of the engine's files or directories if it exists. The directory of a snapshot, of an exported table
+/// or of a node's hints stays if it has other files.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    let result = if path.is_dir() {
-        fs::remove_dir_all(path)
-    } else {
+    let remove_own = |is_own| remove_entries(path, is_own).and_then(|()| remove_if_empty(path));
+    let result = if !path.is_dir() || path.is_symlink() {
         fs::remove_file(path)
+    } else if is_named_by_id(path) {
+        remove_own(|file| is_rocksdb_file(file) || is_hint_file(file))
+    } else if has_name(path, &["#"]) {
+        remove_own(is_named_by_id)
+    } else {
+        fs::remove_dir_all(path)
     };
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -178,6 +230,20 @@ pub fn is_commit_log_file(path: &Path) -> bool {
     has_name(path, &["lock", "segment-#.log", "spare-#.log"])
 }
 
+/// Returns whether a file has the name of a state file, or of one that is being replaced.
+pub fn is_blob_file(path: &Path) -> bool {
+    let name = file_name(path);
+    BLOBS.contains(&name.strip_suffix(".tmp").unwrap_or(name))
+}
+
+/// Returns whether a file has a name that the hints for a node use.
+pub fn is_hint_file(path: &Path) -> bool {
+    has_name(
+        path,
+        &["#.hints", "#.hints.tmp", "delivered", "delivered.tmp"],
+    )
+}
+
 /// Returns whether a directory is named after a table or a node.
 pub fn is_named_by_id(path: &Path) -> bool {
     Uuid::try_parse(file_name(path)).is_ok()
@@ -214,7 +280,7 @@ mod tests {
         let path = |name: &str| directory.path().join(name);
         fs::create_dir(path("other-disk")).unwrap();
         std::os::unix::fs::symlink("other-disk", path("commitlog")).unwrap();
-        let hint = format!("hints/{}/1", Uuid::nil());
+        let hint = format!("hints/{}/1.hints", Uuid::nil());
         let export = format!("snapshots/5/{}/000007.sst", Uuid::nil());
         let own = [
             "blobs/host-id",
@@ -226,6 +292,8 @@ mod tests {
             &export,
         ];
         let others = [
+            &format!("{hint}.copy"),
+            &format!("{export}.copy"),
             "erased/notes",
             "hints/notes",
             "quarantine/000007.sst.txt",
@@ -240,8 +308,23 @@ mod tests {
         }
         EngineConfig::new(directory.path()).erase().unwrap();
         assert_eq!(own.map(|name| path(name).exists()), [false; 7]);
-        assert_eq!(others.map(|name| path(name).exists()), [true; 7]);
+        assert_eq!(others.map(|name| path(name).exists()), [true; 9]);
         assert_eq!(fs::read_dir(path("blobs.erased")).unwrap().count(), 0);
         assert!(path("commitlog").is_symlink());
+    }
+
+    #[test]
+    fn other_files_among_the_state_files_survive_two_erases() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        for text in ["first", "second"] {
+            fs::create_dir(path("blobs")).unwrap();
+            fs::write(path("blobs/host-id"), text).unwrap();
+            fs::write(path("blobs/notes"), text).unwrap();
+            EngineConfig::new(directory.path()).erase().unwrap();
+        }
+        let read = |name| fs::read_to_string(path("blobs.erased").join(name)).unwrap();
+        assert_eq!(["notes.old", "notes"].map(read), ["first", "second"]);
+        assert_eq!(fs::read_dir(path("blobs.erased")).unwrap().count(), 2);
     }
 }

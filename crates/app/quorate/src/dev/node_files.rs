@@ -7,7 +7,8 @@
 use crate::permissions::LOST_AND_FOUND;
 use anyhow::{Context, ensure};
 use quorate_storage::ownership::{
-    has_name, is_commit_log_file, is_named_by_id, is_rocksdb_file, is_snapshot_entry,
+    has_name, is_blob_file, is_commit_log_file, is_hint_file, is_named_by_id, is_rocksdb_file,
+    is_snapshot_entry,
 };
 use std::fs::{self, File};
 use std::io::Read;
@@ -21,25 +22,6 @@ pub(super) const INIT_DONE: &str = ".quorate-dev-init-done";
 pub(super) const LOG: &str = "log";
 const RESERVE: &str = "spare";
 
-/// The state files in `blobs`.
-const BLOBS: &[&str] = &[
-    "archive",
-    "copied",
-    "counter-shard",
-    "fence",
-    "generation",
-    "host-id",
-    "lag",
-    "leaving",
-    "lineage",
-    "metadata-log",
-    "metadata-state",
-    "movement",
-    "peer-progress",
-    "promises",
-    "proofs",
-    "restore",
-];
 /// The ways in which the log of a node with invalid settings begins.
 const SETTINGS_ERRORS: &[&str] = &[
     "error: in --set ",
@@ -91,10 +73,10 @@ impl Kind {
                 has_name(path, &[MARKER, INIT_STARTED, INIT_DONE, LOG, RESERVE])
                     || has_name(final_path, &["truncations", "lost-writes"])
             }
-            Self::Blobs => has_name(final_path, BLOBS),
+            Self::Blobs => is_blob_file(path),
             Self::CommitLog => is_commit_log_file(path),
             Self::Database => is_rocksdb_file(path),
-            Self::HintsOfHost => has_name(final_path, &["#.hints", "delivered"]),
+            Self::HintsOfHost => is_hint_file(path),
             Self::Snapshots => is_snapshot_entry(path),
             Self::Hints | Self::Snapshot => false,
             Self::Scratch => true,
@@ -130,7 +112,7 @@ pub(super) fn is_node(node: &Path) -> bool {
 
 fn foreign(path: &Path) -> String {
     format!(
-        "{} was not created by Quorate; move it away, or choose another --data-directory",
+        "{} was not created by Quorate; move it away",
         path.display()
     )
 }
@@ -214,9 +196,15 @@ impl NodeFiles {
             } else if let Some(inner) = kind.subdirectory(&path) {
                 ensure!(file_type.is_dir(), foreign(&path));
                 self.add(&path, inner)?;
-                self.directories.push(path);
+                // The root of a file system cannot be removed.
+                if !path.join(LOST_AND_FOUND).is_dir() {
+                    self.directories.push(path);
+                }
             } else {
-                ensure!(kind == Kind::Node, foreign(&path));
+                let is_of_file_system = file_type.is_dir()
+                    && path.ends_with(LOST_AND_FOUND)
+                    && directory.parent() == Some(&self.node);
+                ensure!(kind == Kind::Node || is_of_file_system, foreign(&path));
                 self.has_other_files = true;
             }
         }
@@ -261,6 +249,6 @@ mod tests {
             }
         }
         names.sort();
-        assert_eq!(names, BLOBS);
+        assert_eq!(names, quorate_storage::ownership::BLOBS);
     }
 }

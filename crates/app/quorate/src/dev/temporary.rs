@@ -59,7 +59,7 @@ pub(super) fn clean_up(path: &Path) -> anyhow::Result<()> {
     while directory::has_running_node(path) {
         thread::sleep(Duration::from_millis(20));
     }
-    directory::remove_nodes(path)?;
+    directory::remove_nodes(path).with_context(|| format!("{} was kept", path.display()))?;
     if let Err(error) = fs::remove_dir(path)
         && error.kind() != io::ErrorKind::NotFound
     {

@@ -5,7 +5,7 @@
 
 use super::decode;
 use crate::blob::{read_checked, sync_directory, write_checked};
-use crate::error;
+use crate::{error, ownership};
 use quorate_commitlog::{RecordFileError, RecordFileReader, RecordFileWriter};
 use quorate_engine::{EngineError, Hint, HintPosition, HintSummary};
 use quorate_types::HostId;
@@ -262,12 +262,8 @@ impl TargetFiles {
     }
 
     fn remove_directory(&mut self) -> Result<(), EngineError> {
-        match fs::remove_dir_all(&self.directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(error::io("remove", &self.directory, &error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        ownership::remove(&self.directory)
+            .map_err(|error| error::io("remove", &self.directory, &error))
     }
 
     fn path(&self, number: u64) -> PathBuf {
