@@ -181,8 +181,8 @@ impl Metadata {
         match super::first_names(lacking.filter_map(|table| self.table_by_id(table.source))) {
             None => Ok(()),
             Some(names) => invalid(format!(
-                "too few replicas still have the snapshot of {names}, because nodes have left or ran out of disk space; \
-                 use --allow-partial to restore the rows that remain"
+                "too few replicas still have the snapshot of {names}, because nodes have left, ran out of disk space \
+                 or have auto_snapshot turned off; use --allow-partial to restore the rows that remain"
             )),
         }
     }
