@@ -80,6 +80,7 @@ use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_access::AccessArgs;
 use quorate_client::Access;
+use std::pin::Pin;
 use std::process::ExitCode;
 use uuid::Uuid;
 
@@ -369,7 +370,12 @@ impl std::str::FromStr for Tables {
 ///
 /// # Errors
 /// The node is unreachable, or the result cannot be printed.
-pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: AdminArgs) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCode>>>> {
+    // A boxed future is compiled in this crate instead of the caller's.
+    Box::pin(run_command(args))
+}
+
+async fn run_command(args: AdminArgs) -> anyhow::Result<ExitCode> {
     let access = args.access.access()?;
     let (host, output) = (&args.host, args.output);
     match args.verb {

@@ -49,6 +49,7 @@ use piped::STDIN_NAME;
 use session::Session;
 use std::io::IsTerminal;
 use std::path::Path;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 /// Runs the shell until its input ends.
@@ -56,7 +57,12 @@ use std::process::ExitCode;
 /// # Errors
 /// The terminal cannot be used, or the login or TLS arguments are invalid. Errors of statements and
 /// commands are printed and reflected in the exit code instead.
-pub async fn run(args: ShellArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: ShellArgs) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCode>>>> {
+    // A boxed future is compiled in this crate instead of the caller's.
+    Box::pin(run_command(args))
+}
+
+async fn run_command(args: ShellArgs) -> anyhow::Result<ExitCode> {
     let output = Output::standard(!args.no_color);
     let has_script = args.execute.is_some() || args.file.is_some();
     let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();

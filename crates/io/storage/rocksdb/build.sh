@@ -9,7 +9,7 @@
 #
 # Why: the sys crate compiles about 350 C++ files one by one, and parsing the
 # same headers again dominates: 25 to 35 minutes on two cores, once per profile.
-# Here the same unmodified files are compiled as 24 chunks ("unity build": a chunk
+# Here the same unmodified files are compiled as 14 chunks ("unity build": a chunk
 # is a file of `#include`s), which takes less than a quarter of that, and the archive is
 # shared by every profile and every checkout of this machine. The sys crate
 # officially links a ready library when it finds these variables:
@@ -18,7 +18,7 @@
 #
 # Earlier releases are built that way; this one calls the script from build.rs.
 #
-# What is compiled is the sys crate's own choice: its list of files and, read out
+# What is compiled is the sys crate's own choice: its list of files (less `unused`) and, read out
 # of its build.rs, its defines, include folders and language standard. So a new
 # version needs no edit here unless it moves those places, and then
 # `read_recipe` stops and says so.
@@ -30,11 +30,20 @@
 # next one takes over; the final name appears by one rename.
 #
 # Environment: CXX (c++), CXXFLAGS (appended), QUORATE_CACHE,
-# QUORATE_ROCKSDB_JOBS (one per processor, at most one per 1.6 GiB of free memory),
+# QUORATE_ROCKSDB_JOBS (one per processor, at most one per 2 GiB of free memory),
 # QUORATE_ROCKSDB_MANIFEST (a Cargo.toml to take the crate versions from; ours).
 set -euo pipefail
 
-readonly chunk_count=24
+readonly chunk_count=14
+# Parts of RocksDB that the server cannot reach. If it comes to use one, it fails to link.
+readonly unused=(
+    db/repair db/db_impl/db_impl_follower env/fs_on_demand table/adaptive/ table/sst_file_dumper
+    test_util/transaction_test_util tools/
+    utilities/{agg_merge,backup,blob_db,cassandra,leveldb_options,option_change_migration}/
+    utilities/{persistent_cache,secondary_index,simulator_cache,sorted_run_builder}/
+    utilities/{cache_dump_load,debug,env_mirror,fault_injection}
+    utilities/transactions/{lock/,optimistic,pessimistic,transaction,write_}
+)
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 manifest=${QUORATE_ROCKSDB_MANIFEST:-$here/upstream/Cargo.toml}
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}/rocksdb
@@ -131,7 +140,8 @@ read_recipe() {
     # The crate brings its own build_version.cc, because upstream's asks git. Its C
     # extensions are left out: the crate compiles them itself beside a ready library.
     mapfile -t sources < <(
-        sed -E 's/[[:space:]]//g; /^$/d; /^util\/build_version\.cc$/d; s,^,rocksdb/,' "$sys/rocksdb_lib_sources.txt"
+        sed -E 's/[[:space:]]//g; /^$/d; /^util\/build_version\.cc$/d; s,^,rocksdb/,' "$sys/rocksdb_lib_sources.txt" |
+            grep -v "${unused[@]/#/--regexp=^rocksdb/}"
         echo build_version.cc
     )
 
@@ -139,7 +149,7 @@ read_recipe() {
     for wanted in NDEBUG=1 OS_LINUX ROCKSDB_PLATFORM_POSIX ROCKSDB_FALLOCATE_PRESENT ROCKSDB_BACKTRACE; do
         [[ " ${flags[*]} " == *" -D$wanted "* ]] || die "build.rs of the sys crate has changed: no define $wanted found"
     done
-    [[ -n $standard && ${#includes[@]} -ge 3 && ${#sources[@]} -gt 300 ]] ||
+    [[ -n $standard && ${#includes[@]} -ge 3 && ${#sources[@]} -gt 250 ]] ||
         die "build.rs of the sys crate has changed: ${#includes[@]} include folders, ${#sources[@]} files"
 
     # As the sys crate and the cc crate do it (position-independent because Rust's
@@ -190,7 +200,7 @@ job_count() {
     local processors free_kib by_memory
     processors=$(nproc)
     free_kib=$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)
-    by_memory=$((free_kib / 1600000))
+    by_memory=$((free_kib / 2000000))
     ((by_memory >= 1)) || by_memory=1
     echo $((processors < by_memory ? processors : by_memory))
 }
@@ -244,6 +254,7 @@ read_recipe
 recipe="crates $(basename "$sys") $(basename "$lz4") $(basename "$zstd")
 compiler $("$cxx" --version | head -n 1), $("$cxx" -dumpmachine)
 chunks $chunk_count
+without ${unused[*]}
 flags ${flags[*]}"
 version=$(basename "$sys")
 version=${version##*+}
