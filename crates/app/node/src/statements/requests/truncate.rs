@@ -224,6 +224,9 @@ impl<W: World> Executor<W> {
         metadata
             .replica_ranges(keyspace)
             .iter()
+            // With fewer nodes than the replication factor, a quorum may not exist. If all replicas take part, none is
+            // left to acknowledge a write that it would lose.
+            .filter(|(_, replicas)| !replicas.all().all(|replica| counts(replica.host_id)))
             .try_for_each(|(_, replicas)| {
                 WritePlan::new(level, strategy, replicas, here, counts).map(drop)
             })?;
