@@ -11,12 +11,25 @@ use bytes::Bytes;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Similarity {
-    /// Cosine similarity. The zero vector is orthogonal to all vectors.
+    /// Cosine similarity, which is undefined for the zero vector.
     Cosine = 0,
     /// Euclidean distance: smaller is nearer.
     Euclidean = 1,
     /// The dot product: larger is nearer.
     DotProduct = 2,
+}
+
+impl Similarity {
+    /// Returns whether the similarity to a vector is defined. Searches ignore the rows with other vectors.
+    pub(crate) fn is_defined_for(self, wire: &[u8]) -> bool {
+        let mut numbers = wire
+            .as_chunks()
+            .0
+            .iter()
+            .map(|bytes| f32::from_be_bytes(*bytes));
+        numbers.clone().all(f32::is_finite)
+            && (self != Self::Cosine || numbers.any(|number| number != 0.0))
+    }
 }
 
 /// The similarity score of a vector to the query vector, as a sortable integer. Larger is nearer.
@@ -139,6 +152,13 @@ impl Probe {
             Similarity::Euclidean => -pairs.map(|(a, b)| (a - b) * (a - b)).sum::<f64>(),
             Similarity::Cosine | Similarity::DotProduct => pairs.map(|(a, b)| a * b).sum(),
         })
+    }
+
+    /// Like [`Similarity::is_defined_for`], given the quantized form.
+    pub(crate) fn can_score(&self, quantized: &[u8]) -> bool {
+        // The length of a finite vector can overflow, but its quantization error is always a number.
+        let ([_, error, length], _) = open(quantized);
+        !error.is_nan() && (self.similarity != Similarity::Cosine || length != 0.0)
     }
 
     /// Returns an upper bound on the score of a vector, given its quantized form (**VE1**).

@@ -78,7 +78,10 @@ pub(super) fn read_nearest<P: Pairs>(
         cursor.seek(&start);
         while let Some((key, quantized)) = cursor.item().map_err(ReadError::Store)? {
             let (_, row) = split_term(key, VECTOR_TERM_BYTES)?;
-            if row >= &from[..] && to.as_deref().is_none_or(|to| row < to) {
+            if row >= &from[..]
+                && to.as_deref().is_none_or(|to| row < to)
+                && probe.can_score(quantized)
+            {
                 seen += 1;
                 pending.add(key, probe.at_most(quantized), scan);
             }

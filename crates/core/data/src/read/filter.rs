@@ -85,7 +85,7 @@ impl Nearest {
     /// The maximum number of rows in one reply.
     pub const COUNT_MAX: u32 = 16_384;
 
-    /// Returns the live vector in a row, if any.
+    /// Returns the live vector in a row, if it has one whose similarity is defined.
     pub(crate) fn vector_in<'f>(
         &self,
         fragment: &'f [u8],
@@ -97,7 +97,7 @@ impl Nearest {
                 found = Some(value);
             }
         })?;
-        Ok(found)
+        Ok(found.filter(|vector| self.similarity.is_defined_for(vector)))
     }
 }
 
