@@ -1,9 +1,10 @@
 //! Compares the source's and the target's version of a row, and decides whether a difference is persistent.
 
+use crate::convert::newest;
 use crate::decode::{UNKNOWN, bigint};
 use crate::{Layout, Rules};
 use quorate_query::{LoadCell, LoadElement, LoadRow};
-use quorate_value::{Scalar, quoted_name};
+use quorate_value::{CqlType, Scalar, parts, quoted_name};
 use serde::Serialize;
 use std::cmp::Ordering;
 use std::fmt;
@@ -59,6 +60,11 @@ pub struct Difference {
     pub(crate) row: LoadRow,
     /// The mismatches, in the order of [`Layout::compare_positions`].
     pub(crate) mismatches: Vec<Mismatch>,
+    /// The indexes of the key columns in which a decimal has another scale.
+    pub(crate) rescaled_key: Vec<usize>,
+    /// If there are such columns, the newest cell that matches. A key is written only together with data, so a fix writes
+    /// this cell again.
+    pub(crate) key_carrier: Option<Mismatch>,
 }
 
 /// Compares two decoded versions of a row, where `None` is an absent row. Returns `None` if they match.
@@ -78,6 +84,11 @@ pub fn compare(
             .peekable()
     });
     let mut mismatches = Vec::new();
+    let rescaled_key = source
+        .zip(target)
+        .map(|(source, target)| rescaled_key(layout, source, target))
+        .unwrap_or_default();
+    let mut key_carrier: Option<Mismatch> = None;
     loop {
         let order = match (sources.peek(), targets.peek()) {
             (None, None) => break,
@@ -87,23 +98,58 @@ pub fn compare(
         };
         let source = sources.next_if(|_| order.is_le()).unwrap_or_default();
         let target = targets.next_if(|_| order.is_ge()).unwrap_or_default();
+        let mismatch = |kind| Mismatch {
+            kind,
+            source: source.to_vec(),
+            target: target.to_vec(),
+        };
         if let Some(kind) = compare_cells(layout, rules, source, target) {
-            mismatches.push(Mismatch {
-                kind,
-                source: source.to_vec(),
-                target: target.to_vec(),
-            });
+            mismatches.push(mismatch(kind));
+        } else if !rescaled_key.is_empty()
+            && key_carrier
+                .as_ref()
+                .is_none_or(|carrier| newest(&carrier.target) < newest(target))
+        {
+            key_carrier = Some(mismatch(DifferenceKind::Changed));
         }
     }
     let kind = match (source, target) {
         (_, None) => DifferenceKind::Missing,
         (None, _) => DifferenceKind::Extra,
+        _ if !rescaled_key.is_empty() => DifferenceKind::Changed,
         _ => mismatches.iter().map(|mismatch| mismatch.kind).min()?,
     };
     Some(Difference {
         kind,
         row: source.or(target)?.clone(),
         mismatches,
+        rescaled_key,
+        key_carrier,
+    })
+}
+
+fn rescaled_key(layout: &Layout, source: &LoadRow, target: &LoadRow) -> Vec<usize> {
+    layout
+        .key
+        .iter()
+        .zip(source.key.iter().zip(&target.key))
+        .enumerate()
+        .filter(|(_, (column, (a, b)))| !same_scales(&column.cql_type, a, b))
+        .map(|(index, _)| index)
+        .collect()
+}
+
+/// Returns whether the decimals in two values that sort as equal have the same scales.
+fn same_scales(cql_type: &CqlType, a: &[u8], b: &[u8]) -> bool {
+    if a == b || !cql_type.contains(Scalar::Decimal) {
+        return true;
+    }
+    if *cql_type == Scalar::Decimal {
+        return a.first_chunk::<4>() == b.first_chunk::<4>();
+    }
+    let [a, b] = [a, b].map(|wire| parts(cql_type, wire).unwrap_or_default());
+    a.into_iter().zip(b).all(|((part_type, a), (_, b))| {
+        same_scales(part_type, a.unwrap_or_default(), b.unwrap_or_default())
     })
 }
 
@@ -136,10 +182,17 @@ fn compare_cells(
 /// Returns whether two cells have the same value. Some values have several encodings, such as a tuple with trailing
 /// nulls. The decimals 1.5 and 1.50 sort as equal, but are different values.
 fn same_value(layout: &Layout, a: &LoadCell, b: &LoadCell) -> bool {
+    let column = &layout.column(a).cql_type;
+    if let (LoadElement::Key(a), LoadElement::Key(b)) = (&a.element, &b.element)
+        && column
+            .part_type(0)
+            .is_some_and(|key_type| !same_scales(key_type, a, b))
+    {
+        return false;
+    }
     if a.value == b.value {
         return true;
     }
-    let column = &layout.column(a).cql_type;
     let cql_type = match a.element {
         LoadElement::Whole | LoadElement::CounterIf(_) => Some(column),
         LoadElement::Key(_) => column.part_type(1),
@@ -149,7 +202,7 @@ fn same_value(layout: &Layout, a: &LoadCell, b: &LoadCell) -> bool {
         return false;
     };
     let [a, b] = [a, b].map(|wire| cql_type.canonical(wire).unwrap_or_else(|_| wire.clone()));
-    a == b || (!cql_type.contains(Scalar::Decimal) && cql_type.compare(&a, &b).is_eq())
+    a == b || (cql_type.compare(&a, &b).is_eq() && same_scales(cql_type, &a, &b))
 }
 
 fn same_expiry(a: &LoadCell, b: &LoadCell) -> bool {
@@ -205,16 +258,25 @@ impl Difference {
             old.is_some_and(|old| mismatch.is_unchanged(old))
         });
         let mismatches: Vec<_> = unchanged.cloned().collect();
+        let (rescaled_key, key_carrier) =
+            if self.row.key == earlier.row.key && self.rescaled_key == earlier.rescaled_key {
+                (self.rescaled_key.clone(), self.key_carrier.clone())
+            } else {
+                (Vec::new(), None)
+            };
         let kind = match self.kind {
             DifferenceKind::Missing | DifferenceKind::Extra => (self.kind == earlier.kind
                 && mismatches.len() == self.mismatches.len())
             .then_some(self.kind),
+            _ if !rescaled_key.is_empty() => Some(DifferenceKind::Changed),
             _ => mismatches.iter().map(|mismatch| mismatch.kind).min(),
         }?;
         Some(Self {
             kind,
             row: self.row.clone(),
             mismatches,
+            rescaled_key,
+            key_carrier,
         })
     }
 
@@ -222,9 +284,11 @@ impl Difference {
     pub fn columns(&self, layout: &Layout) -> Vec<String> {
         let mut cells: Vec<_> = self.mismatches.iter().map(Mismatch::position).collect();
         cells.dedup_by_key(|cell| cell.column);
-        cells
+        self.rescaled_key
             .iter()
-            .map(|cell| quoted_name(&layout.column(cell).name))
+            .filter_map(|index| layout.key.get(*index))
+            .chain(cells.iter().map(|cell| layout.column(cell)))
+            .map(|column| quoted_name(&column.name))
             .collect()
     }
 

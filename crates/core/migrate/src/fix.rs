@@ -34,16 +34,16 @@ impl Difference {
             key: self.row.key.clone(),
             ..LoadRow::default()
         };
+        let rewritten = self.mismatches.iter().chain(&self.key_carrier);
         if layout.is_counter() {
             // The condition protects increments that arrive after the read.
-            fix.cells
-                .extend(self.mismatches.iter().map(|mismatch| LoadCell {
-                    column: mismatch.position().column,
-                    element: LoadElement::CounterIf(counter_value(&mismatch.target)),
-                    value: mismatch.source.first().and_then(|cell| cell.value.clone()),
-                    timestamp: observed_at,
-                    expires_at: None,
-                }));
+            fix.cells.extend(rewritten.map(|mismatch| LoadCell {
+                column: mismatch.position().column,
+                element: LoadElement::CounterIf(counter_value(&mismatch.target)),
+                value: mismatch.source.first().and_then(|cell| cell.value.clone()),
+                timestamp: observed_at,
+                expires_at: None,
+            }));
             return fix;
         }
         // A deletion with the key of a static row would delete the whole partition.
@@ -60,7 +60,7 @@ impl Difference {
                 ..marker
             });
         }
-        for mismatch in &self.mismatches {
+        for mismatch in rewritten {
             fix.cells
                 .extend(fix_cells(layout, mismatch, &defaults, least));
         }
