@@ -327,6 +327,7 @@ fn in_context<R>(values: &[BoundValue], call: impl FnOnce(&mut Context<'_>) -> R
         values,
         names: None,
         actor: None,
+        format_level: quorate_cluster::Level::NEWEST,
         now: NowInSeconds(1_700_000_000),
         timestamp: WriteTimestamp::new(MICROS).unwrap_or(WriteTimestamp::MAX),
         timestamps: TimestampLimits::NONE,

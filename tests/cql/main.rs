@@ -7,3 +7,4 @@ mod model;
 mod queries;
 mod random_statements;
 mod statements;
+mod values;

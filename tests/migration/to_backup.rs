@@ -12,13 +12,13 @@ use tokio::process::Command;
 
 const ROWS: usize = 120;
 const SCRIPT: &str = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
-    CREATE TABLE ks.a (k int, c int, s text STATIC, v int, l list<int>, PRIMARY KEY (k, c)) WITH CLUSTERING ORDER BY (c DESC);
+    CREATE TABLE ks.a (k int, c decimal, s text STATIC, v int, l list<int>, PRIMARY KEY (k, c)) WITH CLUSTERING ORDER BY (c DESC);
     CREATE INDEX ON ks.a (v);
     CREATE TABLE ks.counts (k int PRIMARY KEY, n counter);
     CREATE TABLE ks.empty (k int PRIMARY KEY);
     UPDATE ks.counts SET n = n + 7 WHERE k = 1;
     INSERT INTO ks.a (k, s) VALUES (-1, 'static only');
-    INSERT INTO ks.a (k, c) VALUES (-2, 0)";
+    INSERT INTO ks.a (k, c) VALUES (-2, 0.50)";
 
 #[test]
 fn an_interrupted_backup_resumes_verifies_and_restores() -> anyhow::Result<()> {

@@ -143,3 +143,37 @@ fn dual_writes_before_the_copy_are_neither_lost_nor_repeated() -> anyhow::Result
         Ok(())
     })
 }
+
+#[test]
+fn decimal_keys_are_copied_as_written_and_a_lost_scale_is_found_and_fixed() -> anyhow::Result<()> {
+    with_pair(async |source, target| {
+        let schema = "
+            CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+            CREATE TABLE ks.t (k int, c decimal, m map<decimal, int>, e set<decimal>, PRIMARY KEY (k, c));
+            CREATE TABLE ks.n (k int, c tuple<decimal, int>, n counter, PRIMARY KEY (k, c))";
+        let writes = "
+            INSERT INTO ks.t (k, c) VALUES (0, 1.50);
+            INSERT INTO ks.t (k, c, e) VALUES (1, 1.50, {1});
+            INSERT INTO ks.t (k, c, m) VALUES (2, 1, {1.50: 1});
+            INSERT INTO ks.t (k, c, e) VALUES (3, 1, {1.50});
+            UPDATE ks.n SET n = n + 1 WHERE k = 4 AND c = (1.50, null)";
+        execute(source, schema).await?;
+        execute(source, writes).await?;
+        let importer =
+            Importer::new(source, target)?.with(&["--keyspace=ks", "--recheck-delay=10ms"]);
+        importer.run(&[], 0).await?;
+        same_values(source, target).await?;
+
+        execute(target, "DELETE FROM ks.n WHERE k = 4").await?;
+        execute(target, &writes.replace("1.50", "1.5")).await?;
+        importer.run(&["--verify"], 3).await?.mentions(&[
+            "k = 0 AND c = 1.50: changed value in c",
+            "k = 1 AND c = 1.50: changed value in c",
+            "k = 2 AND c = 1: changed value in m",
+            "k = 3 AND c = 1: changed value in e",
+            "k = 4 AND c = (1.50, null): changed value in c",
+        ])?;
+        importer.run(&["--verify", "--fix"], 0).await?;
+        same_values(source, target).await
+    })
+}

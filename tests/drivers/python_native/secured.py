@@ -39,7 +39,7 @@ def listed(session, version, newest):
     row = session.execute(query, (address, port), host=node).one()
     expect("Python Driver" in row.driver_name, True, f"the driver's name {row.driver_name}")
     expect(row.client_options["DRIVER_NAME"], row.driver_name, "what STARTUP said")
-    expect((row.connection_stage, row.username), ("READY", "ada"), "how far it has come, and who")
+    expect((row.connection_stage, row.username), ("ready", "ada"), "how far it has come, and who")
     expect((row.protocol_version, row.request_count > 0), (version, True), "what it speaks")
     expect((row.ssl_enabled, row.ssl_protocol), (True, newest.name.replace("_", ".")), "its TLS")
     expect(row.ssl_cipher_suite.startswith("TLS_"), True, f"the cipher suite {row.ssl_cipher_suite}")

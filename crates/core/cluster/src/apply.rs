@@ -16,6 +16,7 @@
 
 mod alter_table;
 mod archive;
+mod compatible_types;
 mod consistency;
 mod create_table;
 mod indexes;

@@ -33,6 +33,10 @@ impl Level {
     /// The level of this build.
     pub const NEWEST: Self = Self(5);
 
+    /// The first level at which rows store the written form of their keys ([`quorate_data::spelling`]).
+    pub const SPELLINGS: Self = Self(5);
+    /// The first level at which a dropped column can be added again with a different type.
+    pub(crate) const COMPATIBLE_TYPES: Self = Self(5);
     /// The first level with secondary indexes.
     pub(crate) const INDEXES: Self = Self(3);
     /// The first level with user-defined functions and aggregates, and permissions on them.

@@ -19,6 +19,7 @@ pub mod operation;
 
 use crate::{
     Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, Entry, Mutation, Row,
+    spelling,
 };
 use bytes::Bytes;
 use quorate_types::{Epoch, TableId};
@@ -108,7 +109,11 @@ pub fn may_delete(mutation: &Mutation) -> bool {
 /// Associates a value with each of several counters of one partition. Sorted by entry suffix and column, without
 /// duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CounterMap<T>(Vec<(Bytes, ColumnId, T)>);
+pub struct CounterMap<T> {
+    counters: Vec<(Bytes, ColumnId, T)>,
+    /// The [`spelling`] cells of the counters' rows, sorted by entry suffix.
+    spellings: Vec<(Bytes, Cell)>,
+}
 
 /// The delta to add to each counter.
 pub type Increments = CounterMap<i64>;
@@ -119,14 +124,14 @@ pub type Shards = CounterMap<Shard>;
 impl<T> CounterMap<T> {
     /// Returns the entry suffix, column and value for each counter.
     pub fn iter(&self) -> impl Iterator<Item = (&Bytes, ColumnId, &T)> {
-        self.0
+        self.counters
             .iter()
             .map(|(suffix, column, what)| (suffix, *column, what))
     }
 
     /// Returns the distinct entry suffixes of the counters.
     pub fn suffixes(&self) -> impl Iterator<Item = &Bytes> {
-        let entries = self.0.chunk_by(|(a, ..), (b, ..)| a == b);
+        let entries = self.counters.chunk_by(|(a, ..), (b, ..)| a == b);
         entries.filter_map(|of_one| of_one.first().map(|(suffix, ..)| suffix))
     }
 
@@ -136,13 +141,27 @@ impl<T> CounterMap<T> {
         cell: impl Fn(ColumnId, &T) -> Cell,
     ) -> Mutation {
         let mut mutation = Mutation::new(table, epoch, key);
-        for of_one in self.0.chunk_by(|(a, ..), (b, ..)| a == b) {
+        let mut spellings = self.spellings.iter().peekable();
+        for of_one in self.counters.chunk_by(|(a, ..), (b, ..)| a == b) {
             let cells = of_one.iter().map(|(_, column, what)| cell(*column, what));
-            let row = Row {
+            let mut row = Row {
                 cells: cells.collect(),
                 ..Row::default()
             };
             if let Some((suffix, ..)) = of_one.first() {
+                while let Some((_, spelling)) = spellings.next_if(|(of_row, _)| of_row == suffix) {
+                    // A deletion that spares a shard must also spare the spelling.
+                    let timestamps = row
+                        .cells
+                        .iter()
+                        .take(of_one.len())
+                        .map(|cell| cell.timestamp);
+                    let timestamp = timestamps.fold(spelling.timestamp, i64::max);
+                    row.cells.push(Cell {
+                        timestamp,
+                        ..spelling.clone()
+                    });
+                }
                 mutation.entries.push(Entry {
                     suffix: suffix.clone(),
                     fragment: row.encode(),
@@ -160,9 +179,14 @@ impl Increments {
     /// Fails if the mutation contains a cell that is not an increment, or cannot be decoded.
     pub fn of(mutation: &Mutation) -> Result<Self, CorruptFragment> {
         let mut increments = Vec::with_capacity(mutation.entries.len());
+        let mut spellings = Vec::new();
         for entry in &mutation.entries {
             let row = Row::decode_shared(&entry.fragment)?;
             for cell in &row.cells {
+                if cell.column == spelling::COLUMN {
+                    spellings.push((entry.suffix.clone(), cell.clone()));
+                    continue;
+                }
                 let delta = match &cell.state {
                     CellState::Live(value) if cell.path.is_none() => value[..].try_into().ok(),
                     CellState::Live(_) | CellState::Expiring(..) | CellState::Tombstone { .. } => {
@@ -176,12 +200,21 @@ impl Increments {
                 increments.push((entry.suffix.clone(), cell.column, delta));
             }
         }
-        Ok(CounterMap(increments))
+        Ok(Self {
+            counters: increments,
+            spellings,
+        })
     }
 
     /// Adds up the increments for each counter.
     pub fn sum<'i>(all: impl Iterator<Item = &'i Self>) -> Self {
-        let mut sum: Vec<_> = all.flat_map(|one| one.0.iter().cloned()).collect();
+        let mut sum = Vec::new();
+        let mut spellings = Vec::new();
+        for increments in all {
+            sum.extend_from_slice(&increments.counters);
+            spellings.extend_from_slice(&increments.spellings);
+        }
+        spellings.sort_by(|(a, _), (b, _)| a.cmp(b));
         sum.sort_by(|(a, of_a, _), (b, of_b, _)| (a, of_a).cmp(&(b, of_b)));
         sum.dedup_by(|(suffix, column, delta), (of, in_column, so_far)| {
             let is_same = suffix == of && column == in_column;
@@ -190,7 +223,10 @@ impl Increments {
             }
             is_same
         });
-        CounterMap(sum)
+        Self {
+            counters: sum,
+            spellings,
+        }
     }
 
     /// Encodes the increments as a mutation for sending to a leader. This mutation must never be applied to storage.
@@ -214,7 +250,10 @@ impl Increments {
             let shard = Shard::after(before(suffix, column), *delta, now);
             (suffix.clone(), column, shard)
         });
-        CounterMap(counted.collect())
+        CounterMap {
+            counters: counted.collect(),
+            spellings: self.spellings.clone(),
+        }
     }
 }
 
@@ -241,13 +280,20 @@ mod tests {
 
     const COLUMN: ColumnId = ColumnId(1);
 
+    fn one(row: &[u8], delta: i64) -> Increments {
+        CounterMap {
+            counters: vec![(row_suffix(row), COLUMN, delta)],
+            spellings: Vec::new(),
+        }
+    }
+
     fn partition() -> (TableId, Epoch, Bytes) {
         (TableId(Uuid::nil()), Epoch(1), Bytes::from_static(b"k"))
     }
 
     /// Returns the leader's row after it has applied one increment.
     fn counted(row: &Row, leader: &'static str, delta: i64, now: i64) -> Row {
-        let increments = CounterMap(vec![(row_suffix(b"8"), COLUMN, delta)]);
+        let increments = one(b"8", delta);
         let leader = Bytes::from_static(leader.as_bytes());
         let before = |_: &Bytes, column| Shard::of_leader(row, column, &leader);
         let shards = increments.shards_after(before, now);
@@ -296,7 +342,6 @@ mod tests {
 
     #[test]
     fn increments_are_summed_and_round_trip_as_a_mutation() {
-        let one = |row, delta| CounterMap(vec![(row_suffix(row), COLUMN, delta)]);
         let each = [one(b"98", 1), one(b"8", i64::MAX), one(b"8", 2)];
         let sum = Increments::sum(each.iter());
         let (suffixes, deltas): (Vec<_>, Vec<_>) = sum.iter().map(|(of, _, by)| (of, *by)).unzip();

@@ -321,7 +321,7 @@ impl Index {
                 CellStateRef::Expiring(value, expiring) if !expiring.has_expired(now) => value,
                 CellStateRef::Expiring(..) | CellStateRef::Tombstone { .. } => continue,
             };
-            is_live = true;
+            is_live |= cell.column != crate::spelling::COLUMN;
             if self.source.column() == Some(cell.column) {
                 self.add_cell(target, cell.path.unwrap_or_default(), value, bytes_max, out);
             }

@@ -20,6 +20,7 @@ mod range_tombstones;
 pub mod read;
 pub mod reconcile;
 pub mod skip_index;
+pub mod spelling;
 pub mod text;
 pub mod vector;
 

@@ -17,7 +17,7 @@ mod quarantine;
 
 use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, ItemRef};
 use crate::fragment::{CellRef, CellStateRef, Expiring, Liveness, codec};
-use crate::{Cell, ColumnId, CorruptFragment, Row, Tombstone};
+use crate::{Cell, ColumnId, CorruptFragment, FragmentView, Row, Tombstone, spelling};
 use bytes::Bytes;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -119,6 +119,9 @@ pub fn merge_rows(a: &Row, b: &Row) -> Row {
         let column = column_deletions.get(column).map(|column| column.deleted_at);
         row.max(column)
             .is_none_or(|deleted_at| cell.timestamp > deleted_at)
+            && !spelling::is_deleted(&cell.as_ref(), |owner| {
+                column_deletions.get(&owner).copied()
+            })
     });
     Row {
         liveness: head.liveness,
@@ -147,7 +150,14 @@ fn merge_streams(a: &[u8], b: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptFra
     out.reserve(a.len() + b.len());
     let mut writer = FragmentWriter::new(&head, out);
     let mut active = ActiveTombstones::new(head.deletion);
+    let mut column_deletions = None;
     let mut write = |item: &ItemRef<'_>| {
+        if let ItemRef::Cell(cell) = item
+            && cell.column == spelling::COLUMN
+            && is_deleted_spelling(cell, [a, b], &mut column_deletions)
+        {
+            return;
+        }
         if active.survives(item) {
             writer.item(item);
         }
@@ -179,6 +189,31 @@ fn merge_streams(a: &[u8], b: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptFra
             b_next = b_items.next()?;
         }
     }
+}
+
+/// Applies [`spelling::is_deleted`] with the column deletions of two fragments, which it collects on first use.
+#[cold]
+fn is_deleted_spelling(
+    cell: &CellRef<'_>,
+    fragments: [&[u8]; 2],
+    deletions: &mut Option<Vec<(ColumnId, Tombstone)>>,
+) -> bool {
+    // The merge itself reports a corrupt fragment.
+    let collect = || {
+        fragments
+            .into_iter()
+            .flat_map(FragmentView::parse)
+            .flat_map(|view| view.column_deletions())
+            .collect()
+    };
+    spelling::is_deleted(cell, |owner| {
+        deletions
+            .get_or_insert_with(collect)
+            .iter()
+            .filter(|(column, _)| *column == owner)
+            .map(|(_, deletion)| *deletion)
+            .max()
+    })
 }
 
 /// Returns the winner of two items with the same key.
@@ -213,7 +248,7 @@ impl Merger {
             return Ok(());
         }
         if self.merged.is_empty() {
-            crate::FragmentView::parse(fragment)?;
+            FragmentView::parse(fragment)?;
             self.merged.extend_from_slice(fragment);
             return Ok(());
         }

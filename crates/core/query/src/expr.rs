@@ -12,7 +12,7 @@ pub(crate) use times::{CellTimes, TimeKind, TimePart, Times, TimesOf};
 
 use crate::error::{invalid, of_value};
 use crate::function::{
-    Accumulator, AggregateKind, Function, Runner, UserAccumulator, UserAggregate,
+    Accumulator, AggregateKind, Function, Runner, UserAccumulator, UserAggregate, is_valueless,
 };
 use crate::term::{Bound, IdSource};
 use bytes::Bytes;
@@ -31,6 +31,17 @@ pub(crate) struct Typed {
 }
 
 impl Typed {
+    /// Evaluates the operand of a cast or an arithmetic operator. An empty number counts as null.
+    fn operand(
+        &self,
+        scope: &mut Scope<'_>,
+        row: &RowValues,
+        aggregates: &[Option<Bytes>],
+    ) -> Result<Option<Bytes>, RequestError> {
+        let value = self.expr.value(scope, row, aggregates)?;
+        Ok(value.filter(|wire| !is_valueless(&self.cql_type, wire)))
+    }
+
     /// Returns the scalar type of an operand. Planning accepts only scalar operands.
     fn scalar(&self) -> Result<Scalar, RequestError> {
         let scalar = self.cql_type.scalar();
@@ -173,19 +184,19 @@ impl Expr {
                 name,
                 arguments,
             } => Self::call(function, name, arguments, scope, row, aggregates)?,
-            Self::Cast { of, target } => match of.expr.value(scope, row, aggregates)? {
+            Self::Cast { of, target } => match of.operand(scope, row, aggregates)? {
                 Some(wire) => Some(cast(of.scalar()?, *target, &wire).map_err(of_value)?),
                 None => None,
             },
-            Self::Negate(of) => match of.expr.value(scope, row, aggregates)? {
+            Self::Negate(of) => match of.operand(scope, row, aggregates)? {
                 Some(wire) => {
                     Some(negate(of.scalar()?, &wire).map_err(|error| of_arithmetic(&error))?)
                 }
                 None => None,
             },
             Self::Binary { op, left, right } => {
-                let a = left.expr.value(scope, row, aggregates)?;
-                let b = right.expr.value(scope, row, aggregates)?;
+                let a = left.operand(scope, row, aggregates)?;
+                let b = right.operand(scope, row, aggregates)?;
                 match (a, b) {
                     (Some(a), Some(b)) => Some(
                         arithmetic(*op, (left.scalar()?, &a), (right.scalar()?, &b))

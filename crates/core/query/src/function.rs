@@ -16,6 +16,7 @@ use crate::term::IdSource;
 use bytes::Bytes;
 use quorate_cluster::{Routine, TableSchema};
 use quorate_types::{RequestError, Token};
+use quorate_value::ordered::normal_form;
 use quorate_value::text::Hex;
 use quorate_value::{CqlType, Scalar, floor, partition_key};
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub(crate) use user::{Runner, UserAccumulator, UserAggregate, user_signatures};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Function {
     Token,
+    /// The token of a view's partition. The arguments that have a type here are hashed in their normal form.
+    ViewToken(Box<[Option<CqlType>]>),
     Uuid,
     Now,
     MinTimeuuid,
@@ -48,6 +51,24 @@ pub(crate) enum Function {
     Generic(Box<GenericCall>),
     /// A UDF, called through a [`Runner`].
     User(Arc<Routine>),
+}
+
+/// Returns the token of a partition key. As in Cassandra, the empty key has the minimum token.
+fn token(components: &[impl AsRef<[u8]>]) -> Result<Bytes, RequestError> {
+    let components: Vec<&[u8]> = components.iter().map(AsRef::as_ref).collect();
+    Ok(ids::bigint(match components[..] {
+        [[]] => i64::MIN,
+        _ => Token::of_key(&partition_key(&components).map_err(of_value)?).value(),
+    }))
+}
+
+/// Returns whether `wire` is the empty value of a type for which it has no meaning. Functions treat it as null.
+pub(crate) fn is_valueless(cql_type: &CqlType, wire: &[u8]) -> bool {
+    wire.is_empty()
+        && !matches!(
+            cql_type.scalar(),
+            None | Some(Scalar::Ascii | Scalar::Text | Scalar::Blob)
+        )
 }
 
 /// One overload of a function: its argument and return types.
@@ -232,10 +253,17 @@ impl Function {
         };
         let argument = present.first().map_or(&[][..], |bytes| &bytes[..]);
         let result = match self {
-            Self::Token => {
-                let components: Vec<&[u8]> = present.iter().map(|bytes| &bytes[..]).collect();
-                let key = partition_key(&components).map_err(of_value)?;
-                ids::bigint(Token::of_key(&key).value())
+            Self::Token => token(&present)?,
+            Self::ViewToken(normalized) => {
+                let stored =
+                    present
+                        .iter()
+                        .zip(normalized)
+                        .map(|(wire, cql_type)| match cql_type {
+                            Some(cql_type) => normal_form(cql_type, wire),
+                            None => Bytes::clone(wire),
+                        });
+                token(&stored.collect::<Vec<_>>())?
             }
             Self::Uuid => Bytes::copy_from_slice(ids.uuid().as_bytes()),
             Self::Now => Bytes::copy_from_slice(ids.time_uuid().as_bytes()),
@@ -280,6 +308,7 @@ impl Function {
                 let start = present.get(2).map(|bytes| &bytes[..]);
                 floor(of, &moment, duration, start).map_err(of_value)?
             }
+            Self::Math(..) if argument.is_empty() => return Ok(None),
             Self::Math(function, cql_type) => math::compute(*function, *cql_type, argument)?,
             Self::Generic(_) | Self::User(_) => return Ok(None),
         };

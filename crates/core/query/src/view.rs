@@ -27,13 +27,14 @@ use bytes::Bytes;
 use quorate_cluster::{Column, Metadata, TableSchema, View, ViewCondition};
 use quorate_data::key::{row_suffix, split_range_tombstone};
 use quorate_data::read::live_rows;
+use quorate_data::spelling::{KeySpelling, Origin};
 use quorate_data::{
     Cell, CellState, ColumnId, DataReply, Entry, EntryKind, Expiring, Liveness, Mutation,
-    PartitionData, Row,
+    PartitionData, Row, spelling,
 };
 use quorate_types::{NowInSeconds, RequestError, TableId};
-use quorate_value::ordered::{decode_component, encode_component};
-use quorate_value::{partition_key, partition_key_components};
+use quorate_value::ordered::{decode_component, encode_component, may_lose_bytes, normal_form};
+use quorate_value::{CqlType, partition_key, partition_key_components};
 use std::cmp::Ordering;
 use std::fmt::Display;
 
@@ -125,17 +126,26 @@ impl<'a> ViewMapping<'a> {
         self.regular_key_column
     }
 
-    /// Returns the partition key under which the entries for `key` are stored. Components that are clustering
-    /// columns of the base are normalized as the base returns them (1.5 for 1.50).
+    /// Yields, for each column of the view's partition key, its type if it is a clustering column of the base. Entries
+    /// are stored under the normal form of such a column (1.5 for 1.50), because all forms name the same base row.
+    pub(crate) fn normalized_key_types(&self) -> impl Iterator<Item = Option<&CqlType>> {
+        self.table.partition_key().iter().map(|column| {
+            let is_clustering = self
+                .base
+                .clustering()
+                .iter()
+                .any(|base| base.id == column.id);
+            is_clustering.then_some(&column.cql_type)
+        })
+    }
+
+    /// Returns the partition key under which the entries for `key` are stored.
     pub(crate) fn stored_key(&self, key: &Bytes) -> Result<Bytes, RequestError> {
         let columns = self.table.partition_key();
         let mut values = partition_key_components(key, columns.len()).map_err(of_value)?;
-        for (column, value) in columns.iter().zip(&mut values) {
-            if self.base.clustering().iter().any(|one| one.id == column.id) {
-                let mut framed = Vec::new();
-                encode_component(&column.cql_type, value, false, &mut framed);
-                let decoded = decode_component(&column.cql_type, false, &mut &framed[..]);
-                *value = decoded.map_err(corrupt)?;
+        for (cql_type, value) in self.normalized_key_types().zip(&mut values) {
+            if let Some(cql_type) = cql_type {
+                *value = normal_form(cql_type, value);
             }
         }
         let values: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
@@ -253,12 +263,45 @@ impl<'a> ViewMapping<'a> {
         // The row is live, even if only through columns that the view does not select.
         let liveness = self.liveness_sources(&row).next();
         row.liveness = liveness;
-        let is_shown = |cell: &Cell| self.table.column_by_id(cell.column).is_some();
-        row.cells.retain(is_shown);
+        let key_spelling = self.key_spelling(&view_entry.target, &row)?;
+        row.cells.retain(|cell| {
+            let column = spelling::owner(&cell.as_ref()).map_or(cell.column, |(column, _)| column);
+            self.table.column_by_id(column).is_some()
+        });
+        if let Some(key_spelling) = key_spelling {
+            key_spelling.add_to(&mut row, Origin::Insert);
+        }
         Ok(ViewLookup::Row(Entry {
             suffix: row_suffix(&view_entry.place.clustering),
             fragment: row.encode(),
         }))
+    }
+
+    /// Returns the values of the view's key as the base row shows them, unless the view's key loses nothing.
+    fn key_spelling(
+        &self,
+        target: &RowKey,
+        row: &Row,
+    ) -> Result<Option<KeySpelling>, RequestError> {
+        let first = row
+            .cells
+            .iter()
+            .find(|cell| cell.column == spelling::COLUMN)
+            .map(Cell::as_ref);
+        let mut key_spelling: Option<KeySpelling> = None;
+        for (id, value) in self.values(target, row)? {
+            let wire = first
+                .and_then(|cell| spelling::of_key_column(&cell, id))
+                .unwrap_or(&value);
+            if self
+                .base
+                .column_by_id(id)
+                .is_some_and(|column| may_lose_bytes(&column.cql_type, wire))
+            {
+                key_spelling.get_or_insert_default().push(id, wire);
+            }
+        }
+        Ok(key_spelling)
     }
 
     /// Returns the timestamps and expiries that keep a row in the view: those of the regular key column's cell

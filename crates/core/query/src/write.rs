@@ -38,7 +38,7 @@ use crate::term::{Bound, Context, TimestampLimits, bind_markers};
 use change::{Change, ListOrder};
 use condition::If;
 use json::JsonSource;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Level, TableSchema};
 use quorate_data::{ColumnId, Expiring, Mutation};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use quorate_value::CqlType;
@@ -106,6 +106,8 @@ struct Stamp {
     expiring: Option<Expiring>,
     now: NowInSeconds,
     list_order: ListOrder,
+    /// Whether the format level allows [spelling cells](quorate_data::spelling).
+    keeps_spelling: bool,
 }
 
 impl ModifyPlan {
@@ -148,10 +150,17 @@ impl ModifyPlan {
         found: &Found,
         list_order: ListOrder,
     ) -> Result<(Vec<Mutation>, Option<String>), RequestError> {
-        let (now, default_timestamp) = (context.now, context.timestamp);
+        let default_timestamp = context.timestamp;
+        let defaults = Stamp {
+            timestamp: default_timestamp.micros(),
+            expiring: None,
+            now: context.now,
+            list_order,
+            keeps_spelling: context.format_level >= Level::SPELLINGS,
+        };
         let limits = context.timestamps;
         self.in_scope(markers, context, |scope| {
-            self.bind_in(scope, now, default_timestamp, limits, found, list_order)
+            self.bind_in(scope, defaults, default_timestamp, limits, found)
         })
     }
 
@@ -178,11 +187,10 @@ impl ModifyPlan {
     fn bind_in(
         &self,
         scope: &mut Scope<'_>,
-        now: NowInSeconds,
+        defaults: Stamp,
         default_timestamp: WriteTimestamp,
         limits: TimestampLimits,
         found: &Found,
-        list_order: ListOrder,
     ) -> Result<(Vec<Mutation>, Option<String>), RequestError> {
         let timestamp = match &self.timestamp {
             None => default_timestamp,
@@ -196,9 +204,8 @@ impl ModifyPlan {
         });
         let stamp = Stamp {
             timestamp: timestamp.micros(),
-            expiring: self.expiring(now, scope)?,
-            now,
-            list_order,
+            expiring: self.expiring(defaults.now, scope)?,
+            ..defaults
         };
         Ok((self.mutations(stamp, scope, found)?, warning))
     }

@@ -1,7 +1,7 @@
 //! Conversions between scalar types: `CAST(a AS b)`.
 
 use crate::arithmetic::wrapped;
-use crate::decimal::{Decimal, TooLarge, low_i64};
+use crate::decimal::{Decimal, low_i64};
 use crate::text::float::Shortest;
 use crate::text::format_java;
 use crate::{InvalidValue, Scalar, Value, time};
@@ -40,7 +40,7 @@ pub fn cast(from: Scalar, to: Scalar, wire: &[u8]) -> Result<Bytes, InvalidValue
         return Ok(Bytes::copy_from_slice(wire));
     }
     if matches!(to, Scalar::Text | Scalar::Ascii) {
-        return Ok(cast_to_text(&value)?.into());
+        return Ok(format_java(&value, 'T').into());
     }
     let cast = match &value {
         Value::Timeuuid(uuid) => timestamp_or_date(time::millis_of_timeuuid(*uuid), to)?,
@@ -51,22 +51,6 @@ pub fn cast(from: Scalar, to: Scalar, wire: &[u8]) -> Result<Bytes, InvalidValue
         number => cast_number(number, to)?,
     };
     Ok(cast.encode())
-}
-
-fn cast_to_text(value: &Value) -> Result<String, InvalidValue> {
-    Ok(match value {
-        Value::Decimal { scale, unscaled } => Decimal {
-            scale: *scale,
-            unscaled: unscaled.clone(),
-        }
-        .to_plain()
-        .map_err(|TooLarge| {
-            InvalidValue(format!(
-                "a decimal of scale {scale} is too long to convert to text"
-            ))
-        })?,
-        other => format_java(other, 'T'),
-    })
 }
 
 fn timestamp_or_date(millis: i64, to: Scalar) -> Result<Value, InvalidValue> {

@@ -87,6 +87,41 @@ pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: 
     }
 }
 
+/// Returns whether encoding and decoding may change the bytes of a value. The encoding drops the scale of a decimal,
+/// the padding of a varint, the payload of a NaN, the bits of a boolean and the trailing nulls of a tuple.
+///
+/// The result is true for all decimals, because an exact answer would cost as much as [`normal_form`].
+#[inline]
+pub fn may_lose_bytes(cql_type: &CqlType, wire: &[u8]) -> bool {
+    match cql_type {
+        CqlType::Scalar(Scalar::Decimal) => true,
+        CqlType::Scalar(Scalar::Varint) => {
+            matches!(wire, [0, ..0x80, ..] | [0xFF, 0x80..=0xFF, ..])
+        }
+        CqlType::Scalar(Scalar::Boolean) => matches!(wire, [2..=0xFF]),
+        CqlType::Scalar(Scalar::Float) => wire
+            .try_into()
+            .map(f32::from_be_bytes)
+            .is_ok_and(f32::is_nan),
+        CqlType::Scalar(Scalar::Double) => wire
+            .try_into()
+            .map(f64::from_be_bytes)
+            .is_ok_and(f64::is_nan),
+        CqlType::Scalar(_) => false,
+        composite => sequence::may_lose_bytes(composite, wire),
+    }
+}
+
+/// Returns a value as it is decoded from a key, such as 1.5 for 1.50. Invalid bytes are returned unchanged.
+pub fn normal_form(cql_type: &CqlType, wire: &Bytes) -> Bytes {
+    if !may_lose_bytes(cql_type, wire) {
+        return wire.clone();
+    }
+    let mut component = Vec::new();
+    encode_component(cql_type, wire, false, &mut component);
+    decode_component(cql_type, false, &mut &component[..]).unwrap_or_else(|_| wire.clone())
+}
+
 /// As [`Scalar::shape`]; durations are of any length.
 #[inline]
 fn shape_of(scalar: Scalar, wire: &[u8]) -> Shape {

@@ -1,7 +1,7 @@
 //! The timestamps of one row, without its values, and the rule by which one version of a row includes another.
 
 use quorate_data::key::split_range_tombstone;
-use quorate_data::{CellStateRef, DataReply, Entry, EntryKind, FragmentView};
+use quorate_data::{CellStateRef, DataReply, Entry, EntryKind, FragmentView, spelling};
 use quorate_types::murmur3_h1;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,8 @@ impl Cells {
             for (column, deletion) in view.column_deletions() {
                 cells.push((i32::from(column.0), WHOLE, deletion.deleted_at));
             }
-            for cell in view.cells() {
+            // Reads omit a spelling once its data is gone, which would look like a lost write.
+            for cell in view.cells().filter(|cell| cell.column != spelling::COLUMN) {
                 let element = cell
                     .path
                     .map_or(WHOLE, |path| (murmur3_h1(path) as u32) | 1);

@@ -1,13 +1,14 @@
 //! ALTER TABLE: adds, drops and renames columns, and sets options. A column that is added again after it was
 //! dropped gets a new ID (**S2**), so that its old cells do not reappear.
 
+use super::compatible_types::can_replace;
 use super::indexes::check_unindexed;
 use super::invalid;
 use super::keyspaces::{check_modifiable, missing_table};
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, DroppedColumn, Metadata, Movement, Property,
-    Refused, TableChange, TableConsistency, TableSchema,
+    Change, Column, ColumnDefinition, ColumnKind, DroppedColumn, Level, Metadata, Movement,
+    Property, Refused, TableChange, TableConsistency, TableSchema,
 };
 use quorate_data::ColumnId;
 use quorate_value::{CqlType, Scalar};
@@ -48,6 +49,7 @@ impl Metadata {
                 columns,
                 if_not_exists,
             } => editor.add(
+                self,
                 &within.resolve_columns(columns, self.level)?,
                 *if_not_exists,
             )?,
@@ -117,7 +119,12 @@ struct TableEditor<'a> {
 }
 
 impl TableEditor<'_> {
-    fn add(&mut self, added: &[ColumnDefinition], if_not_exists: bool) -> Result<(), Refused> {
+    fn add(
+        &mut self,
+        metadata: &Metadata,
+        added: &[ColumnDefinition],
+        if_not_exists: bool,
+    ) -> Result<(), Refused> {
         if self.old.is_compact {
             return invalid("Cannot add new column to a COMPACT STORAGE table");
         }
@@ -136,7 +143,7 @@ impl TableEditor<'_> {
                 }
                 return invalid(format!("Column with name '{}' already exists", column.name));
             }
-            self.check_addable(column, last_dropped.get(&column.name).copied())?;
+            self.check_addable(metadata, column, last_dropped.get(&column.name).copied())?;
             let id = self.head.next_column_id;
             let Some(next) = id.0.checked_add(1) else {
                 return invalid(format!(
@@ -160,6 +167,7 @@ impl TableEditor<'_> {
 
     fn check_addable(
         &self,
+        metadata: &Metadata,
         column: &ColumnDefinition,
         last_dropped: Option<&DroppedColumn>,
     ) -> Result<(), Refused> {
@@ -170,7 +178,7 @@ impl TableEditor<'_> {
             );
         }
         if let Some(dropped) = last_dropped {
-            check_compatible(column, dropped)?;
+            check_compatible(metadata, column, dropped)?;
         }
         let full_name = self.old.full_name();
         match (self.old.is_counter(), column.cql_type == Scalar::Counter) {
@@ -270,19 +278,31 @@ fn kind_of(column: &ColumnDefinition) -> ColumnKind {
     }
 }
 
-/// Files may still hold the dropped column's cells, and tools read them by name.
-fn check_compatible(column: &ColumnDefinition, dropped: &DroppedColumn) -> Result<(), Refused> {
+/// Checks that a column may take the name of a dropped one.
+fn check_compatible(
+    metadata: &Metadata,
+    column: &ColumnDefinition,
+    dropped: &DroppedColumn,
+) -> Result<(), Refused> {
     let name = &column.name;
     if dropped.cql_type == Scalar::Counter {
         return invalid(format!(
             "Cannot re-add previously dropped counter column {name}"
         ));
     }
-    if dropped.cql_type != column.cql_type.without_names() {
+    let new_type = column.cql_type.without_names();
+    if !can_replace(&dropped.cql_type, &new_type) {
         return invalid(format!(
             "Cannot add a column '{name}' of type {}, incompatible with previously dropped column '{name}' of type {}",
             column.cql_type, dropped.cql_type
         ));
+    }
+    if dropped.cql_type != new_type {
+        // Older builds refuse this log entry, and all nodes must decide alike (LV1).
+        metadata.require_level(
+            Level::COMPATIBLE_TYPES,
+            "Adding a dropped column again with another type",
+        )?;
     }
     let kind = kind_of(column);
     if dropped.kind != kind {

@@ -187,7 +187,13 @@ mod tests {
 
     fn adding(delta: i64) -> Increments {
         let one = (row_suffix(b"8"), ColumnId(1), delta);
-        Increments::sum([CounterMap(vec![one])].iter())
+        Increments::sum(
+            [CounterMap {
+                counters: vec![one],
+                spellings: Vec::new(),
+            }]
+            .iter(),
+        )
     }
 
     #[test]

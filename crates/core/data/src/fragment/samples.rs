@@ -108,7 +108,7 @@ fn any_state() -> impl Strategy<Value = CellState> {
 }
 
 fn any_column() -> impl Strategy<Value = ColumnId> {
-    prop_oneof![8 => 0u16..4, 1 => Just(127), 1 => Just(128), 1 => Just(u16::MAX)]
+    prop_oneof![8 => 0u16..4, 1 => Just(127), 1 => Just(128), 1 => Just(u16::MAX - 1)]
         .prop_map(ColumnId)
 }
 

@@ -2,7 +2,9 @@
 
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
-use crate::{CellRef, CellStateRef, ColumnId, CorruptFragment, EntryKind, PartitionData, Row};
+use crate::{
+    CellRef, CellStateRef, ColumnId, CorruptFragment, EntryKind, PartitionData, Row, spelling,
+};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use smallvec::SmallVec;
@@ -60,7 +62,11 @@ fn live_part(fragment: &Bytes, now: NowInSeconds) -> Result<Option<Row>, Corrupt
     row.column_deletions.clear();
     row.cells
         .retain(|cell| cell.as_ref().state.live_value(now).is_some());
-    Ok((!row.is_empty()).then_some(row))
+    let has_data = row
+        .cells
+        .first()
+        .is_some_and(|cell| cell.column != spelling::COLUMN);
+    Ok((has_data || row.liveness.is_some()).then_some(row))
 }
 
 /// The live cells of one row of a reply, read in place. Unlike [`live_rows`], it needs no allocation for each row.
@@ -93,7 +99,11 @@ impl<'a> LiveCells<'a> {
                 self.cells.push(cell);
             }
         }
-        Ok(self.has_liveness || !self.cells.is_empty())
+        Ok(self.has_liveness
+            || self
+                .cells
+                .first()
+                .is_some_and(|cell| cell.column != spelling::COLUMN))
     }
 
     /// Returns whether the row has a live row marker.
@@ -105,6 +115,15 @@ impl<'a> LiveCells<'a> {
     #[inline]
     pub fn all(&self) -> &[CellRef<'a>] {
         &self.cells
+    }
+
+    /// Returns the row's [`spelling`] cells.
+    #[inline]
+    pub fn spellings(&self) -> &[CellRef<'a>] {
+        match self.cells.last() {
+            Some(last) if last.column == spelling::COLUMN => self.of_column(spelling::COLUMN),
+            _ => &[],
+        }
     }
 
     /// Returns the cells of one column.

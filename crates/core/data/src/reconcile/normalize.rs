@@ -4,9 +4,9 @@
 //! These functions do not read other entries. The caller supplies the covering tombstone: the greatest of the partition
 //! tombstone and the range tombstones over the row.
 
-use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, ItemRef, Items};
+use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, InColumn, ItemRef, Items};
 use crate::fragment::{CellRef, CellStateRef, Expiring, codec};
-use crate::{CorruptFragment, Tombstone};
+use crate::{CorruptFragment, Tombstone, spelling};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 
@@ -38,7 +38,7 @@ pub fn normalize(
     };
     let analysis = rules.analyze(fragment, covering)?;
     if analysis.changes {
-        analysis.write(rules, out)?;
+        analysis.write(rules, fragment, out)?;
     } else {
         out.extend_from_slice(fragment);
     }
@@ -78,7 +78,7 @@ pub fn sweep(
         return Ok(SweepVerdict::Keep);
     }
     let mut out = Vec::with_capacity(fragment.len());
-    analysis.write(rules, &mut out)?;
+    analysis.write(rules, fragment, &mut out)?;
     Ok(SweepVerdict::Rewrite(Bytes::from(out)))
 }
 
@@ -169,6 +169,12 @@ impl PurgeRules {
             let Some(item) = items.next()? else {
                 break;
             };
+            if item.key().0 == spelling::COLUMN {
+                // Only spellings follow, and they do not affect the verdict (SPL1).
+                analysis.changes |=
+                    self.keep_spellings(fragment, analysis.active, verdict.empty, &mut |_| {})?;
+                break;
+            }
             let is_column = matches!(item, ItemRef::ColumnDeletion(..));
             match self.classify(item, &mut active) {
                 ItemStatus::Dead if is_column => {
@@ -196,6 +202,45 @@ impl PurgeRules {
             verdict.tombstones = verdict.tombstones.saturating_add(column_deletions);
         }
         Ok(analysis)
+    }
+
+    /// Passes to `keep` the spellings that still describe something. Returns whether there are others.
+    #[cold]
+    fn keep_spellings(
+        self,
+        fragment: &[u8],
+        mut active: ActiveTombstones,
+        is_row_empty: bool,
+        keep: &mut dyn FnMut(&ItemRef<'_>),
+    ) -> Result<bool, CorruptFragment> {
+        let (_, mut items) = codec::open(fragment)?;
+        // Element spellings are in the order of their owners.
+        let mut owners = items.clone();
+        let mut candidate = owners.next()?;
+        let mut has_obsolete = false;
+        while let Some(item) = items.next()? {
+            let cell = match item {
+                ItemRef::Cell(cell) if cell.column == spelling::COLUMN => cell,
+                _ => continue,
+            };
+            let mut is_needed = !is_row_empty && active.survives(&item);
+            if let Some((column, path)) = spelling::owner(&cell) {
+                let position = (column, InColumn::Cell(Some(path)));
+                while candidate.is_some_and(|candidate| candidate.key() < position) {
+                    candidate = owners.next()?;
+                }
+                is_needed &= matches!(candidate, Some(found @ ItemRef::Cell(owner))
+                    if found.key() == position
+                        && owner.timestamp == cell.timestamp
+                        && owner.state.live_value(self.now).is_some());
+            }
+            if is_needed {
+                keep(&item);
+            } else {
+                has_obsolete = true;
+            }
+        }
+        Ok(has_obsolete)
     }
 
     /// Returns the covering tombstone to compare with.
@@ -278,10 +323,21 @@ impl PurgeRules {
 }
 
 impl Analysis<'_> {
-    fn write(&self, rules: PurgeRules, out: &mut Vec<u8>) -> Result<(), CorruptFragment> {
+    fn write(
+        &self,
+        rules: PurgeRules,
+        fragment: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), CorruptFragment> {
         let mut writer = FragmentWriter::new(&self.head, out);
         let (mut items, mut active) = (self.items.clone(), self.active);
         while let Some(item) = items.next()? {
+            if item.key().0 == spelling::COLUMN {
+                rules.keep_spellings(fragment, self.active, self.verdict.empty, &mut |kept| {
+                    writer.item(kept)
+                })?;
+                break;
+            }
             match rules.classify(item, &mut active) {
                 ItemStatus::Live | ItemStatus::Dead => writer.item(&item),
                 ItemStatus::Rewritten(cell) => writer.item(&ItemRef::Cell(cell)),

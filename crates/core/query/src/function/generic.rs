@@ -87,6 +87,12 @@ impl GenericCall {
         let argument = |index: usize| arguments.get(index).and_then(Option::as_ref);
         let first_type = self.arguments.first().unwrap_or(&self.returns);
         match self.function {
+            // As in Cassandra, an empty number is null here, but `""` in SELECT JSON.
+            Generic::ToJson
+                if argument(0).is_some_and(|wire| super::is_valueless(first_type, wire)) =>
+            {
+                return Ok(Some(Bytes::from_static(b"null")));
+            }
             Generic::ToJson => {
                 let json = argument(0).map(|wire| format_json(first_type, wire));
                 return Ok(Some(json.map_or(Bytes::from_static(b"null"), Bytes::from)));
@@ -311,13 +317,26 @@ fn similarity(function: Generic, name: &str, a: &[u8], b: &[u8]) -> Result<Bytes
         Generic::SimilarityDotProduct => f32::midpoint(1.0, product(&a, &b)),
         _ => {
             let (length, other) = (product(&a, &a), product(&b, &b));
-            if length == 0.0 || other == 0.0 {
+            if [&a, &b]
+                .iter()
+                .any(|vector| vector.iter().all(|number| *number == 0.0))
+            {
                 return Err(invalid(format!(
                     "Function system.{name} doesn't support all-zero vectors."
                 )));
             }
-            let lengths = (f64::from(length) * f64::from(other)).sqrt();
-            let cosine = f64::from(product(&a, &b)) / lengths;
+            let cosine = if length.is_normal() && other.is_normal() {
+                f64::from(product(&a, &b)) / (f64::from(length) * f64::from(other)).sqrt()
+            } else {
+                // The squares of very small or large numbers are outside the range of `f32`.
+                let wide = |a: &[f32], b: &[f32]| {
+                    a.iter()
+                        .zip(b)
+                        .map(|(a, b)| f64::from(*a) * f64::from(*b))
+                        .sum::<f64>()
+                };
+                wide(&a, &b) / (wide(&a, &a) * wide(&b, &b)).sqrt()
+            };
             f32::midpoint(1.0, cosine as f32)
         }
     };

@@ -623,6 +623,9 @@ impl SelectExecution {
         current.is_accepted = accept_partition(&self.filters, &current.base);
         for entry in entries_of(data, EntryKind::Row) {
             if self.shape.load_visible(entry, self.now, &mut row)? {
+                if self.encodes_rows && !row.spellings().is_empty() {
+                    self.stop_encoding()?;
+                }
                 if self.encodes_rows {
                     self.encode_row(entry, &row)?;
                 } else {

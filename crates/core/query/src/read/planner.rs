@@ -39,7 +39,7 @@ pub(crate) fn select(
         check_distinct(table, select, &selected.slots, &clause)?;
     }
     let grouping = grouping(table, select, &selected, &clause)?;
-    let group_function = group_function(names, table, select, &mut selected)?;
+    let group_function = group_function(names, table, select, &mut selected, terms.markers)?;
     if grouping == Grouping::Everything && select.per_partition_limit.is_some() {
         return Err(invalid(
             "PER PARTITION LIMIT is not allowed with aggregate queries.",
@@ -340,12 +340,12 @@ fn group_function(
     table: &TableSchema,
     select: &ast::Select,
     selected: &mut Selected,
+    markers: &mut Markers,
 ) -> Result<Option<Typed>, RequestError> {
     let Some(function @ Expression::Function { .. }) = select.group_by.last() else {
         return Ok(None);
     };
-    let mut markers = Markers::default();
-    let mut compiler = Compiler::for_selection(names, table, &mut markers);
+    let mut compiler = Compiler::for_selection(names, table, markers);
     let user_calls = selected.user_calls;
     std::mem::swap(compiler.selected(), selected);
     let typed = compiler

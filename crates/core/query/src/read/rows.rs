@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_cluster::{Column, ColumnKind};
 use quorate_data::read::LiveCells;
 use quorate_data::{
-    CellRef, CellStateRef, CorruptFragment, Entry, EntryKind, PartitionData, counter,
+    CellRef, CellStateRef, CorruptFragment, Entry, EntryKind, PartitionData, counter, spelling,
 };
 use quorate_types::{NowInSeconds, RequestError};
 use quorate_value::ordered::{append_decoded, decode_component};
@@ -58,15 +58,22 @@ impl Shape {
         Ok(values)
     }
 
-    /// Adds the cells of a row, static or regular, to those of its partition.
+    /// Adds the cells of a row, static or regular, to those of its partition, and replaces key values with their
+    /// spellings.
     pub(super) fn add_cells(
         &self,
         row: &LiveCells<'_>,
         now: NowInSeconds,
         values: &mut RowValues,
     ) -> Result<(), RequestError> {
+        let key_spelling = row.spellings().first();
         for (column, slot) in self.slots().zip(&mut values.cells) {
             if column.is_primary_key() {
+                if let Some(wire) =
+                    key_spelling.and_then(|cell| spelling::of_key_column(cell, column.id))
+                {
+                    slot.value = Some(Bytes::copy_from_slice(wire));
+                }
                 continue;
             }
             if column.cql_type.is_multi_cell() {
@@ -246,6 +253,7 @@ pub(super) fn append_collection<'a>(
         .map(|cell| 8 + cell.path.map_or(0, <[u8]>::len) + value_of(cell).len());
     out.reserve(4 + sizes.sum::<usize>());
     out.extend_from_slice(&(cells.len() as u32).to_be_bytes());
+    let spellings = row.spellings();
     for cell in cells {
         let value = value_of(cell);
         let (path_type, has_value) = match &column.cql_type {
@@ -254,7 +262,12 @@ pub(super) fn append_collection<'a>(
             CqlType::Map(key, _) => (Some(key), true),
             _ => (None, true),
         };
-        if let Some(path_type) = path_type {
+        if !spellings.is_empty()
+            && let Some(key) = spelling::of_element(spellings, cell)
+        {
+            out.extend_from_slice(&(key.len() as u32).to_be_bytes());
+            out.extend_from_slice(key);
+        } else if let Some(path_type) = path_type {
             append_sized(out, |out| {
                 append_decoded(path_type, false, &mut cell.path.unwrap_or_default(), out)
                     .map_err(|error| corrupt_key(&error))?;

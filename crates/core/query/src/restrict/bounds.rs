@@ -11,9 +11,10 @@ use crate::expr::{Expr, Scope};
 use crate::term::Bound as TermValue;
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
+use quorate_data::spelling::KeySpelling;
 use quorate_data::{Bound, Slice};
 use quorate_types::RequestError;
-use quorate_value::ordered::encode_component;
+use quorate_value::ordered::{encode_component, may_lose_bytes};
 use quorate_value::{CqlType, parts};
 
 /// The maximum size of a clustering key, and of each component.
@@ -22,18 +23,21 @@ const CLUSTERING_BYTES_MAX: usize = 65_535;
 const ROW_END: u8 = 0x38;
 
 /// A clustering prefix: its framed components and the total size of their values.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone)]
 pub(crate) struct Prefix {
     framed: Vec<u8>,
     value_bytes: usize,
     /// The limit for `value_bytes`, above which no row can exist. Reads have no limit.
     value_bytes_max: usize,
+    /// The written values that `framed` may not preserve. Reads have none.
+    pub(crate) spelling: Option<KeySpelling>,
 }
 
 impl Prefix {
     const fn new(clause: &Where) -> Self {
         Self {
             framed: Vec::new(),
+            spelling: None,
             value_bytes: 0,
             value_bytes_max: if clause.is_read {
                 usize::MAX
@@ -47,6 +51,7 @@ impl Prefix {
     pub(crate) fn of_values(columns: &[Column], values: &[Bytes]) -> Result<Self, RequestError> {
         let empty = Self {
             framed: Vec::new(),
+            spelling: None,
             value_bytes: 0,
             value_bytes_max: CLUSTERING_BYTES_MAX,
         };
@@ -66,8 +71,14 @@ impl Prefix {
         }
         let mut framed = self.framed.clone();
         encode_component(&column.cql_type, value, column.is_descending(), &mut framed);
+        let mut spelling = self.spelling.clone();
+        let is_write = self.value_bytes_max != usize::MAX;
+        if is_write && may_lose_bytes(&column.cql_type, value) {
+            spelling.get_or_insert_default().push(column.id, value);
+        }
         Ok(Self {
             framed,
+            spelling,
             value_bytes,
             value_bytes_max: self.value_bytes_max,
         })
@@ -114,8 +125,8 @@ pub(crate) fn clustering_prefixes(
         }
         prefixes = longer;
     }
-    // Byte order is clustering order. Equal clusterings may differ in value size (1.0 and 1.00).
-    prefixes.sort();
+    // Byte order is clustering order. Of equal clusterings (1.0 and 1.00), the first is kept.
+    prefixes.sort_by(|a, b| a.framed.cmp(&b.framed));
     prefixes.dedup_by(|a, b| a.framed == b.framed);
     Ok(prefixes)
 }

@@ -7,6 +7,7 @@ use super::literal;
 use crate::error::{invalid, of_value};
 use crate::spec::ColumnSpec;
 use bytes::Bytes;
+use quorate_cluster::Level;
 use quorate_cql::ast::LiteralKind;
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use quorate_value::text::parse_text;
@@ -44,6 +45,8 @@ pub struct Context<'a> {
     pub names: Option<&'a [String]>,
     /// The requesting role; `None` if authentication is disabled.
     pub actor: Option<&'a str>,
+    /// The cluster's format level, which limits what mutations may contain.
+    pub format_level: Level,
     /// The current time for evaluating expiry and computing TTLs.
     pub now: NowInSeconds,
     /// The timestamp for writes without USING TIMESTAMP: the client's default or the coordinator's clock.

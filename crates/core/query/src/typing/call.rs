@@ -5,6 +5,7 @@ use super::{Compiler, Receiver, generic};
 use crate::error::invalid;
 use crate::expr::{AggregateFunction, AggregateSpec, Expr, Typed};
 use crate::function::{AggregateKind, Function, Generic, Signature, signatures, user_signatures};
+use crate::view::ViewMapping;
 use quorate_cql::ast::{Expression, QualifiedName};
 use quorate_types::RequestError;
 use quorate_value::{CqlType, Scalar};
@@ -51,6 +52,24 @@ impl Compiler<'_> {
         let signature = resolve(&name.name, &known, arguments, receiver)?;
         match &signature.function {
             Function::User(routine) => self.user_call(routine, signature, arguments, receiver),
+            Function::Token if self.table.view.is_some() => {
+                let view = ViewMapping::of(self.names.metadata, self.table.id);
+                let function = view.map_or(Function::Token, |view| {
+                    Function::ViewToken(
+                        view.normalized_key_types()
+                            .map(Option::<&CqlType>::cloned)
+                            .collect(),
+                    )
+                });
+                self.call_with(
+                    &name.name,
+                    &Signature {
+                        function,
+                        ..signature.clone()
+                    },
+                    arguments,
+                )
+            }
             _ => self.call_with(&name.name, signature, arguments),
         }
     }

@@ -259,6 +259,7 @@ pub(super) fn with_values<'c>(
         values,
         names: None,
         actor: context.actor,
+        format_level: context.format_level,
         now: context.now,
         timestamp: context.timestamp,
         timestamps: context.timestamps,

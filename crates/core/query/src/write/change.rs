@@ -10,9 +10,9 @@ use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
 use crate::term::Bound;
 use bytes::Bytes;
-use quorate_data::{CellState, ColumnId, Row};
+use quorate_data::{CellState, ColumnId, Row, spelling};
 use quorate_types::RequestError;
-use quorate_value::ordered::encode_component;
+use quorate_value::ordered::{encode_component, may_lose_bytes, normal_form};
 use quorate_value::{CqlType, Scalar, parts};
 use uuid::{Timestamp, Uuid};
 
@@ -158,9 +158,7 @@ impl Change {
                         }
                         _ => next_paths(count, false, scope),
                     };
-                    for (path, value) in elements(cql_type, &value, paths)? {
-                        row.cells.push(stamp.cell(column, Some(path), Some(value)));
-                    }
+                    stamp.write_collection(column, cql_type, &value, paths, row)?;
                 }
             }
             Self::Prepended(cql_type, value) => {
@@ -175,7 +173,8 @@ impl Change {
             }
             Self::Removed(set, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
-                    for (path, _) in elements(set, &value, |_| Vec::new())? {
+                    for (element_type, element) in parts(set, &value).map_err(of_value)? {
+                        let path = path_of(element_type, element.unwrap_or_default());
                         row.cells.push(stamp.cell(column, Some(path), None));
                     }
                 }
@@ -195,8 +194,7 @@ impl Change {
                     Bound::Null => None,
                     Bound::Value(value) => Some(value),
                 };
-                row.cells
-                    .push(stamp.cell(column, Some(path_of(key_type, &key)), value));
+                stamp.write_map_entry(column, key_type, &key, value, row);
             }
             Self::Counted { delta, is_less } => {
                 if let Some(delta) = counter_delta(delta.term(scope)?, *is_less)? {
@@ -328,46 +326,73 @@ fn list_elements(column: ColumnId, row: Option<&Row>) -> Vec<(Bytes, Bytes)> {
     elements.collect()
 }
 
-/// Returns the paths and values of the elements of a collection. `new_paths` generates the paths for a list.
-pub(super) fn elements(
-    cql_type: &CqlType,
-    wire: &Bytes,
-    new_paths: impl FnOnce(usize) -> Vec<Bytes>,
-) -> Result<Vec<(Bytes, Bytes)>, RequestError> {
-    let parts = parts(cql_type, wire).map_err(of_value)?;
-    if let CqlType::UserType(_) = cql_type.unfrozen() {
-        let fields = parts.into_iter().enumerate();
-        let filled = fields.filter_map(|(index, (_, part))| Some((path_of_field(index), part?)));
-        return Ok(filled
-            .map(|(path, part)| (path, wire.slice_ref(part)))
-            .collect());
-    }
-    let parts: Vec<Bytes> = parts
-        .into_iter()
-        .filter_map(|(_, part)| part.map(|part| wire.slice_ref(part)))
-        .collect();
-    Ok(match cql_type.unfrozen() {
-        CqlType::Set(element) => parts
+impl Stamp {
+    /// Writes the elements of a collection, or the fields of a UDT. `new_paths` generates the paths for a list.
+    pub(super) fn write_collection(
+        self,
+        column: ColumnId,
+        cql_type: &CqlType,
+        wire: &Bytes,
+        new_paths: impl FnOnce(usize) -> Vec<Bytes>,
+        row: &mut Row,
+    ) -> Result<(), RequestError> {
+        let parts = parts(cql_type, wire).map_err(of_value)?;
+        let mut present = parts
             .iter()
-            .map(|part| (path_of(element, part), set_cell_value(element, part)))
-            .collect(),
-        CqlType::Map(key_type, _) => parts
-            .chunks_exact(2)
-            .filter_map(|entry| match entry {
-                [key, value] => Some((path_of(key_type, key), value.clone())),
-                _ => None,
-            })
-            .collect(),
-        _ => new_paths(parts.len()).into_iter().zip(parts).collect(),
-    })
-}
+            .enumerate()
+            .filter_map(|(index, (_, part))| Some((index, wire.slice_ref((*part)?))));
+        let cell = |path, value| self.cell(column, Some(path), Some(value));
+        match cql_type.unfrozen() {
+            CqlType::UserType(_) => row
+                .cells
+                .extend(present.map(|(index, field)| cell(path_of_field(index), field))),
+            CqlType::Set(of) => row.cells.extend(present.map(|(_, element)| {
+                cell(path_of(of, &element), self.set_cell_value(of, &element))
+            })),
+            CqlType::Map(key_type, _) => {
+                while let (Some((_, key)), Some((_, value))) = (present.next(), present.next()) {
+                    self.write_map_entry(column, key_type, &key, Some(value), row);
+                }
+            }
+            _ => {
+                let elements = new_paths(parts.len()).into_iter().zip(present);
+                row.cells
+                    .extend(elements.map(|(path, (_, element))| cell(path, element)));
+            }
+        }
+        Ok(())
+    }
 
-/// Returns the cell value of a set element. The path normalizes decimals (1.5 for 1.50), so the value keeps the original.
-pub(super) fn set_cell_value(element_type: &CqlType, element: &Bytes) -> Bytes {
-    if element_type.contains(Scalar::Decimal) {
-        element.clone()
-    } else {
-        Bytes::new()
+    /// Writes or deletes a map entry. Adds the spelling of the key if the path does not preserve it.
+    pub(super) fn write_map_entry(
+        self,
+        column: ColumnId,
+        key_type: &CqlType,
+        key: &Bytes,
+        value: Option<Bytes>,
+        row: &mut Row,
+    ) {
+        let needs_spelling = self.keeps_spelling
+            && value.is_some()
+            && may_lose_bytes(key_type, key)
+            && normal_form(key_type, key) != *key;
+        let cell = self.cell(column, Some(path_of(key_type, key)), value);
+        if needs_spelling {
+            row.cells.push(spelling::element_cell(&cell, key.clone()));
+        }
+        row.cells.push(cell);
+    }
+
+    /// Returns the cell value of a set element: the element as written if the path may not preserve it, or else nothing.
+    pub(super) fn set_cell_value(self, element_type: &CqlType, element: &Bytes) -> Bytes {
+        // Decimals are kept at every format level.
+        if element_type.contains(Scalar::Decimal)
+            || (self.keeps_spelling && may_lose_bytes(element_type, element))
+        {
+            element.clone()
+        } else {
+            Bytes::new()
+        }
     }
 }
 

@@ -16,8 +16,9 @@ use crate::error::invalid;
 use crate::restrict::{Prefix, key_bytes};
 use bytes::Bytes;
 use cells::{validated, write_cell};
-use quorate_cluster::{Column, TableSchema};
+use quorate_cluster::{Column, Level, TableSchema};
 use quorate_data::key::{header_suffix, row_suffix, static_suffix};
+use quorate_data::spelling::{KeySpelling, Origin};
 use quorate_data::{Expiring, Liveness, Mutation, PartitionData, Row};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::cmp::Reverse;
@@ -36,7 +37,7 @@ pub struct LoadPlan {
     positions: Vec<usize>,
 }
 
-/// The times that all rows of a load share.
+/// The times and the format level that all rows of a load share.
 #[derive(Debug, Clone, Copy)]
 pub struct LoadClock {
     /// The current time. The grace period of tombstones and expiring cells starts here, however old their timestamps are.
@@ -45,6 +46,8 @@ pub struct LoadClock {
     pub timestamp: WriteTimestamp,
     /// A later timestamp is rejected.
     pub timestamp_max: WriteTimestamp,
+    /// The cluster's format level, which limits what mutations may contain.
+    pub format_level: Level,
 }
 
 /// A validated primary key.
@@ -52,6 +55,7 @@ struct Key {
     partition: Bytes,
     /// The framed clustering, or `None` if the key identifies only a partition.
     clustering: Option<Bytes>,
+    spelling: Option<KeySpelling>,
 }
 
 /// The static row and the regular row that one [`LoadRow`] writes.
@@ -96,6 +100,7 @@ impl LoadPlan {
             now: NowInSeconds((now.micros() / 1_000_000) as u32),
             timestamp: now,
             timestamp_max: WriteTimestamp::MAX,
+            format_level: Level::NEWEST,
         };
         let (mut mutations, mut rejected) = (Vec::with_capacity(rows.len()), Vec::new());
         for (index, row) in rows.iter().enumerate() {
@@ -116,7 +121,10 @@ impl LoadPlan {
         found: &Found,
     ) -> Result<Mutation, RejectedRow> {
         let reject = |error: RequestError| RejectedRow::invalid(index, &error);
-        let key = self.key(row).map_err(reject)?;
+        let mut key = self.key(row).map_err(reject)?;
+        if clock.format_level < Level::SPELLINGS {
+            key.spelling = None;
+        }
         if !self.table.is_counter() {
             return self.plain_mutation(&key, row, clock).map_err(reject);
         }
@@ -155,7 +163,7 @@ impl LoadPlan {
             })
             .collect::<Result<Vec<_>, _>>()?;
         let (partition, clustering) = values.split_at(least);
-        let prefix = Prefix::of_values(table.clustering(), clustering)?;
+        let mut prefix = Prefix::of_values(table.clustering(), clustering)?;
         if table.is_compact && given == most && clustering.len() == 1 && prefix.is_empty() {
             return Err(invalid(
                 "the clustering column of a COMPACT STORAGE table cannot be empty",
@@ -163,6 +171,7 @@ impl LoadPlan {
         }
         Ok(Key {
             partition: key_bytes(partition)?,
+            spelling: prefix.spelling.take(),
             clustering: (given == most || given > least).then(|| prefix.into_row()),
         })
     }
@@ -246,6 +255,9 @@ impl LoadPlan {
             let clustering = key.clustering.as_ref().ok_or_else(|| {
                 invalid("a row marker or a regular cell needs the clustering columns in the key")
             })?;
+            if let Some(spelling) = &key.spelling {
+                spelling.add_to(&mut regulars, Origin::Insert);
+            }
             mutation.insert(row_suffix(clustering), &sorted(regulars));
         }
         Ok(mutation)
@@ -262,6 +274,7 @@ impl LoadClock {
             expiring: expires_at.map(|expiry| self.expiring(expiry)).transpose()?,
             now: self.now,
             list_order: ListOrder::default(),
+            keeps_spelling: self.format_level >= Level::SPELLINGS,
         })
     }
 

@@ -6,9 +6,16 @@ use crate::expr::Scope;
 use crate::restrict::{KeyProduct, Prefix, StatementKind, clustering_prefixes};
 use bytes::Bytes;
 use quorate_data::key::{header_suffix, row_suffix, static_suffix};
+use quorate_data::spelling::{KeySpelling, Origin};
 use quorate_data::{Cell, CellState, ColumnId, Liveness, Mutation, Row, Slice, Tombstone};
 use quorate_types::RequestError;
 use std::borrow::Cow;
+
+/// The clustering key of a written row.
+struct WrittenKey {
+    framed: Bytes,
+    spelling: Option<KeySpelling>,
+}
 
 impl Stamp {
     pub(super) const fn tombstone(self) -> Tombstone {
@@ -57,7 +64,7 @@ impl ModifyPlan {
         {
             return self.deletions(keys, stamp, scope);
         }
-        let rows = self.written_clusterings(scope)?;
+        let rows = self.written_keys(stamp, scope)?;
         if self.needs_rows() {
             return self.read_dependent_mutations(&keys, &rows, stamp, scope, found);
         }
@@ -80,7 +87,10 @@ impl ModifyPlan {
         let (static_bytes, row_bytes) = (static_row.value_bytes(), row.value_bytes());
         KeyProduct::ONE
             .times(keys.iter().map(|key| key.len() + static_bytes))?
-            .times(rows.iter().map(|clustering| clustering.len() + row_bytes))?;
+            .times(
+                rows.iter()
+                    .map(|clustering| clustering.framed.len() + row_bytes),
+            )?;
         // An empty IN on a clustering column selects no row. The static row is then not written either.
         let names_rows = !rows.is_empty() || !self.writes_rows;
         let mutations = keys.into_iter().map(|key| {
@@ -90,12 +100,51 @@ impl ModifyPlan {
             }
             if writes_row {
                 for clustering in &rows {
-                    mutation.insert(row_suffix(clustering), &row);
+                    self.insert_row(&mut mutation, clustering, &row);
                 }
             }
             mutation
         });
         Ok(mutations.filter(|m| !m.entries.is_empty()).collect())
+    }
+
+    /// Adds a row to a mutation, with the spelling of its key.
+    #[inline]
+    fn insert_row(&self, mutation: &mut Mutation, key: &WrittenKey, row: &Row) {
+        let suffix = row_suffix(&key.framed);
+        let Some(spelling) = &key.spelling else {
+            return mutation.insert(suffix, row);
+        };
+        let origin = if self.kind == StatementKind::Insert {
+            Origin::Insert
+        } else {
+            Origin::Update
+        };
+        let mut row = row.clone();
+        spelling.add_to(&mut row, origin);
+        mutation.insert(suffix, &row);
+    }
+
+    fn written_keys(
+        &self,
+        stamp: Stamp,
+        scope: &mut Scope<'_>,
+    ) -> Result<Vec<WrittenKey>, RequestError> {
+        if !self.writes_rows {
+            return Ok(Vec::new());
+        }
+        let keys = self
+            .named_prefixes(scope)?
+            .into_iter()
+            .map(|mut prefix| WrittenKey {
+                spelling: if stamp.keeps_spelling {
+                    prefix.spelling.take()
+                } else {
+                    None
+                },
+                framed: prefix.into_row(),
+            });
+        Ok(keys.collect())
     }
 
     /// Returns the static row. As in Cassandra, increments and list additions apply once for each row that is named.
@@ -134,6 +183,14 @@ impl ModifyPlan {
         &self,
         scope: &mut Scope<'_>,
     ) -> Result<Vec<Bytes>, RequestError> {
+        Ok(self
+            .named_prefixes(scope)?
+            .into_iter()
+            .map(Prefix::into_row)
+            .collect())
+    }
+
+    fn named_prefixes(&self, scope: &mut Scope<'_>) -> Result<Vec<Prefix>, RequestError> {
         let prefixes = clustering_prefixes(&self.table, &self.clause, scope)?;
         if let [only] = self.table.clustering()
             && self.table.is_compact
@@ -144,14 +201,14 @@ impl ModifyPlan {
                 only.name
             )));
         }
-        Ok(prefixes.into_iter().map(Prefix::into_row).collect())
+        Ok(prefixes)
     }
 
     /// Builds the mutations row by row, for changes that depend on the existing rows in `found`.
     fn read_dependent_mutations(
         &self,
         keys: &[Bytes],
-        rows: &[Bytes],
+        rows: &[WrittenKey],
         stamp: Stamp,
         scope: &mut Scope<'_>,
         found: &Found,
@@ -167,10 +224,12 @@ impl ModifyPlan {
                 mutation.insert(static_suffix(), &static_row);
             }
             for clustering in rows {
-                let before = found.row(self.table.id, key, clustering).or(Some(&empty));
+                let before = found
+                    .row(self.table.id, key, &clustering.framed)
+                    .or(Some(&empty));
                 let row = changed(&self.regulars, stamp, scope, before)?;
                 if !row.is_empty() {
-                    mutation.insert(row_suffix(clustering), &row);
+                    self.insert_row(&mut mutation, clustering, &row);
                 }
             }
             if !mutation.entries.is_empty() {

@@ -293,6 +293,7 @@ fn values_may_be_given_by_name() {
             values: context.values,
             names: names.get(..count),
             actor: None,
+            format_level: quorate_cluster::Level::NEWEST,
             now: context.now,
             timestamp: context.timestamp,
             uuids: &mut *context.uuids,

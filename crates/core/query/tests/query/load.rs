@@ -54,6 +54,7 @@ fn load(db: &mut TestDb, row: &LoadRow) -> Result<(), RejectedRow> {
     db.micros += 1;
     let (plan, timestamp) = (plan(db), WriteTimestamp::saturating(db.micros));
     let clock = LoadClock {
+        format_level: db.metadata.level,
         now: NowInSeconds(db.now),
         timestamp,
         timestamp_max: timestamp,

@@ -6,6 +6,7 @@
 )]
 
 mod analyzers;
+mod answers;
 mod authorize;
 mod binding;
 mod cassandra;
@@ -25,6 +26,7 @@ mod paging_states;
 mod refusals;
 mod rows;
 mod select;
+mod spellings;
 mod support;
 mod user_functions;
 mod user_types;

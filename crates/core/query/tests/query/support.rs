@@ -250,6 +250,7 @@ impl TestDb {
             values,
             names: None,
             actor: self.actor,
+            format_level: self.metadata.level,
             now: NowInSeconds(self.now),
             timestamp: WriteTimestamp::new(self.micros).unwrap(),
             uuids: &mut uuids,

@@ -637,8 +637,8 @@ fn clients_are_listed_with_connection_details() {
     assert_eq!(
         rows("system_views.clients", &snapshot),
         [
-            "address='198.51.100.1' port=50000 client_options={'CQL_VERSION': '3.0.0'} connection_stage='ESTABLISHED' protocol_version=4 request_count=1 ssl_enabled=false",
-            "address='198.51.100.1' port=50001 client_options={} connection_stage='READY' driver_name='Python' driver_version='3.30' hostname='app' keyspace_name='shop' protocol_version=5 request_count=9223372036854775807 ssl_cipher_suite='AES' ssl_enabled=true ssl_protocol='TLSv1.3' username='ada'",
+            "address='198.51.100.1' port=50000 client_options={'CQL_VERSION': '3.0.0'} connection_stage='established' protocol_version=4 request_count=1 ssl_enabled=false",
+            "address='198.51.100.1' port=50001 client_options={} connection_stage='ready' driver_name='Python' driver_version='3.30' hostname='app' keyspace_name='shop' protocol_version=5 request_count=9223372036854775807 ssl_cipher_suite='AES' ssl_enabled=true ssl_protocol='TLSv1.3' username='ada'",
         ]
     );
 }

@@ -14,7 +14,7 @@ pub(super) fn clients(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
             ("address", inet(client.address.ip())),
             ("port", port(client.address.port())),
             ("client_options", text_map(&client.options)),
-            ("connection_stage", text(client.stage)),
+            ("connection_stage", text(&client.stage.to_ascii_lowercase())),
             ("driver_name", text_or_null(client.driver_name.as_ref())),
             (
                 "driver_version",

@@ -114,7 +114,7 @@ fn cast_to_text_matches_unquoted_literal() {
         (Scalar::Inet, "::1", "0:0:0:0:0:0:0:1"),
         (Scalar::Double, "1e10", "1.0E10"),
         (Scalar::Float, "1.5", "1.5"),
-        (Scalar::Decimal, "1E+3", "1000"),
+        (Scalar::Decimal, "1E+3", "1E+3"),
         (Scalar::Int, "-5", "-5"),
         (
             Scalar::Uuid,
@@ -130,7 +130,7 @@ fn cast_to_text_matches_unquoted_literal() {
         Scalar::Decimal,
         "1e2147483647",
         Scalar::Text,
-        "a decimal of scale -2147483647 is too long to convert to text",
+        "1E+2147483647",
     );
 }
 

@@ -6,7 +6,7 @@
 
 use super::{CorruptKey, Reader, decode_part, encode_component};
 use crate::CqlType;
-use crate::composite::{Part, encode_parts};
+use crate::composite::{Part, encode_parts, parts};
 use bytes::Bytes;
 
 /// Encodes a null component; sorts before every value.
@@ -50,6 +50,14 @@ pub(super) fn decode(cql_type: &CqlType, reader: &mut Reader<'_>) -> Result<Byte
     } else {
         Err(reader.corrupt("another component"))
     }
+}
+
+pub(super) fn may_lose_bytes(cql_type: &CqlType, wire: &[u8]) -> bool {
+    let parts = parts(cql_type, wire).unwrap_or_default();
+    matches!(parts.last(), Some((_, None)))
+        || parts.iter().any(|(part_type, part)| {
+            part.is_some_and(|part| super::may_lose_bytes(part_type, part))
+        })
 }
 
 fn has_nulls(cql_type: &CqlType) -> bool {

@@ -648,3 +648,16 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn every_value_that_a_key_changes_is_detected(
+        (cql_type, wire) in strategies::any_tree()
+            .prop_flat_map(|cql_type| (Just(cql_type.clone()), strategies::of_tree(&cql_type))),
+    ) {
+        let mut component = Vec::new();
+        super::encode_component(&cql_type, &wire, false, &mut component);
+        let decoded = super::decode_component(&cql_type, false, &mut &component[..]).unwrap();
+        prop_assert_eq!(normal_form(&cql_type, &wire.into()), decoded);
+    }
+}

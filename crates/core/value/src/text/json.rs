@@ -131,6 +131,7 @@ pub fn column_name(key: &str) -> String {
 /// Parses a map key, which JSON represents as a string for every key type.
 fn read_scalar_or_json(cql_type: &CqlType, key: &str) -> Result<Bytes, InvalidValue> {
     match cql_type.scalar() {
+        Some(Scalar::Boolean) if key.is_empty() => parse_text(cql_type, "false"),
         Some(_) => parse_text(cql_type, key),
         None => parse_json(cql_type, key)?
             .ok_or_else(|| InvalidValue("Invalid null key in map".to_owned())),
@@ -142,6 +143,7 @@ fn read_scalar(scalar: Scalar, text: &str) -> Result<Bytes, InvalidValue> {
     if text.starts_with('"') {
         let text = string_content(text);
         return match scalar {
+            Scalar::Boolean if text.is_empty() => of_text("false"),
             Scalar::Blob if !text.starts_with("0x") => Err(InvalidValue(format!(
                 "Value '{text}' is not a valid blob representation: String representation of blob is missing 0x prefix: {text}"
             ))),

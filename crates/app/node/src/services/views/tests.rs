@@ -119,6 +119,7 @@ fn mutation_of(cluster: &TestCluster, text: &str) -> Mutation {
         values: &[],
         names: None,
         actor: None,
+        format_level: metadata.level,
         now: node.context().now_in_seconds(),
         timestamp: node.context().next_timestamp(),
         timestamps: quorate_query::TimestampLimits::NONE,

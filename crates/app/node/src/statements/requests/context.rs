@@ -28,6 +28,7 @@ impl<W: World> Executor<W> {
             values,
             names,
             actor: request.options.login.as_ref().map(|login| &*login.role),
+            format_level: request.metadata.level,
             now: request.now,
             timestamp: request.timestamp,
             timestamps: request.timestamps,

@@ -294,7 +294,9 @@ impl<W: World> Checks<'_, W> {
                 })
                 .filter_map(|entry| Row::decode_shared(&entry.fragment).ok());
             for cell in rows.flat_map(|row| row.cells) {
-                if let CellState::Live(value) | CellState::Expiring(value, _) = &cell.state {
+                if let CellState::Live(value) | CellState::Expiring(value, _) = &cell.state
+                    && cell.column != quorate_data::spelling::COLUMN
+                {
                     // The path holds a set element or a map key.
                     let bytes = value.len().max(cell.path.as_deref().map_or(0, <[u8]>::len));
                     largest = largest.max(Some((bytes, mutation.table, cell.column)));

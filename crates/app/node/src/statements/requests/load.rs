@@ -149,6 +149,7 @@ impl<W: World> Executor<W> {
         held: &mut Reservation,
     ) -> Result<(Accepted, Loaded), RequestError> {
         let clock = LoadClock {
+            format_level: request.metadata.level,
             now: request.now,
             timestamp: self.next_timestamp(),
             timestamp_max: request.timestamps.max,

@@ -39,6 +39,18 @@ impl SelectExecution {
         }
     }
 
+    /// Switches to evaluated rows within a partition.
+    #[cold]
+    pub(super) fn stop_encoding(&mut self) -> Result<(), RequestError> {
+        self.encodes_rows = false;
+        if let Some(current) = &mut self.current
+            && current.base.cells.is_empty()
+        {
+            current.base = self.shape.partition_values(&current.key)?;
+        }
+        Ok(())
+    }
+
     /// Takes the encoded rows. A large page keeps no spare capacity, because it may wait long for a slow client.
     pub(super) fn take_encoded_rows(&mut self) -> EncodedRows {
         let mut rows = std::mem::take(&mut self.collector.encoded_rows);

@@ -1,10 +1,11 @@
 //! Formats expressions for result column names and error messages.
 
-use super::InferredExpr;
+use super::{InferredExpr, field_name, is_user_type};
 use crate::names::native_type;
 use crate::steps;
 use crate::term::literal;
 use quorate_cql::ast::{Expression, TypeName};
+use quorate_value::CqlType;
 use std::fmt;
 
 /// Displays an expression as the name of its result column, when it has no alias.
@@ -31,12 +32,8 @@ impl fmt::Display for Title<'_> {
                     return f.write_str("count");
                 }
                 let keyspace = keyspace.or(name.keyspace.as_deref());
-                write!(f, "{}.{}(", keyspace.unwrap_or("system"), name.name)?;
-                for (index, argument) in arguments.iter().enumerate() {
-                    let separator = if index == 0 { "" } else { ", " };
-                    write!(f, "{separator}{}", Title(argument))?;
-                }
-                f.write_str(")")
+                write!(f, "{}.{}", keyspace.unwrap_or("system"), name.name)?;
+                list(f, "(", arguments.iter().map(Title), ")")
             }
             (Expression::CellMetadata { kind, .. }, [of]) => {
                 write!(f, "{}({})", kind.as_str(), Title(of))
@@ -46,15 +43,80 @@ impl fmt::Display for Title<'_> {
             }
             (Expression::TypeHint { type_name, .. }, [of]) => match type_name {
                 TypeName::Native(native) => write!(f, "({}){}", native_type(*native), Title(of)),
-                _ => write!(f, "({type_name}){}", Title(of)),
+                _ => match self.0.own.cql_type() {
+                    Some(CqlType::UserType(user_type)) => write!(
+                        f,
+                        "({}.{}){}",
+                        user_type.keyspace,
+                        user_type.name,
+                        Title(of)
+                    ),
+                    _ => write!(f, "({type_name}){}", Title(of)),
+                },
             },
             (Expression::Negate(_), [of]) => write!(f, "-{}", Title(of)),
             (Expression::Binary { operator, .. }, [left, right]) => {
                 write!(f, "{} {operator} {}", Title(left), Title(right))
             }
-            (Expression::Tuple(_), [of]) => write!(f, "({})", Title(of)),
-            // Composite literals and selections of their parts.
+            _ => self.composite(f),
+        }
+    }
+}
+
+impl Title<'_> {
+    /// Formats a composite literal, or a selection of a part of a composite value.
+    fn composite(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.0.written, self.0.parts.as_slice()) {
+            (Expression::Tuple(_), parts) => list(f, "(", parts.iter().map(Title), ")"),
+            (Expression::List(_), parts) => list(f, "[", parts.iter().map(Title), "]"),
+            (Expression::Set(_), parts) => list(f, "{", parts.iter().map(Title), "}"),
+            (written @ Expression::MapOrUserType(entries), values) if is_user_type(written) => {
+                let fields = entries.iter().zip(values).map(|((name, _), value)| {
+                    Entry(field_name(name).unwrap_or_default(), Title(value))
+                });
+                list(f, "{", fields, "}")
+            }
+            (Expression::MapOrUserType(_), parts) => {
+                let entries = parts
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .map(|[key, value]| Entry(Title(key), Title(value)));
+                list(f, "{", entries, "}")
+            }
+            (Expression::Field { field, .. }, [of]) => write!(f, "{}.{field}", Title(of)),
+            (Expression::Element { .. }, [of, key]) => write!(f, "{}[{}]", Title(of), Title(key)),
+            (Expression::Slice { .. }, [of, from, to]) => {
+                write!(f, "{}[{}..{}]", Title(of), Title(from), Title(to))
+            }
+            (Expression::Slice { from: None, .. }, [of, to]) => {
+                write!(f, "{}[..{}]", Title(of), Title(to))
+            }
+            (Expression::Slice { .. }, [of, from]) => write!(f, "{}[{}..]", Title(of), Title(from)),
             (written, _) => write!(f, "{written}"),
         }
     }
+}
+
+/// Displays a map key or a field name with its value.
+struct Entry<'a, K>(K, Title<'a>);
+
+impl<K: fmt::Display> fmt::Display for Entry<'_, K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.0, self.1)
+    }
+}
+
+fn list(
+    f: &mut fmt::Formatter<'_>,
+    open: &str,
+    items: impl Iterator<Item = impl fmt::Display>,
+    close: &str,
+) -> fmt::Result {
+    f.write_str(open)?;
+    for (index, item) in items.enumerate() {
+        let separator = if index == 0 { "" } else { ", " };
+        write!(f, "{separator}{item}")?;
+    }
+    f.write_str(close)
 }

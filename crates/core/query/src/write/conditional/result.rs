@@ -6,7 +6,7 @@ use crate::term::Context;
 use crate::write::condition::Predicate;
 use crate::{EncodedRows, ResultSet};
 use quorate_cluster::{Column, Metadata};
-use quorate_data::{ColumnId, DataReply, EntryKind, Row};
+use quorate_data::{ColumnId, DataReply, EntryKind, Row, spelling};
 use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
@@ -111,7 +111,8 @@ impl Conditional<'_> {
             if EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Static) {
                 let mut row = Row::decode_shared(&entry.fragment)
                     .map_err(|error| RequestError::Server(error.to_string()))?;
-                row.cells.retain(|cell| read.contains(&cell.column));
+                row.cells
+                    .retain(|cell| read.contains(&cell.column) || cell.column == spelling::COLUMN);
                 entry.fragment = row.encode();
             }
         }

@@ -3,9 +3,7 @@
 use super::{LoadCell, LoadElement};
 use crate::error::{invalid, of_value};
 use crate::write::Stamp;
-use crate::write::change::{
-    elements, first_paths, path_of, path_of_field, path_of_position, set_cell_value,
-};
+use crate::write::change::{first_paths, path_of, path_of_field, path_of_position};
 use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_data::Row;
@@ -38,13 +36,17 @@ pub(super) fn write_cell(
         (LoadElement::Whole, whole) => (None, value_as(whole)?),
         (LoadElement::Key(key), CqlType::Set(element)) => {
             let key = validated(element, key)?;
-            let value = cell.value.is_some().then(|| set_cell_value(element, &key));
+            let value = cell
+                .value
+                .is_some()
+                .then(|| stamp.set_cell_value(element, &key));
             (Some(path_of(element, &key)), value)
         }
-        (LoadElement::Key(key), CqlType::Map(key_type, value_type)) => (
-            Some(path_of(key_type, &validated(key_type, key)?)),
-            value_as(value_type)?,
-        ),
+        (LoadElement::Key(key), CqlType::Map(key_type, value_type)) => {
+            let key = validated(key_type, key)?;
+            stamp.write_map_entry(column.id, key_type, &key, value_as(value_type)?, row);
+            return Ok(());
+        }
         (LoadElement::Index(index), CqlType::List(element)) => {
             (Some(path_of_position(*index as usize)), value_as(element)?)
         }
@@ -87,9 +89,5 @@ fn replace_elements(
     row.column_deletions
         .push((column.id, stamp.tombstone_of_older()));
     let paths = |count| first_paths(count, stamp.timestamp, 0);
-    for (path, element) in elements(&column.cql_type, &value, paths)? {
-        row.cells
-            .push(stamp.cell(column.id, Some(path), Some(element)));
-    }
-    Ok(())
+    stamp.write_collection(column.id, &column.cql_type, &value, paths, row)
 }

@@ -95,6 +95,7 @@ impl<W: World> Rounds<W> {
             values: &[],
             names: None,
             actor: None,
+            format_level: self.lwt.peek().level,
             now,
             timestamp,
             timestamps: TimestampLimits::NONE,
