@@ -4,6 +4,7 @@
 use crate::clients::{NATIVE_PORT, host};
 use anyhow::{Context, ensure};
 use quorate_client::{Access, Client, ClientError, RequestError, Tls};
+use quorate_harness::HTTP_PORT;
 use quorate_tests::{
     CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program, until, with_cluster,
 };
@@ -122,8 +123,39 @@ fn client_certificate_is_required_when_configured() -> anyhow::Result<()> {
             is_clear.iter().any(|words| without.contains(words)),
             "{without}"
         );
-        Ok(())
+        check_http_requires_a_certificate_only_for_the_console(cluster)
     })
+}
+
+fn check_http_requires_a_certificate_only_for_the_console(cluster: &Cluster) -> anyhow::Result<()> {
+    const REFUSED: &str = "the console requires a client certificate";
+    let security = cluster.security()?;
+    for (path, has_certificate, expected) in [
+        ("api/v1/session", false, REFUSED),
+        ("api/v1/login", false, REFUSED),
+        ("api/v1/session", true, "HTTP/1.1 200"),
+        ("metrics", false, "HTTP/1.1 200"),
+    ] {
+        let mut curl = std::process::Command::new("curl");
+        curl.args([
+            "--include",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "20",
+            "--cacert",
+        ])
+        .arg(security.authority())
+        .args(["--user", &format!("{SUPERUSER}:{SUPERUSER_PASSWORD}")])
+        .arg(format!("https://{}:{HTTP_PORT}/{path}", host(cluster, 1)?));
+        if has_certificate {
+            curl.arg("--cert").arg(security.certificate("client"));
+            curl.arg("--key").arg(security.key("client"));
+        }
+        let response = output_text(&curl.output()?);
+        ensure!(response.contains(expected), "{path}: {response}");
+    }
+    Ok(())
 }
 
 /// Runs `quorate` against node 1 with the environment variables `with`, and returns its output.

@@ -93,6 +93,13 @@ impl Console {
         request: &HttpRequest,
         node: Result<Node<W>, String>,
     ) -> Result<Page, ApiError> {
+        // This covers logins too, or a client without a certificate could test passwords.
+        if request.lacks_certificate {
+            return Err(ApiError::new(
+                StatusCode::FORBIDDEN,
+                "the console requires a client certificate, because client_tls_authority is set",
+            ));
+        }
         let (allowed, is_allowed) = match route {
             "login" | "logout" => ("POST", request.method == Method::POST),
             _ => ("GET, HEAD", request.require_get().is_ok()),

@@ -80,6 +80,7 @@ mod tests {
             body: "".into(),
             from: Ipv4Addr::LOCALHOST.into(),
             is_tls,
+            lacks_certificate: false,
         }
     }
 

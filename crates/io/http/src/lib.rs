@@ -76,7 +76,9 @@ impl Page {
     /// Adds a header. The value must not contain control characters.
     #[must_use]
     pub fn with_header(mut self, name: HeaderName, value: &str) -> Self {
-        let value = HeaderValue::from_str(value).expect("a header has no control characters");
+        let mut value = HeaderValue::from_str(value).expect("a header has no control characters");
+        // This keeps session ids out of `Debug` output.
+        value.set_sensitive(name == header::SET_COOKIE);
         self.headers.push((name, value));
         self
     }
@@ -98,6 +100,8 @@ pub struct HttpRequest {
     pub from: IpAddr,
     /// Whether the connection is encrypted.
     pub is_tls: bool,
+    /// Whether clients of this node need a certificate, and this one presented none.
+    pub lacks_certificate: bool,
 }
 
 impl HttpRequest {
@@ -165,7 +169,7 @@ async fn answer<P: Future<Output = Page> + Send>(
     show: &impl Fn(HttpRequest) -> P,
 ) {
     let is_tls = identity.is_some();
-    let connection = match identity {
+    let connection = match &identity {
         None => Ok(Connection::Plain(stream)),
         Some(identity) => identity.accept(stream).await,
     };
@@ -180,8 +184,10 @@ async fn answer<P: Future<Output = Page> + Send>(
             return;
         }
     };
+    let lacks_certificate =
+        identity.is_some_and(|identity| identity.lacks_required_certificate(&connection));
     let service = service_fn(async |request: Request<Incoming>| {
-        let page = match read_request(request, from, is_tls).await {
+        let page = match read_request(request, from, is_tls, lacks_certificate).await {
             Ok(request) => show(request).await,
             Err(refusal) => refusal,
         };
@@ -201,6 +207,7 @@ async fn read_request(
     request: Request<Incoming>,
     from: IpAddr,
     is_tls: bool,
+    lacks_certificate: bool,
 ) -> Result<HttpRequest, Page> {
     let (head, mut incoming) = request.into_parts();
     let mut body = Vec::new();
@@ -223,6 +230,7 @@ async fn read_request(
         body: body.into(),
         from,
         is_tls,
+        lacks_certificate,
     })
 }
 

@@ -57,10 +57,16 @@ pub struct Identity(Arc<Inner>);
 
 struct Inner {
     files: TlsFiles,
-    /// The ALPN protocols that the server offers.
-    protocols: Vec<Vec<u8>>,
+    options: ServerOptions,
     current: ArcSwap<Loaded>,
     reload: Notify,
+}
+
+struct ServerOptions {
+    /// The ALPN protocols that the server offers.
+    protocols: Vec<Vec<u8>>,
+    /// Whether a client without a certificate completes the handshake even if there are trusted CAs.
+    allows_anonymous: bool,
 }
 
 struct Loaded {
@@ -92,13 +98,40 @@ impl Identity {
     /// # Errors
     /// [`TlsError`].
     pub fn load(files: TlsFiles, protocols: &[&str]) -> Result<Self, TlsError> {
-        let protocols = protocols.iter().map(|name| name.as_bytes().to_vec());
-        let protocols: Vec<_> = protocols.collect();
+        let protocols = protocols
+            .iter()
+            .map(|name| name.as_bytes().to_vec())
+            .collect();
+        Self::with_options(
+            files,
+            ServerOptions {
+                protocols,
+                allows_anonymous: false,
+            },
+        )
+    }
+
+    /// Loads the files for a port that also serves clients without a certificate. The server must check
+    /// [`Identity::lacks_required_certificate`] before it serves anything that is protected.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn load_allowing_anonymous(files: TlsFiles) -> Result<Self, TlsError> {
+        Self::with_options(
+            files,
+            ServerOptions {
+                protocols: Vec::new(),
+                allows_anonymous: true,
+            },
+        )
+    }
+
+    fn with_options(files: TlsFiles, options: ServerOptions) -> Result<Self, TlsError> {
         let pem = Pem::read(&files)?;
-        let current = Loaded::new(&files, pem, &protocols)?;
+        let current = Loaded::new(&files, pem, &options)?;
         Ok(Self(Arc::new(Inner {
             files,
-            protocols,
+            options,
             current: ArcSwap::from_pointee(current),
             reload: Notify::new(),
         })))
@@ -189,7 +222,7 @@ impl Identity {
         if self.0.current.load().pem == pem {
             return Ok(false);
         }
-        let current = Loaded::new(&self.0.files, pem, &self.0.protocols)?;
+        let current = Loaded::new(&self.0.files, pem, &self.0.options)?;
         self.0.current.store(Arc::new(current));
         Ok(true)
     }
@@ -251,6 +284,11 @@ impl Identity {
             ));
         }
         flaws
+    }
+
+    /// Returns whether there are trusted CAs, but the peer presented no certificate.
+    pub fn lacks_required_certificate(&self, connection: &Connection) -> bool {
+        self.0.files.authority.is_some() && self.peer_certificate(connection).is_none()
     }
 
     /// Returns the peer's certificate, if it presented one.
@@ -365,7 +403,7 @@ impl Loaded {
             .map_err(unusable)
     }
 
-    fn new(files: &TlsFiles, pem: Pem, protocols: &[Vec<u8>]) -> Result<Self, TlsError> {
+    fn new(files: &TlsFiles, pem: Pem, options: &ServerOptions) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
         if let (Some(path), Some(pem)) = (&files.authority, &pem.authority) {
             for root in certificates(path, pem)? {
@@ -374,7 +412,7 @@ impl Loaded {
             }
         }
         let roots = Arc::new(roots);
-        let server = server_config(files, &pem, &roots, protocols)?;
+        let server = server_config(files, &pem, &roots, options)?;
         Ok(Self { pem, server, roots })
     }
 }
@@ -390,7 +428,7 @@ fn server_config(
     files: &TlsFiles,
     pem: &Pem,
     roots: &Arc<RootCertStore>,
-    protocols: &[Vec<u8>],
+    options: &ServerOptions,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = |error| unusable(files, error);
     let (chain, key) = chain_and_key(files, pem)?;
@@ -400,14 +438,18 @@ fn server_config(
         .map_err(unusable)?;
     let config = match &files.authority {
         Some(path) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider);
+            let mut verifier =
+                WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider);
+            if options.allows_anonymous {
+                verifier = verifier.allow_unauthenticated();
+            }
             let verifier = verifier.build().map_err(|error| refused(path, &error))?;
             config.with_client_cert_verifier(verifier)
         }
         None => config.with_no_client_auth(),
     };
     let mut config = config.with_single_cert(chain, key).map_err(unusable)?;
-    config.alpn_protocols = protocols.to_vec();
+    config.alpn_protocols.clone_from(&options.protocols);
     Ok(Arc::new(config))
 }
 

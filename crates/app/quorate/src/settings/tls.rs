@@ -18,7 +18,7 @@ pub(crate) struct Identities {
     pub(crate) client: Option<Identity>,
     /// For native protocol drivers. Uses the same files.
     pub(crate) native: Option<Identity>,
-    /// For HTTP. Uses the same files, but requires no client certificate, since probes have none.
+    /// For HTTP. Uses the same files, but only the console requires a client certificate, since probes have none.
     pub(crate) http: Option<Identity>,
     /// For other nodes.
     pub(crate) internode: Option<Identity>,
@@ -49,10 +49,6 @@ impl Settings {
     /// Reads the certificates that the settings name.
     pub(crate) fn identities(&self) -> anyhow::Result<Identities> {
         let (client, internode) = (self.client_tls()?, self.internode_tls()?);
-        let for_anybody = client.clone().map(|files| TlsFiles {
-            authority: None,
-            ..files
-        });
         let load = |files: Option<TlsFiles>, protocols: &[&str]| {
             files
                 .map(|files| Identity::load(files, protocols))
@@ -60,8 +56,11 @@ impl Settings {
         };
         Ok(Identities {
             client: load(client.clone(), HTTP_2).context(CLIENT_FILES)?,
-            native: load(client, &[]).context(CLIENT_FILES)?,
-            http: load(for_anybody, &[]).context(CLIENT_FILES)?,
+            native: load(client.clone(), &[]).context(CLIENT_FILES)?,
+            http: client
+                .map(Identity::load_allowing_anonymous)
+                .transpose()
+                .context(CLIENT_FILES)?,
             internode: load(internode, HTTP_2)
                 .context("cannot load the files in the internode_tls_* settings")?,
         })
