@@ -72,7 +72,7 @@ pub struct AccessArgs {
 }
 
 /// A string that is redacted in `Debug` output.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {

@@ -4,6 +4,7 @@ use crate::ClientError;
 use crate::error::of_status;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use std::fmt;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Error, Identity};
@@ -32,10 +33,19 @@ pub struct Access {
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Tls {
     config: ClientTlsConfig,
     has_identity: bool,
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The configuration would print the private key.
+        f.debug_struct("Tls")
+            .field("has_identity", &self.has_identity)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Tls {
@@ -148,6 +158,17 @@ mod tests {
         let shown = format!("{access:?} {request:?}");
         assert!(
             !shown.contains("sesame") && !shown.contains("YW5u"),
+            "{shown}"
+        );
+    }
+
+    #[test]
+    fn debug_output_hides_private_key() {
+        let tls = Tls::new("authority").identity("certificate", "zzz");
+        let shown = format!("{:?}", crate::Client::builder().tls(tls));
+        assert!(shown.contains("Tls { has_identity: true, .. }"), "{shown}");
+        assert!(
+            !shown.contains("zzz") && !shown.contains("122, 122"),
             "{shown}"
         );
     }

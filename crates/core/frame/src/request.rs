@@ -10,6 +10,7 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// PREPARE's one flag.
 const PREPARE_KEYSPACE: u32 = 0x01;
@@ -26,7 +27,7 @@ pub struct RequestFrame {
 }
 
 /// A message from a client to the server.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Request {
     /// The first request; the options' names are upper case.
     Startup(BTreeMap<String, String>),
@@ -61,6 +62,27 @@ pub enum Request {
     Register(Vec<EventKind>),
     /// A step of the client's authentication.
     AuthResponse(Option<Bytes>),
+}
+
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut tuple = f.debug_tuple(&format!("{:?}", self.opcode()));
+        match self {
+            Self::Startup(options) => tuple.field(options),
+            Self::Query { text, parameters } => tuple.field(text).field(parameters),
+            Self::Prepare { text, keyspace } => tuple.field(text).field(keyspace),
+            Self::Execute {
+                id,
+                result_metadata_id,
+                parameters,
+            } => tuple.field(id).field(result_metadata_id).field(parameters),
+            Self::Batch(batch) => tuple.field(batch),
+            Self::Register(events) => tuple.field(events),
+            // The token contains the password.
+            Self::Options | Self::AuthResponse(_) => &mut tuple,
+        }
+        .finish()
+    }
 }
 
 /// The kind of a batch, which determines its atomicity.

@@ -43,13 +43,20 @@ pub(crate) struct Passwords {
 }
 
 /// Keyed digests of login attempts, each covering a hash and the password given for it.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct LoginCache {
     /// The successful attempts, which are accepted again at once. A new password has a new hash, so no entry
     /// outlives a change.
     proven: HashMap<String, Digest>,
     /// The attempts being verified, with the other logins that wait for each result.
     compared: HashMap<Digest, Vec<oneshot::Sender<bool>>>,
+}
+
+impl std::fmt::Debug for LoginCache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The keys are password hashes.
+        f.debug_struct("LoginCache").finish_non_exhaustive()
+    }
 }
 
 type Digest = [u8; 32];

@@ -1,10 +1,11 @@
 //! Syntax nodes for access control: roles, users, identities and permissions.
 //!
 //! Printing a role with a password prints the password; log the statement's
-//! [`name`](super::Statement::name) instead.
+//! [`name`](super::Statement::name) instead. `Debug` output omits it.
 
 use super::{Literal, QualifiedName, TypeName};
 use quorate_types::Permission;
+use std::fmt;
 
 /// `CREATE ROLE [IF NOT EXISTS] name [WITH option AND …]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +39,7 @@ pub struct DropRole {
 }
 
 /// One option of a role.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum RoleOption {
     /// `PASSWORD = 'p'`
     Password(String),
@@ -60,6 +61,16 @@ pub enum RoleOption {
     AccessFromAllCidrs,
     /// `ACCESS FROM CIDRS {'group', …}`
     AccessFromCidrs(Vec<String>),
+}
+
+impl fmt::Debug for RoleOption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Password(_) => f.write_str("PASSWORD = .."),
+            Self::HashedPassword(_) => f.write_str("HASHED PASSWORD = .."),
+            other => fmt::Display::fmt(other, f),
+        }
+    }
 }
 
 /// `CREATE USER [IF NOT EXISTS] name [WITH PASSWORD 'p'] [SUPERUSER|NOSUPERUSER]`.
@@ -89,7 +100,7 @@ pub struct AlterUser {
 }
 
 /// The password of a user.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum UserPassword {
     /// `PASSWORD 'p'`
     Plain(String),
@@ -97,6 +108,16 @@ pub enum UserPassword {
     Hashed(String),
     /// `GENERATED PASSWORD`
     Generated,
+}
+
+impl fmt::Debug for UserPassword {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Plain(_) => "Plain(..)",
+            Self::Hashed(_) => "Hashed(..)",
+            Self::Generated => "Generated",
+        })
+    }
 }
 
 /// `ADD IDENTITY [IF NOT EXISTS] 'identity' TO ROLE 'role'`.

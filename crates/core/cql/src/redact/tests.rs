@@ -62,3 +62,16 @@ fn names_are_escaped_and_cut() {
     assert!(cut.len() <= REDACTED_BYTES_MAX, "RDC2");
     assert!(cut.ends_with("é..."), "{cut}");
 }
+
+#[test]
+fn debug_output_of_a_statement_hides_passwords() {
+    for start in [
+        "CREATE ROLE r WITH PASSWORD =",
+        "ALTER ROLE r WITH HASHED PASSWORD =",
+        "CREATE USER r WITH PASSWORD",
+        "ALTER USER r WITH HASHED PASSWORD",
+    ] {
+        let statement = crate::parse_statement(&format!("{start} 'sesame'")).unwrap();
+        assert!(!format!("{statement:?}").contains("sesame"), "{start}");
+    }
+}

@@ -260,3 +260,9 @@ fn trailing_bytes_are_ignored() {
     let (header, body) = super::envelope(&bytes);
     assert!(decode_request(Version::V4, &header, body).is_ok());
 }
+
+#[test]
+fn debug_output_hides_the_authentication_token() {
+    let request = Request::AuthResponse(Some(Bytes::from_static(b"\0ann\0sesame")));
+    assert_eq!(format!("{request:?}"), "AuthResponse");
+}
