@@ -29,7 +29,7 @@ pub fn printable(text: &str) -> String {
 }
 
 /// Escapes each line, and ends it with a line feed.
-pub(crate) fn printable_lines(text: &str) -> String {
+pub fn printable_lines(text: &str) -> String {
     text.split_terminator('\n')
         .map(|line| printable(line) + "\n")
         .collect()

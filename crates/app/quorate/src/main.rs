@@ -97,7 +97,9 @@ fn main() -> ExitCode {
         Command::Man { directory } => manual::write_man_pages(&directory),
     };
     outcome.unwrap_or_else(|error| {
-        eprintln!("{FAILURE}{error:#}");
+        // The error may quote a node or a file.
+        let message = quorate_admin::terminal::printable_lines(&format!("{FAILURE}{error:#}"));
+        eprint!("{message}");
         ExitCode::FAILURE
     })
 }
