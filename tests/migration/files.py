@@ -3,12 +3,14 @@
 The tests write their files to the current directory.
 """
 
+import gzip
 import json
 import math
+import resource
 import subprocess
 import sys
 import unittest
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -87,6 +89,17 @@ IMPORTED: list[Case] = [
     ("time", "'01:02:03.004'", pa.time32("ms"), time(1, 2, 3, 4000)),
     ("time", "'01:02:03.000004'", pa.time64("us"), time(1, 2, 3, 4)),
     ("time", "'00:00:00.000000001'", pa.time64("ns"), 1),
+    *[("time", "'09:30:00'", pa.duration(unit), timedelta(hours=9.5)) for unit in ["s", "ms", "us", "ns"]],
+    ("list<duration>", "[-90s, 0s, 48h]", pa.list_(pa.duration("s")), [-90, 0, 172800]),
+    ("map<int, time>", "{1: '00:00:02'}", pa.map_(INT, pa.duration("ms")), [(1, 2000)]),
+    ("bigint", "90", pa.duration("s"), 90),
+    ("inet", "'2001:db8::12:345'", pa.binary(), b"2001:db8::12:345"),
+    ("inet", "'10.0.0.1'", pa.binary(), b"10.0.0.1"),
+    ("inet", "'65.66.67.68'", pa.binary(), b"ABCD"),
+    ("inet", "'::1'", pa.binary(), bytes(15) + b"\1"),
+    ("uuid", ID, pa.binary(), ID.encode()),
+    ("date", "'2024-03-04'", TEXT, "04/03/2024"),
+    ("date", "'2024-03-31'", TEXT, "31/03/2024"),
     ("uuid", ID, pa.uuid(), UUID(ID).bytes),
     ("timeuuid", ID, pa.binary(16), UUID(ID).bytes),
     ("text", "'é'", pa.binary(), "é".encode()),
@@ -104,9 +117,14 @@ WRITER_OPTIONS: list[dict[str, Any]] = [
 ]
 
 
+def limit_memory() -> None:
+    resource.setrlimit(resource.RLIMIT_DATA, (1 << 30, 1 << 30))
+
+
 def run(script: str, code: int = 0) -> subprocess.CompletedProcess[bytes]:
     options = ["--host", sys.argv[2], "--format", "csv", "--request-timeout", "60", "--connect-timeout", "60"]
-    result = subprocess.run([sys.argv[1], "shell", *options, "-e", script], capture_output=True, check=False)
+    command = [sys.argv[1], "shell", *options, "-e", script]
+    result = subprocess.run(command, capture_output=True, check=False, preexec_fn=limit_memory)
     assert result.returncode == code, result
     return result
 
@@ -208,6 +226,79 @@ class Files(unittest.TestCase):
         self.assertEqual(rows("parts"), ["1,a/é", "2,b"])
         Path("parts/_delta_log").mkdir()
         fails("COPY parts FROM 'parts'", "Delta Lake")
+
+    def test_pandas_indexes_and_periods_are_restored(self) -> None:
+        shell("CREATE TABLE frames (k int PRIMARY KEY, v text)")
+
+        def write(columns: dict[str, list[Any]], name: str, start: int, stop: int, step: int) -> None:
+            index = {"kind": "range", "name": name, "start": start, "stop": stop, "step": step}
+            pq.write_table(pa.table(columns, metadata={"pandas": json.dumps({"index_columns": [index]})}), "frame")
+
+        write({"v": ["a", "b", "c"]}, "k", 5, 0, -2)
+        shell("COPY frames FROM 'frame' WITH SKIPROWS = 1")
+        write({"k": [7, 8]}, "v", 2021, 2023, 1)
+        shell("COPY frames FROM 'frame'")
+        write({"k": [9]}, "unrelated", 0, 1, 1)
+        shell("COPY frames FROM 'frame'")
+        self.assertEqual(rows("frames"), ["1,c", "3,b", "7,2021", "8,2022", "9,"])
+        write({"k": [7]}, "v", 2021, 2023, 1)
+        fails("COPY frames FROM 'frame'", "index=True")
+
+        periods = [("M", 650), ("M", -1), ("Q-DEC", 217), ("Y-DEC", 54), ("D", 19786), ("W-SUN", 2828)]
+        for key, (frequency, ordinal) in enumerate(periods):
+            extension = {"name": "pandas.period", "metadata": json.dumps({"freq": frequency})}
+            field = pa.field("v", pa.int64(), metadata={f"ARROW:extension:{k}": v for k, v in extension.items()})
+            pq.write_table(pa.table([[key], [ordinal]], schema=pa.schema([("k", INT), field])), f"period{key}")
+        fails("TRUNCATE frames; COPY frames FROM 'period?'", "'period5', row 1", "pandas period")
+        self.assertEqual(rows("frames"), ["0,2024-03", "1,1969-12", "2,2024Q2", "3,2024", "4,2024-03-04"])
+
+    def test_patterns_lists_and_directories_of_csv(self) -> None:
+        shell("CREATE TABLE days (k int PRIMARY KEY, d date)")
+        Path("days").mkdir()
+        Path("days/0.csv").touch()
+        Path("days/_notes.csv").write_text("no data")
+        Path("days/1.csv").write_text("d,k\n31/03/2024,1\n")
+        Path("days/2.csv.gz").write_bytes(gzip.compress(b"d,k\n03/30/2024,2\n"))
+        for name in ["days", "./days/*.csv*", "days/1.csv, days/[0-2].*"]:
+            shell(f"TRUNCATE days; COPY days FROM '{name}' WITH HEADER = true", "2 rows imported from 3 files")
+            self.assertEqual(rows("days"), ["1,2024-03-31", "2,2024-03-30"])
+        fails("COPY days FROM 'days/*.tsv'", "no data file matches")
+        fails("COPY days FROM 'days/1.csv,absent'", "'absent': No such file")
+        Path("days/3.csv").write_text("k,d\n3,\n")
+        fails("COPY days FROM 'days'", "'days/3.csv' has a different set or order of columns")
+        Path("days/3.csv").write_text('d,k\n,x\n",3\n')
+        fails("COPY days FROM 'days'", "'days/3.csv', line 2, column k", "'days/3.csv': the quote")
+        Path("days/3.csv").write_text("d,k\n,x\n,33\n")
+        shell("COPY days FROM 'days' WITH RESUME = true", "Resuming after 3 rows", "1 rows imported")
+        Path("hive/d=2024-01-01").mkdir(parents=True)
+        Path("hive/d=2024-01-01/0.csv").write_text("k\n4\n")
+        fails("COPY days FROM 'hive' WITH HEADER = true", "only for Parquet")
+        pq.write_table(pa.table({"k": [4]}), "hive/d=2024-01-01/0.parquet")
+        shell("COPY days FROM 'hive/**/*.parquet'; SELECT * FROM days", "4,2024-01-01")
+
+    def test_delta_encoded_lists_span_pages(self) -> None:
+        shell("CREATE TABLE deltas (k int PRIMARY KEY, l frozen<list<text>>)")
+        lists = [[f"{'x' * (n % 37)}{n}" for n in range(length)] for length in [1, 0, 700, 2, 129]]
+        table = pa.table({"k": range(5), "l": lists})
+        for encoding, version in [("DELTA_BYTE_ARRAY", "1.0"), ("DELTA_LENGTH_BYTE_ARRAY", "2.0")]:
+            options = {"column_encoding": {"l.list.element": encoding}, "data_page_version": version}
+            pq.write_table(table, "deltas", use_dictionary=False, data_page_size=1, write_batch_size=300, **options)
+            shell("TRUNCATE deltas; COPY deltas FROM 'deltas'; SELECT l FROM deltas", *map(str, lists))
+
+    def test_small_files_that_expand_are_refused(self) -> None:
+        shell("CREATE TABLE large (k int PRIMARY KEY, l list<int>)")
+        copy = "COPY large FROM 'large.gz'"
+        for command, head, unit, mebibytes, tail, expected in [
+            (copy, b"1,[1]\n2", b",", 60, b"\n", "more than 100000 fields"),
+            (copy, b'1,"[', b"1,", 4, b'1]"\n', "more than 2097152 elements"),
+            (copy, b'{"k":2,"l":[', b"1,", 4, b"1]}\n", "more than 2097152 elements"),
+            (copy, b"{", b'"k":1,', 1, b'"k":1}\n', "more than 100000 keys"),
+            ("SOURCE 'large.gz'", b"", b" ", 2048, b"", "limited to 256 MiB"),
+            ("SOURCE 'large.gz'", b"COPY t (", b"a,", 1, b"", "longer than 1 MiB"),
+        ]:
+            body = gzip.compress(unit * (2**20 // len(unit))) * mebibytes
+            Path("large.gz").write_bytes(gzip.compress(head) + body + gzip.compress(tail))
+            fails(command, expected)
 
     def test_bad_rows_files_and_options_are_reported(self) -> None:
         shell("CREATE TABLE bad (k int PRIMARY KEY, l list<int>, n int)")

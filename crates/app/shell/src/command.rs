@@ -3,6 +3,7 @@
 use crate::copy::CopyCommand;
 use crate::format::OutputFormat;
 use crate::words::{Word, words};
+use quorate_access::Secret;
 use quorate_client::{ConsistencyLevel, SessionToken};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -69,7 +70,7 @@ pub(crate) enum Command {
     /// LOGIN. The shell prompts for the password if it is omitted.
     Login {
         role: String,
-        password: Option<String>,
+        password: Option<Secret>,
     },
     Paging(Paging),
     Receipt(Switch),
@@ -184,7 +185,9 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
         ("COPY", _) => Command::Copy(Box::new(CopyCommand::parse(text)?)),
         ("LOGIN", [role, password @ ..]) if password.len() < 2 => Command::Login {
             role: (*role).to_owned(),
-            password: password.first().map(|password| (*password).to_owned()),
+            password: password
+                .first()
+                .map(|password| (*password).to_owned().into()),
         },
         _ => {
             return Err(format!(
@@ -373,7 +376,7 @@ mod tests {
                 "login ann 'open sesame'",
                 Command::Login {
                     role: "ann".to_owned(),
-                    password: Some("open sesame".to_owned()),
+                    password: Some("open sesame".to_owned().into()),
                 },
             ),
             ("quit", Command::Exit),

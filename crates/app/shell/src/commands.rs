@@ -4,6 +4,7 @@ use crate::command::{Capture, Command, Paging, Show, Switch};
 use crate::errors::ShellError;
 use crate::help::help;
 use crate::session::{Flow, Session};
+use quorate_access::Secret;
 use quorate_client::{ConsistencyLevel, Token};
 use std::path::Path;
 
@@ -71,9 +72,9 @@ impl Session {
         Ok(Flow::Continue)
     }
 
-    async fn log_in(&mut self, role: String, password: Option<String>) -> Result<(), ShellError> {
+    async fn log_in(&mut self, role: String, password: Option<Secret>) -> Result<(), ShellError> {
         let password = if let Some(password) = password {
-            password
+            password.expose().to_owned()
         } else {
             let of = role.clone();
             let asking = tokio::task::spawn_blocking(move || quorate_access::ask_password(&of));

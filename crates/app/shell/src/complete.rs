@@ -264,7 +264,7 @@ impl<'l> Cursor<'l> {
 
 /// Returns the start offset of the statement or command in which `text` ends.
 fn unit_start(text: &str) -> usize {
-    let Some(last) = units(text).into_iter().next_back() else {
+    let Some(last) = units(text).last() else {
         return 0;
     };
     let after = text.get(last.range.end..).unwrap_or_default();

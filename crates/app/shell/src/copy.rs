@@ -35,8 +35,11 @@ mod row;
 mod separators;
 mod source;
 mod table;
+mod text_files;
 mod to;
+mod units;
 mod values;
+mod wildcard;
 
 #[cfg(test)]
 mod tests;

@@ -8,8 +8,13 @@
 use crate::command::parse_command;
 use crate::copy::discard_inline_data;
 use crate::errors::ShellError;
-use crate::script::{Unit, UnitKind, incomplete_statement, line_of, read_script, units};
+use crate::script::{
+    COMMAND_BYTES_MAX, SCRIPT_BYTES_MAX, Unit, UnitKind, incomplete_statement, line_of,
+    read_script, units,
+};
 use crate::session::{Flow, Session};
+use quorate_client::REQUEST_BYTES_MAX;
+use std::io::Read;
 use std::path::Path;
 use std::pin::Pin;
 
@@ -24,6 +29,12 @@ impl Session {
             UnitKind::Statement if !unit.is_complete => {
                 let rest = text.get(unit.range.start..).unwrap_or_default();
                 return Err(ShellError::Command(incomplete_statement(rest)));
+            }
+            UnitKind::Statement if body.len() > REQUEST_BYTES_MAX => {
+                return Err(too_long("statement", REQUEST_BYTES_MAX));
+            }
+            UnitKind::Command if body.len() > COMMAND_BYTES_MAX => {
+                return Err(too_long("command", COMMAND_BYTES_MAX));
             }
             UnitKind::Statement => self.run_statement(body).await.map(|()| Flow::Continue)?,
             UnitKind::Command => {
@@ -80,6 +91,20 @@ impl Session {
         Ok(Flow::Continue)
     }
 
+    /// Decodes a whole script, so that a corrupt one has no effect, and runs it.
+    pub(crate) async fn run_encoded(
+        &mut self,
+        source: Box<dyn Read + Send>,
+        name: &str,
+    ) -> Result<Flow, ShellError> {
+        let limit = SCRIPT_BYTES_MAX - self.script_bytes;
+        let text = read_script(source, name, limit, &mut self.output)?;
+        self.script_bytes += text.len();
+        let result = self.run_script(&text, name).await;
+        self.script_bytes -= text.len();
+        result
+    }
+
     /// Runs a script file. The future is boxed because SOURCE makes this function recursive.
     pub(crate) fn run_file<'s>(
         &'s mut self,
@@ -95,11 +120,14 @@ impl Session {
                 ShellError::command(format!("Could not open '{}': {error}", path.display()))
             })?;
             let name = path.display().to_string();
-            let text = read_script(Box::new(file), &name, &mut self.output)?;
             self.source_depth += 1;
-            let result = self.run_script(&text, &name).await;
+            let result = self.run_encoded(Box::new(file), &name).await;
             self.source_depth -= 1;
             result
         })
     }
+}
+
+fn too_long(subject: &str, limit: usize) -> ShellError {
+    ShellError::command(format!("the {subject} is longer than {} MiB", limit >> 20))
 }

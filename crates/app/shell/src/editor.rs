@@ -2,7 +2,7 @@
 
 use crate::complete::complete;
 use crate::connection::Connection;
-use crate::format::Style;
+use crate::format::{Style, printable};
 use quorate_cql::{TokenKind, tokenize};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::highlight::{CmdKind, Highlighter};
@@ -55,13 +55,18 @@ impl Completer for ShellHelper {
         if completion.is_file {
             return self.files.complete_path(line, position);
         }
-        let pairs = completion.candidates.into_iter().map(|text| {
-            let blank = if text.ends_with('.') { "" } else { " " };
-            Pair {
-                replacement: format!("{text}{blank}"),
-                display: text,
-            }
-        });
+        // The editor echoes a completed name as it is, so names with control characters are left out.
+        let pairs = completion
+            .candidates
+            .into_iter()
+            .filter(|text| printable(text.clone()) == *text)
+            .map(|text| {
+                let blank = if text.ends_with('.') { "" } else { " " };
+                Pair {
+                    replacement: format!("{text}{blank}"),
+                    display: text,
+                }
+            });
         Ok((completion.start.saturating_sub(before), pairs.collect()))
     }
 }

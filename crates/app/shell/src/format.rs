@@ -2,13 +2,15 @@
 //! `Write` and accesses neither the terminal nor the cluster.
 
 mod csv;
+mod dialect;
 mod expanded;
 mod json;
 mod style;
 mod table;
 mod width;
 
-pub(crate) use csv::{Dialect, write_record};
+pub(crate) use csv::write_record;
+pub(crate) use dialect::Dialect;
 pub(crate) use style::Style;
 pub(crate) use width::{escape_controls, fit, printable, width};
 
@@ -77,6 +79,16 @@ pub(crate) struct Screen {
     pub(crate) is_terminal: bool,
 }
 
+impl Screen {
+    /// Escapes text for one line of a table. Direction marks are escaped only on a terminal.
+    pub(crate) fn printable(self, text: String) -> String {
+        width::escape(text, |character| {
+            width::is_unprintable(character)
+                && (self.is_terminal || !width::is_direction_mark(character))
+        })
+    }
+}
+
 /// Writes the pages of one result.
 pub(crate) trait Printer: Send {
     /// Writes a page. The first page is written even if it has no rows.
@@ -92,7 +104,7 @@ pub(crate) fn printer(format: OutputFormat, screen: Screen) -> Box<dyn Printer> 
     match format {
         OutputFormat::Table => Box::new(table::Table::new(screen)),
         OutputFormat::Expanded => Box::new(expanded::Expanded::new(screen)),
-        OutputFormat::Json => Box::new(json::Json),
+        OutputFormat::Json => Box::new(json::Json { screen }),
         OutputFormat::Csv => Box::new(csv::Csv::new(screen)),
     }
 }
@@ -117,7 +129,7 @@ pub(crate) struct Cell {
 
 impl Cell {
     /// Formats a value on one line, escaping control characters.
-    pub(crate) fn new(value: &Value, cql_type: &CqlType) -> Self {
+    pub(crate) fn new(value: &Value, cql_type: &CqlType, screen: Screen) -> Self {
         let kind = kind_of(cql_type);
         let alignment = if kind == Kind::Number {
             Alignment::Right
@@ -126,7 +138,7 @@ impl Cell {
         };
         match value.to_text(cql_type) {
             Some(text) => Self {
-                text: printable(text),
+                text: screen.printable(text),
                 kind,
                 alignment,
             },
@@ -147,11 +159,11 @@ fn kind_of(cql_type: &CqlType) -> Kind {
     }
 }
 
-fn cells(row: &Row) -> impl Iterator<Item = Cell> {
+fn cells(row: &Row, screen: Screen) -> impl Iterator<Item = Cell> {
     row.columns()
         .iter()
         .zip(row.values())
-        .map(|(column, value)| Cell::new(value, &column.cql_type))
+        .map(move |(column, value)| Cell::new(value, &column.cql_type, screen))
 }
 
 fn write_count(out: &mut dyn Write, rows: Option<u64>) -> io::Result<()> {

@@ -5,7 +5,7 @@ use crate::commands::version;
 use crate::connection::Connection;
 use crate::editor::ShellHelper;
 use crate::errors::ShellError;
-use crate::format::{Style, width};
+use crate::format::{Style, escape_controls, printable, width};
 use crate::script::{Unit, UnitKind, is_complete, units};
 use crate::session::{Flow, Session};
 use anyhow::Context as _;
@@ -95,6 +95,9 @@ async fn run_line(
     editor: &LineEditor,
 ) -> Result<Flow, ShellError> {
     for unit in units(line) {
+        // An interrupted SOURCE does not restore these.
+        session.source_depth = 0;
+        session.script_bytes = 0;
         if let Some(count) = history_count(line, &unit) {
             write_history(session, editor.history(), count)?;
             continue;
@@ -151,6 +154,7 @@ fn prompt(connection: &Connection, is_continuation: bool) -> String {
         }
         (None, _) => format!("{who}> "),
     };
+    let prompt = printable(prompt);
     if is_continuation {
         return format!("{:>columns$}", "... ", columns = width(&prompt));
     }
@@ -164,7 +168,7 @@ fn is_safe_for_history(line: &str) -> bool {
         let word = line.get(token.range.clone()).unwrap_or_default();
         word.eq_ignore_ascii_case("password")
     });
-    let logs_in = units(line).into_iter().any(|unit| {
+    let logs_in = units(line).any(|unit| {
         let body = line.get(unit.range).unwrap_or_default();
         let word = body.split_whitespace().next();
         word.is_some_and(|word| word.eq_ignore_ascii_case("login"))
@@ -192,7 +196,7 @@ fn write_history(
     for index in history.len().saturating_sub(count)..history.len() {
         let entry = history.get(index, SearchDirection::Forward);
         if let Ok(Some(found)) = entry {
-            writeln!(out, "{}", found.entry)?;
+            writeln!(out, "{}", escape_controls(&found.entry))?;
         }
     }
     Ok(out.flush()?)

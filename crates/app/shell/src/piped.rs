@@ -3,13 +3,16 @@
 
 use crate::copy::needs_decoding;
 use crate::errors::ShellError;
-use crate::script::{is_complete, normalize, read_script, units, utf8};
+use crate::script::{is_complete, normalize, units, utf8};
 use crate::session::{Flow, Session};
 use std::io;
-use std::io::BufRead;
+use std::io::{BufRead, Read};
 
 /// The file name in error messages for statements from `--execute` or a pipe.
 pub(crate) const STDIN_NAME: &str = "<stdin>";
+
+/// The maximum size of the lines that wait to be run.
+const PENDING_BYTES_MAX: usize = 64 << 20;
 
 /// Runs the script on standard input.
 pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
@@ -17,8 +20,7 @@ pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
     let is_encoded =
         tokio::task::spawn_blocking(|| io::stdin().lock().fill_buf().map(needs_decoding));
     if is_encoded.await.map_err(io::Error::other)?? {
-        let text = read_script(Box::new(io::stdin()), STDIN_NAME, &mut session.output)?;
-        return session.run_script(&text, STDIN_NAME).await;
+        return session.run_encoded(Box::new(io::stdin()), STDIN_NAME).await;
     }
     let mut script = Script::default();
     loop {
@@ -28,6 +30,13 @@ pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
         let Some(line) = line else {
             break;
         };
+        if script.pending.text.len() + line.len() >= PENDING_BYTES_MAX {
+            return Err(ShellError::command(format!(
+                "{STDIN_NAME}:{}:the line or statement is longer than {} MiB",
+                script.pending.line + 1,
+                PENDING_BYTES_MAX >> 20
+            )));
+        }
         let line = utf8(line, STDIN_NAME, script.lines)?;
         for text in script.add(&line) {
             if run_text(session, &text).await? == Flow::Exit {
@@ -44,7 +53,10 @@ async fn run_text(session: &mut Session, text: &Text) -> Result<Flow, ShellError
 
 fn next_line() -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    let count = io::stdin().lock().read_until(b'\n', &mut line)?;
+    let count = io::stdin()
+        .lock()
+        .take(PENDING_BYTES_MAX as u64)
+        .read_until(b'\n', &mut line)?;
     Ok((count > 0).then_some(line))
 }
 
@@ -121,18 +133,18 @@ fn is_continuation(line: &str) -> bool {
 /// Returns whether the text ends with a COPY whose options may follow on the next line. This is false
 /// for COPY FROM STDIN, where the next line is data.
 fn may_continue(text: &str) -> bool {
-    let last = units(text).into_iter().next_back();
+    let last = units(text).last();
     let Some(body) = last.and_then(|last| {
         let after = text.get(last.range.end..).unwrap_or_default();
         text.get(last.range).filter(|_| !after.contains(';'))
     }) else {
         return false;
     };
-    let words: Vec<String> = body
-        .split_whitespace()
-        .map(str::to_ascii_uppercase)
-        .collect();
-    words.first().is_some_and(|word| word == "COPY") && !words.iter().any(|word| word == "STDIN")
+    let mut words = body.split_whitespace();
+    words
+        .next()
+        .is_some_and(|word| word.eq_ignore_ascii_case("COPY"))
+        && !words.any(|word| word.eq_ignore_ascii_case("STDIN"))
 }
 
 #[cfg(test)]

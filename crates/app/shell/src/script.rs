@@ -10,12 +10,15 @@
 
 mod text;
 
-pub(crate) use text::{normalize, read_script, utf8};
+pub(crate) use text::{SCRIPT_BYTES_MAX, normalize, read_script, utf8};
 
 use crate::command::is_command_word;
 use crate::copy;
-use quorate_cql::{Ending, Token, TokenKind, Unterminated, split_statements, tokenize};
+use quorate_cql::{Ending, Token, TokenKind, Unterminated, next_statement, tokens};
 use std::ops::Range;
+
+/// The maximum length of a command. Parsing takes many times as much memory.
+pub(crate) const COMMAND_BYTES_MAX: usize = 1 << 20;
 
 /// One statement or command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,46 +42,42 @@ pub(crate) enum UnitKind {
     Command,
 }
 
-/// Splits text into units.
-pub(crate) fn units(text: &str) -> Vec<Unit> {
-    let tokens: Vec<Token> = tokenize(text)
-        .into_iter()
-        .filter(|token| token.kind != TokenKind::Comment)
-        .collect();
-    let mut units: Vec<Unit> = Vec::new();
-    let mut index = 0;
-    while let Some(first) = tokens.get(index) {
-        let word = slice(text, first);
-        if word == ";" {
-            index += 1;
-            continue;
-        }
-        if first.kind == TokenKind::Unterminated(Unterminated::Comment) {
-            // An unclosed comment hides the rest of the script, which must not pass unnoticed.
-            units.push(Unit {
-                range: first.range.clone(),
-                end: text.len(),
-                kind: UnitKind::Statement,
-                is_complete: false,
-            });
-            break;
-        }
-        let before = units.len();
-        if is_command_word(word) {
-            units.push(command(text, &tokens, index));
-        } else {
-            statements(text, first.range.start, &mut units);
-        }
-        let end = units.last().map_or(text.len(), |unit| unit.end);
-        if units.len() == before {
-            break;
-        }
-        index += tokens
-            .get(index..)
-            .unwrap_or_default()
-            .partition_point(|token| token.range.start < end);
+/// Splits text into units, lazily and in constant memory.
+pub(crate) fn units(text: &str) -> impl Iterator<Item = Unit> {
+    std::iter::successors(next_unit(text, 0), |previous| next_unit(text, previous.end))
+}
+
+fn next_unit(text: &str, offset: usize) -> Option<Unit> {
+    let first = tokens_from(text, offset).find(|token| slice(text, token) != ";")?;
+    if first.kind == TokenKind::Unterminated(Unterminated::Comment) {
+        // An unclosed comment hides the rest of the script, which must not pass unnoticed.
+        return Some(Unit {
+            range: first.range,
+            end: text.len(),
+            kind: UnitKind::Statement,
+            is_complete: false,
+        });
     }
-    units
+    if is_command_word(slice(text, &first)) {
+        return Some(command(text, &first));
+    }
+    let statement = next_statement(text, first.range.start)?;
+    Some(Unit {
+        range: statement.range,
+        end: statement.end,
+        kind: UnitKind::Statement,
+        is_complete: statement.ending == Ending::Semicolon,
+    })
+}
+
+/// Returns the tokens from an offset on, without comments.
+fn tokens_from(text: &str, offset: usize) -> impl Iterator<Item = Token> {
+    tokens(text.get(offset..).unwrap_or_default())
+        .filter(|token| token.kind != TokenKind::Comment)
+        .map(move |token| Token {
+            range: offset + token.range.start..offset + token.range.end,
+            ..token
+        })
 }
 
 /// Returns whether every unit in the text is complete, so that it can be run.
@@ -89,7 +88,7 @@ pub(crate) fn is_complete(text: &str) -> bool {
 /// Returns the error message for an incomplete unit at the start of `rest`, the end of a script.
 pub(crate) fn incomplete_statement(rest: &str) -> String {
     const MESSAGE: &str = "Incomplete statement at end of file";
-    let Some(TokenKind::Unterminated(open)) = tokenize(rest).last().map(|token| token.kind) else {
+    let Some(TokenKind::Unterminated(open)) = tokens(rest).last().map(|token| token.kind) else {
         return MESSAGE.to_owned();
     };
     let opening = match open {
@@ -111,41 +110,14 @@ fn slice<'t>(text: &'t str, token: &Token) -> &'t str {
     text.get(token.range.clone()).unwrap_or_default()
 }
 
-/// Appends all statements from `start` up to the next command. One pass finds them all, so that a long
-/// script is not rescanned for each statement.
-fn statements(text: &str, start: usize, units: &mut Vec<Unit>) {
-    let rest = text.get(start..).unwrap_or_default();
-    for statement in split_statements(rest) {
-        let range = start + statement.range.start..start + statement.range.end;
-        let body = text.get(range.clone()).unwrap_or_default();
-        let word = body
-            .split(|c: char| !c.is_ascii_alphabetic() && c != '?')
-            .next();
-        if word.is_some_and(is_command_word) {
-            break;
-        }
-        if range.is_empty() {
-            continue;
-        }
-        units.push(Unit {
-            range,
-            end: start + statement.end,
-            kind: UnitKind::Statement,
-            is_complete: statement.ending == Ending::Semicolon,
-        });
-    }
-}
-
-/// Returns the command that begins at token index `first`.
-fn command(text: &str, tokens: &[Token], first: usize) -> Unit {
-    let rest = tokens.get(first..).unwrap_or_default();
-    let start = rest.first().map_or(text.len(), |token| token.range.start);
-    let is_copy = rest
-        .first()
-        .is_some_and(|token| slice(text, token).eq_ignore_ascii_case("COPY"));
+/// Returns the command that begins with the token `first`.
+fn command(text: &str, first: &Token) -> Unit {
+    let start = first.range.start;
+    let is_copy = slice(text, first).eq_ignore_ascii_case("COPY");
     let mut range = start..start;
-    for token in rest {
-        let word = slice(text, token);
+    let mut open = false;
+    for token in tokens_from(text, start) {
+        let word = slice(text, &token);
         if word == ";" {
             return whole(range, token.range.end);
         }
@@ -162,11 +134,8 @@ fn command(text: &str, tokens: &[Token], first: usize) -> Unit {
             }
         }
         range.end = token.range.end;
+        open = matches!(token.kind, TokenKind::Unterminated(_));
     }
-    let open = matches!(
-        rest.last().map(|token| token.kind),
-        Some(TokenKind::Unterminated(_))
-    );
     let so_far = text.get(range.clone()).unwrap_or_default();
     Unit {
         range,
@@ -193,7 +162,6 @@ mod tests {
     /// Formats units as `S:text` or `C:text`, followed by `…` if they are incomplete.
     fn cut(text: &str) -> Vec<String> {
         units(text)
-            .into_iter()
             .map(|unit| {
                 let kind = match unit.kind {
                     UnitKind::Statement => "S",
@@ -242,6 +210,11 @@ mod tests {
     }
 
     #[test]
+    fn word_that_begins_like_a_command_does_not_hide_the_rest() {
+        assert_eq!(cut("help_me; SELECT 1;"), ["S:help_me", "S:SELECT 1"]);
+    }
+
+    #[test]
     fn describe_needs_no_semicolon() {
         assert_eq!(
             cut("DESC TABLES\nDESCRIBE ks.t;"),
@@ -281,7 +254,7 @@ mod tests {
         fn units_are_ordered_for_any_input(
             text in r#"(COPY t |FROM 'f'|SELECT 1|HELP|BEGIN BATCH|[a-z;'"\n ]|--|/\*|\*/|\$\$){0,12}"#
         ) {
-            let units = units(&text);
+            let units: Vec<Unit> = units(&text).collect();
             let mut end = 0;
             for (index, unit) in units.iter().enumerate() {
                 prop_assert!(unit.range.start >= end && unit.end >= unit.range.end, "U1");

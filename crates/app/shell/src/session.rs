@@ -62,6 +62,8 @@ pub(crate) struct Session {
     pub(crate) has_failed: bool,
     /// The number of nested script files that are running.
     pub(crate) source_depth: usize,
+    /// The size of the script files that are running.
+    pub(crate) script_bytes: usize,
 }
 
 impl Session {
@@ -95,6 +97,7 @@ impl Session {
             continue_on_error: args.continue_on_error,
             has_failed: false,
             source_depth: 0,
+            script_bytes: 0,
         };
         session.output.is_machine_readable = args.format.is_machine_readable();
         session

@@ -78,7 +78,7 @@ pub fn tokenize(text: &str) -> Vec<Token> {
 }
 
 /// Like [`tokenize`], but returns a lazy iterator.
-pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token> {
+pub fn tokens(text: &str) -> impl Iterator<Item = Token> {
     Lexer {
         text,
         bytes: text.as_bytes(),

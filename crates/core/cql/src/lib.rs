@@ -38,10 +38,10 @@ mod script;
 
 pub use error::SyntaxError;
 pub use keywords::{KEYWORDS, RESERVED_KEYWORDS};
-pub use lexer::{Token, TokenKind, Unterminated, tokenize};
+pub use lexer::{Token, TokenKind, Unterminated, tokenize, tokens};
 pub use parser::{
     NESTING_MAX, OPERATORS_MAX, TOKENS_MAX, count_tokens, parse_statement, parse_type,
 };
 pub use quote::{quote_identifier, quote_string};
 pub use redact::{REDACTED_BYTES_MAX, redact};
-pub use script::{Ending, ScriptStatement, split_statements};
+pub use script::{Ending, ScriptStatement, next_statement, split_statements};

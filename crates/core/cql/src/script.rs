@@ -1,7 +1,7 @@
 //! Splits a script into statements without parsing them, for the shell. A semicolon inside a
 //! string, a `$$` body, a comment or a batch does not end a statement.
 
-use crate::lexer::{Token, TokenKind, Unterminated, tokenize};
+use crate::lexer::{Token, TokenKind, Unterminated, tokens};
 use std::ops::Range;
 
 /// A statement of a script.
@@ -33,29 +33,33 @@ pub enum Ending {
 /// Only the last statement can lack its semicolon. A line editor keeps reading lines until it has
 /// one.
 pub fn split_statements(text: &str) -> Vec<ScriptStatement> {
-    let mut statements = Vec::new();
+    std::iter::successors(next_statement(text, 0), |previous| {
+        next_statement(text, previous.end)
+    })
+    .collect()
+}
+
+/// Returns the first statement at or after the offset `start`, without reading beyond it.
+pub fn next_statement(text: &str, start: usize) -> Option<ScriptStatement> {
     let mut current = StatementScanner::default();
-    for token in tokenize(text) {
+    for mut token in tokens(text.get(start..)?) {
+        token.range = start + token.range.start..start + token.range.end;
         let word = text.get(token.range.clone()).unwrap_or("");
-        if token.kind == TokenKind::Symbol && word == ";" && !current.in_batch() {
-            if let Some(range) = current.range.take() {
-                let (end, ending) = (token.range.end, Ending::Semicolon);
-                statements.push(ScriptStatement { range, end, ending });
-            }
-            current = StatementScanner::default();
-        } else {
+        if token.kind != TokenKind::Symbol || word != ";" || current.in_batch() {
             current.take(&token, word);
+        } else if let Some(range) = current.range.take() {
+            return Some(ScriptStatement {
+                range,
+                end: token.range.end,
+                ending: Ending::Semicolon,
+            });
         }
     }
-    if let Some(ending) = current.ending() {
-        let range = current.range.unwrap_or(text.len()..text.len());
-        statements.push(ScriptStatement {
-            range,
-            end: text.len(),
-            ending,
-        });
-    }
-    statements
+    Some(ScriptStatement {
+        ending: current.ending()?,
+        range: current.range.unwrap_or(text.len()..text.len()),
+        end: text.len(),
+    })
 }
 
 /// The statement that is being read.

@@ -1,14 +1,11 @@
 //! Assembles nested values from the entries of their leaf columns.
 
-use crate::leaf_reader::LeafReader;
+use crate::leaf_reader::{LeafReader, ROW_VALUES_MAX};
 use crate::{Datum, Error};
 use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::Type;
 use std::ops::Range;
 use std::sync::Arc;
-
-/// The maximum depth of a schema. The deepest CQL type needs two levels for each of its 120.
-const DEPTH_MAX: usize = 250;
 
 /// The structure of a column. Leaves are numbered from 0 within the column.
 pub(crate) enum Node {
@@ -23,8 +20,6 @@ pub(crate) enum Node {
 pub(crate) struct Levels {
     definition: i16,
     repetition: i16,
-    /// The depth in the schema.
-    depth: usize,
 }
 
 impl Node {
@@ -47,10 +42,6 @@ impl Node {
         };
         levels.definition += i16::from(repetition != Repetition::REQUIRED);
         levels.repetition += i16::from(repetition == Repetition::REPEATED);
-        levels.depth += 1;
-        if levels.depth > DEPTH_MAX {
-            return Err(Error::new("the type is nested too deeply"));
-        }
         let first = *next_leaf;
         let node = if field.is_primitive() {
             *next_leaf += 1;
@@ -98,30 +89,38 @@ impl Node {
         }
     }
 
-    /// Consumes the entries of one value. Returns `None` if the leaves contradict each other.
-    pub(crate) fn assemble(&self, leaves: &mut [LeafReader]) -> Option<Datum> {
+    /// Consumes the entries of one value. Returns `None` if the leaves contradict each other, or if
+    /// `values`, the count for the row, passes its limit.
+    pub(crate) fn assemble(&self, leaves: &mut [LeafReader], values: &mut usize) -> Option<Datum> {
+        *values += usize::from(!matches!(self, Self::Optional(..)));
+        if *values > ROW_VALUES_MAX {
+            return None;
+        }
         Some(match self {
-            Self::Leaf(index) => Datum::Scalar(leaves.get_mut(*index)?.entries.take_value()?),
+            Self::Leaf(index) => leaves.get_mut(*index)?.take_value()?,
             Self::Struct(fields) => {
-                let fields = fields
-                    .iter()
-                    .map(|(name, node)| Some((Arc::clone(name), node.assemble(leaves)?)));
-                Datum::Struct(fields.collect::<Option<_>>()?)
+                let mut data = Vec::with_capacity(fields.len());
+                for (name, node) in fields {
+                    data.push((Arc::clone(name), node.assemble(leaves, values)?));
+                }
+                Datum::Struct(data)
             }
             Self::Optional(node, own, levels) => {
                 if skip_absent(leaves.get_mut(own.clone())?, *levels) {
+                    *values += 1;
                     Datum::Null
                 } else {
-                    node.assemble(leaves)?
+                    node.assemble(leaves, values)?
                 }
             }
             Self::Repeated(node, own, levels) => {
                 let mut elements = Vec::new();
                 let mut has_more = !skip_absent(leaves.get_mut(own.clone())?, *levels);
                 while has_more {
-                    elements.push(node.assemble(leaves)?);
+                    elements.push(node.assemble(leaves, values)?);
                     has_more = leaves.get(own.start)?.entries.repetition() == levels.repetition;
                 }
+                elements.shrink_to_fit();
                 Datum::List(elements)
             }
         })

@@ -4,14 +4,18 @@
 //! read as another valid value. Other programs ignore this metadata.
 
 use crate::Error;
-use parquet::file::metadata::{FileMetaData, KeyValue};
+use crate::footer::Footer;
+use parquet::file::metadata::KeyValue;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-const KEY: &str = "quorate.checksums";
+pub(crate) const KEY: &str = "quorate.checksums";
 
 /// The start of the `created_by` field of our files.
 pub(crate) const CREATOR: &str = "quorate version";
+
+/// The maximum size of the list of checksums, enough for an export of 10 TiB.
+const JSON_BYTES_MAX: usize = 16 << 20;
 
 const BLOCK_BYTES: u64 = 256 << 10;
 
@@ -24,15 +28,16 @@ pub(crate) fn to_metadata(checksums: &[Checksum]) -> KeyValue {
 
 /// Returns the checksums of a file. Programs that rewrite a file copy its key-value metadata, so the
 /// checksums apply only if Quorate is the creator.
-pub(crate) fn from_metadata(metadata: &FileMetaData) -> Result<Vec<Checksum>, Error> {
-    let is_ours = metadata
-        .created_by()
-        .is_some_and(|name| name.starts_with(CREATOR));
-    let mut entries = metadata.key_value_metadata().into_iter().flatten();
-    match entries.find(|entry| is_ours && entry.key == KEY) {
-        Some(entry) => serde_json::from_str(entry.value.as_deref().unwrap_or_default())
-            .map_err(|_| Error::corrupt("its list of checksums is invalid")),
-        None => Ok(Vec::new()),
+pub(crate) fn from_metadata(footer: &Footer<'_>) -> Result<Vec<Checksum>, Error> {
+    let invalid = || Error::corrupt("its list of checksums is invalid");
+    match footer.metadata.get(KEY) {
+        Some(json) if footer.created_by.starts_with(CREATOR.as_bytes()) => {
+            if json.len() > JSON_BYTES_MAX {
+                return Err(invalid());
+            }
+            serde_json::from_slice(json).map_err(|_| invalid())
+        }
+        _ => Ok(Vec::new()),
     }
 }
 

@@ -11,10 +11,42 @@ pub enum Datum {
     Null,
     /// A scalar, in a CQL type that can hold it.
     Scalar(Value),
+    /// An integer whose unit is in the metadata of Arrow or pandas.
+    Count(i64, Unit),
     /// A list. A map is a list of entries, each a list or struct of a key and a value.
     List(Vec<Datum>),
     /// Named fields.
     Struct(Vec<(Arc<str>, Datum)>),
+}
+
+/// The meaning of an integer that has no logical type in Parquet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unit {
+    /// A length of time.
+    Duration {
+        /// The nanoseconds in one unit.
+        nanos: i64,
+    },
+    /// The time since midnight.
+    Time {
+        /// The nanoseconds in one unit.
+        nanos: i64,
+    },
+    /// The time since 1970.
+    Timestamp {
+        /// The nanoseconds in one unit.
+        nanos: i64,
+    },
+    /// Days since 1970.
+    Day,
+    /// Months since 1970.
+    Month,
+    /// Quarters since 1970.
+    Quarter,
+    /// Years since 1970.
+    Year,
+    /// Periods of another frequency, such as weeks or business days.
+    OtherPeriod,
 }
 
 impl Datum {
@@ -58,7 +90,7 @@ impl Datum {
         match self {
             Self::List(items) => items.as_array().map(|[key, value]| (key, value)),
             Self::Struct(fields) => fields.as_array().map(|[(_, key), (_, value)]| (key, value)),
-            Self::Null | Self::Scalar(_) => None,
+            Self::Null | Self::Scalar(_) | Self::Count(..) => None,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The error of reading or writing a file.
 
+use crate::leaf_reader::ROW_VALUES_MAX;
 use parquet::errors::ParquetError;
 use quorate_value::InvalidValue;
 use std::io;
@@ -18,6 +19,21 @@ impl Error {
         Self(format!("the file is corrupt: {cause}"))
     }
 
+    pub(crate) fn malformed() -> Self {
+        Self::corrupt("its footer or a page has an invalid structure")
+    }
+
+    pub(crate) fn too_large(subject: &str, limit_bytes: usize) -> Self {
+        Self(format!(
+            "{subject} is larger than {} MiB",
+            limit_bytes >> 20
+        ))
+    }
+
+    pub(crate) fn too_many_values() -> Self {
+        Self(format!("a row has more than {ROW_VALUES_MAX} values"))
+    }
+
     pub(crate) fn in_column(self, name: &str) -> Self {
         Self(format!("column {name}: {self}"))
     }
@@ -30,6 +46,12 @@ impl From<ParquetError> for Error {
             ParquetError::External(cause) => cause.to_string(),
             other => other.to_string(),
         })
+    }
+}
+
+impl From<Error> for ParquetError {
+    fn from(error: Error) -> Self {
+        Self::External(Box::new(error))
     }
 }
 
@@ -51,6 +73,9 @@ pub(crate) fn decoding<T>(decode: impl FnOnce() -> Result<T, ParquetError>) -> R
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(decode)) {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(ParquetError::NYI(text))) => Err(Error(format!("unsupported feature: {text}"))),
+        Ok(Err(ParquetError::External(cause))) if cause.is::<Error>() => {
+            Err(Error(cause.to_string()))
+        }
         Ok(Err(error)) => Err(Error::corrupt(Error::from(error))),
         Err(_) => Err(Error::corrupt("its data cannot be decoded")),
     }

@@ -1,7 +1,7 @@
 //! Reads a leaf column one row at a time, and converts its values to CQL scalars.
 
-use crate::Error;
 use crate::error::decoding;
+use crate::{Datum, Error, Unit};
 use bytes::Bytes;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
@@ -13,10 +13,13 @@ use std::collections::VecDeque;
 const NANOS_PER_MILLI: i64 = 1_000_000;
 
 /// The maximum size of a row's values. Dictionaries let a small file describe a huge row.
-const ROW_BYTES_MAX: usize = 64 << 20;
+const ROW_BYTES_MAX: usize = 32 << 20;
 
-/// The size that each entry counts for, in addition to the bytes of a string.
-const ENTRY_BYTES: usize = 16;
+/// The maximum number of values in a row, including lists and structs. That many integers fill a request.
+pub(crate) const ROW_VALUES_MAX: usize = 1 << 21;
+
+/// The capacity that the buffers of a leaf keep between rows.
+const RETAINED_ENTRIES: usize = 64;
 
 /// The logical type of a leaf, from its current or legacy annotation.
 #[derive(Debug, Clone, Copy)]
@@ -75,6 +78,9 @@ impl Annotation {
 #[derive(Debug, Default)]
 pub(crate) struct RowStats {
     bytes: usize,
+    entries: usize,
+    /// The number of values that have been assembled.
+    pub(crate) values: usize,
     /// Whether a timestamp had digits below a millisecond.
     pub(crate) has_truncated: bool,
 }
@@ -83,10 +89,7 @@ impl RowStats {
     fn add(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.bytes > ROW_BYTES_MAX {
-            return Err(Error(format!(
-                "the row is larger than {} MiB",
-                ROW_BYTES_MAX >> 20
-            )));
+            return Err(Error::too_large("the row", ROW_BYTES_MAX));
         }
         Ok(())
     }
@@ -115,25 +118,27 @@ impl Entries {
         self.next += 1;
     }
 
-    pub(crate) fn take_value(&mut self) -> Option<Value> {
-        self.next += 1;
-        self.values.pop_front()
+    /// Frees the memory of a long row, or each leaf would keep that of its longest.
+    pub(crate) fn clear(&mut self) {
+        for levels in [&mut self.definitions, &mut self.repetitions] {
+            levels.clear();
+            levels.shrink_to(RETAINED_ENTRIES);
+        }
+        self.values.shrink_to(RETAINED_ENTRIES);
+        self.next = 0;
     }
 
     pub(crate) fn is_consumed(&self) -> bool {
         self.next == self.count && self.values.is_empty()
     }
 
-    /// Replaces the entries with those of the next row. Without `stats`, the row is discarded.
+    /// Reads the next row, after the previous one was cleared. Without `stats`, the row is discarded.
     fn read<T: DataType>(
         &mut self,
         column: &mut ColumnReaderImpl<T>,
         stats: Option<&mut RowStats>,
         convert: impl Fn(T::T, &mut RowStats) -> Result<Value, Error>,
     ) -> Result<(), Error> {
-        self.definitions.clear();
-        self.repetitions.clear();
-        self.next = 0;
         let mut values = Vec::new();
         let (defined, repeated) = (Some(&mut self.definitions), Some(&mut self.repetitions));
         (_, _, self.count) = decoding(|| column.read_records(1, defined, repeated, &mut values))?;
@@ -143,10 +148,16 @@ impl Entries {
             ));
         }
         if let Some(stats) = stats {
-            stats.add(self.count * ENTRY_BYTES)?;
+            stats.entries += self.count;
+            if stats.entries > ROW_VALUES_MAX {
+                return Err(Error::too_many_values());
+            }
+            self.values.reserve(values.len());
             for value in values {
                 self.values.push_back(convert(value, stats)?);
             }
+        } else {
+            self.clear();
         }
         Ok(())
     }
@@ -156,16 +167,31 @@ impl Entries {
 pub(crate) struct LeafReader {
     column: ColumnReader,
     annotation: Annotation,
+    unit: Option<Unit>,
     pub(crate) entries: Entries,
 }
 
 impl LeafReader {
-    pub(crate) fn new(column: ColumnReader, descriptor: &ColumnDescriptor) -> Self {
+    pub(crate) fn new(
+        column: ColumnReader,
+        descriptor: &ColumnDescriptor,
+        unit: Option<Unit>,
+    ) -> Self {
         Self {
             column,
             annotation: Annotation::of(descriptor),
+            unit,
             entries: Entries::default(),
         }
+    }
+
+    /// Consumes an entry that is not null.
+    pub(crate) fn take_value(&mut self) -> Option<Datum> {
+        self.entries.next += 1;
+        Some(match (self.entries.values.pop_front()?, self.unit) {
+            (Value::Bigint(count), Some(unit)) => Datum::Count(count, unit),
+            (value, _) => Datum::Scalar(value),
+        })
     }
 
     /// Reads the entries of the next row. Without `stats`, the row is discarded.
@@ -195,7 +221,7 @@ impl LeafReader {
             }
             ColumnReader::Int96ColumnReader(column) => {
                 entries.read(column, stats, |value: Int96, stats| {
-                    let millis = value.to_millis();
+                    let millis = int96_millis(value);
                     // Nanoseconds since 1970 wrap around in the same way on both sides.
                     stats.has_truncated |= value.to_nanos() != millis.wrapping_mul(NANOS_PER_MILLI);
                     Ok(Value::Timestamp(millis))
@@ -212,6 +238,16 @@ impl LeafReader {
                 })
             }
         }
+    }
+}
+
+/// Converts a Julian day and the nanoseconds within it.
+fn int96_millis(value: Int96) -> i64 {
+    // Spark counts microseconds from Julian day 0 in 64 bits, which overflows after the year 287564.
+    // The same overflow in the other direction restores the time.
+    match value.to_millis() {
+        millis if millis < i64::MIN / 1_000 => value.to_micros().div_euclid(1_000),
+        millis => millis,
     }
 }
 

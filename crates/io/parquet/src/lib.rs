@@ -7,20 +7,33 @@
 //! *definition level*, the number of its optional or repeated ancestors that are present, and a
 //! *repetition level*, the depth of the list that it continues. The `parquet` crate encodes the
 //! leaves; this crate converts between leaves and rows.
+//!
+//! The `parquet` crate allocates whatever sizes a file declares. The reader therefore parses the footer
+//! and the page headers itself, and passes on only a checked schema and checked pages.
 
+mod arrow;
 mod assembly;
+mod budget;
 mod checksum;
+mod compression;
 mod datum;
 mod error;
+mod footer;
 mod leaf_buffer;
 mod leaf_reader;
+mod page_scan;
+mod pages;
+mod pandas;
 mod reader;
 mod schema;
+mod schema_check;
 #[cfg(test)]
 mod tests;
+mod thrift;
 mod writer;
 
-pub use datum::Datum;
+pub use datum::{Datum, Unit};
 pub use error::Error;
+pub use pandas::RangeIndex;
 pub use reader::{Reader, is_parquet};
 pub use writer::Writer;

@@ -1,15 +1,19 @@
 //! Reads the rows of a Parquet file.
 
 use crate::assembly::Node;
+use crate::budget::Budget;
 use crate::checksum::{Checksum, from_metadata, verify};
-use crate::error::decoding;
-use crate::leaf_reader::{LeafReader, RowStats};
-use crate::{Datum, Error};
-use parquet::basic::Compression;
-use parquet::file::reader::{FileReader, SerializedFileReader};
-use parquet::schema::types::TypePtr;
+use crate::compression::Codec;
+use crate::footer::{Footer, RowGroup};
+use crate::leaf_reader::{LeafReader, ROW_VALUES_MAX, RowStats};
+use crate::pages::Pages;
+use crate::pandas::Pandas;
+use crate::{Datum, Error, RangeIndex, Unit, arrow, footer, pandas};
+use parquet::column::reader::get_column_reader;
+use parquet::schema::types::{SchemaDescPtr, TypePtr};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 const MAGIC: [u8; 4] = *b"PAR1";
 const ENCRYPTED_MAGIC: [u8; 4] = *b"PARE";
@@ -54,11 +58,19 @@ impl Column {
             leaf.advance(Some(stats))?;
         }
         self.has_truncated |= std::mem::take(&mut stats.has_truncated);
-        let datum = self
-            .node
-            .assemble(&mut self.leaves)
-            .filter(|_| self.leaves.iter().all(|leaf| leaf.entries.is_consumed()))
-            .ok_or_else(|| Error::corrupt("the parts of a nested value are inconsistent"))?;
+        let is_consumed = |leaf: &LeafReader| leaf.entries.is_consumed();
+        let datum = match self.node.assemble(&mut self.leaves, &mut stats.values) {
+            Some(datum) if self.leaves.iter().all(is_consumed) => datum,
+            _ if stats.values > ROW_VALUES_MAX => return Err(Error::too_many_values()),
+            _ => {
+                return Err(Error::corrupt(
+                    "the parts of a nested value are inconsistent",
+                ));
+            }
+        };
+        for leaf in &mut self.leaves {
+            leaf.entries.clear();
+        }
         if ends_group
             && self
                 .leaves
@@ -75,12 +87,15 @@ impl Column {
 
 /// The reader of one file. It must not be used after an error.
 pub struct Reader {
-    file: File,
-    decoder: SerializedFileReader<File>,
+    file: Arc<File>,
+    schema: SchemaDescPtr,
+    groups: Vec<RowGroup>,
     checksums: Vec<Checksum>,
+    /// The unit of each leaf, if the file has an Arrow schema.
+    arrow_units: Option<Vec<Option<Unit>>>,
+    pandas: Pandas,
+    ignored_metadata: Option<&'static str>,
     columns: Vec<Column>,
-    /// The number of rows up to the end of each row group.
-    group_ends: Vec<u64>,
     /// The end of the row group that is open, or 0.
     open_end: u64,
     /// The index of the next row.
@@ -91,36 +106,50 @@ impl Reader {
     /// Reads and checks the footer. No column is selected yet.
     pub fn open(file: File) -> Result<Self, Error> {
         check_magic(&file)?;
-        let handle = file.try_clone()?;
-        let decoder = decoding(|| SerializedFileReader::new(handle))?;
-        let metadata = decoder.metadata();
-        let miscounted = || Error::corrupt("the row counts in its footer are inconsistent");
-        let (mut group_ends, mut rows) = (Vec::new(), 0_u64);
-        for group in metadata.row_groups() {
-            rows = rows.saturating_add(u64::try_from(group.num_rows()).map_err(|_| miscounted())?);
-            group_ends.push(rows);
-        }
-        if u64::try_from(metadata.file_metadata().num_rows()) != Ok(rows) {
-            return Err(miscounted());
-        }
-        let checksums = from_metadata(metadata.file_metadata())?;
+        let bytes = footer::load(&file)?;
+        let footer = Footer::parse(&bytes)?;
+        let arrow_units = footer
+            .metadata
+            .get(arrow::KEY)
+            .and_then(|encoded| arrow::leaf_units(encoded))
+            .filter(|units| units.len() == footer.schema.num_columns());
+        let pandas = footer
+            .metadata
+            .get(pandas::KEY)
+            .and_then(|json| Pandas::parse(json));
+        let ignored_metadata = [
+            (arrow::KEY, arrow_units.is_some()),
+            (pandas::KEY, pandas.is_some()),
+        ]
+        .into_iter()
+        .find(|(key, is_used)| !is_used && footer.metadata.contains_key(key))
+        .map(|(key, _)| key);
         Ok(Self {
-            file,
-            decoder,
-            checksums,
+            file: Arc::new(file),
+            checksums: from_metadata(&footer)?,
+            schema: footer.schema,
+            groups: footer.groups,
+            arrow_units,
+            pandas: pandas.unwrap_or_default(),
+            ignored_metadata,
             columns: Vec::new(),
-            group_ends,
             open_end: 0,
             position: 0,
         })
     }
 
     fn fields(&self) -> &[TypePtr] {
-        self.decoder
-            .metadata()
-            .file_metadata()
-            .schema()
-            .get_fields()
+        self.schema.root_schema().get_fields()
+    }
+
+    /// Returns the pandas index that the file has in addition to its columns.
+    pub const fn range_index(&self) -> Option<&RangeIndex> {
+        self.pandas.index.as_ref()
+    }
+
+    /// Returns the key of Arrow or pandas metadata that is invalid or does not match the file.
+    pub const fn ignored_metadata(&self) -> Option<&'static str> {
+        self.ignored_metadata
     }
 
     /// Returns the names of all columns of the file.
@@ -133,7 +162,7 @@ impl Reader {
 
     /// Returns the number of rows in the file.
     pub fn rows(&self) -> u64 {
-        self.group_ends.last().copied().unwrap_or(0)
+        self.groups.last().map_or(0, |group| group.rows.end)
     }
 
     /// Returns the index of the next row.
@@ -155,19 +184,15 @@ impl Reader {
             .ok_or_else(|| Error::new("the column does not exist"))?;
         let name = field.name().to_owned();
         let node = Node::of_column(field).map_err(|error| error.in_column(&name))?;
-        let schema = self.decoder.metadata().file_metadata().schema_descr();
+        let schema = &self.schema;
         let indexes: Vec<usize> = (0..schema.num_columns())
             .filter(|leaf| schema.get_column_root_idx(*leaf) == index)
             .collect();
-        let groups = self.decoder.metadata().row_groups().iter();
-        let mut chunks =
-            groups.flat_map(|group| indexes.iter().filter_map(|leaf| group.columns().get(*leaf)));
-        if chunks.any(|chunk| {
-            matches!(
-                chunk.compression(),
-                Compression::BROTLI(_) | Compression::LZO
-            )
-        }) {
+        let mut chunks = self
+            .groups
+            .iter()
+            .flat_map(|group| indexes.iter().filter_map(|leaf| group.chunks.get(*leaf)));
+        if chunks.any(|chunk| chunk.codec == Codec::Unsupported) {
             return Err(Error::new(
                 "Brotli and LZO compression are not supported. Use Snappy, zstd, gzip or LZ4.",
             ));
@@ -191,8 +216,10 @@ impl Reader {
 
     /// Returns the selected columns of the next row, or `None` at the end of the file.
     pub fn read(&mut self) -> Result<Option<Vec<Datum>>, Error> {
-        let group = self.group_ends.partition_point(|end| *end <= self.position);
-        let Some(end) = self.group_ends.get(group).copied() else {
+        let group = self
+            .groups
+            .partition_point(|group| group.rows.end <= self.position);
+        let Some(end) = self.groups.get(group).map(|group| group.rows.end) else {
             return Ok(None);
         };
         let row = self.read_in(group, end).map_err(|error| {
@@ -225,15 +252,32 @@ impl Reader {
         if let Some(checksum) = self.checksums.get(index) {
             verify(&self.file, *checksum)?;
         }
-        let group = decoding(|| self.decoder.get_row_group(index))?;
-        let start = end - group.metadata().num_rows().unsigned_abs();
+        let group = self.groups.get(index).ok_or_else(Error::malformed)?;
+        let sizes = group
+            .chunks
+            .iter()
+            .map(|chunk| chunk.bytes.end - chunk.bytes.start);
+        let budget = Budget::new(
+            sizes
+                .fold(0, u64::saturating_add)
+                .min(self.file.metadata()?.len()),
+        );
+        // The previous row group has its own budget, so all of its pages are freed first.
         for column in &mut self.columns {
             column.leaves.clear();
+        }
+        for column in &mut self.columns {
             for leaf in &column.indexes {
-                let chunk = decoding(|| group.get_column_reader(*leaf))?;
-                let mut reader =
-                    LeafReader::new(chunk, &group.metadata().schema_descr().column(*leaf));
-                for _ in start..self.position {
+                let descriptor = self.schema.column(*leaf);
+                let chunk = group.chunks.get(*leaf).ok_or_else(Error::malformed)?;
+                let pages = Pages::new(&self.file, Arc::clone(&descriptor), chunk, &budget)?;
+                let unit = match &self.arrow_units {
+                    Some(units) => units.get(*leaf).copied().flatten(),
+                    None => self.pandas.units.get(&column.name).copied(),
+                };
+                let decoder = get_column_reader(Arc::clone(&descriptor), Box::new(pages));
+                let mut reader = LeafReader::new(decoder, &descriptor, unit);
+                for _ in group.rows.start..self.position {
                     reader.advance(None)?;
                 }
                 column.leaves.push(reader);

@@ -1,5 +1,7 @@
 //! Tests of nested types, legacy lists and corrupt files. `tests/migration` exchanges files with pyarrow.
 
+mod declared_sizes;
+
 use crate::{Datum, Error, Reader, Writer};
 use bytes::Bytes;
 use parquet::data_type::Int32Type;
@@ -43,6 +45,7 @@ fn show(datum: &Datum) -> String {
     match datum {
         Datum::Null => "null".to_owned(),
         Datum::Scalar(value) => format_text(&value.scalar().into(), &value.encode()),
+        Datum::Count(count, unit) => format!("{count} {unit:?}"),
         Datum::List(items) => format!(
             "[{}]",
             items.iter().map(show).collect::<Vec<_>>().join(", ")

@@ -1,6 +1,7 @@
 //! Parses the COPY command.
 
 use super::options::{CopyOptions, Direction};
+use crate::script::COMMAND_BYTES_MAX;
 use crate::words::{Word, unquoted, words};
 use quorate_cql::{Token, TokenKind, tokenize};
 use std::path::PathBuf;
@@ -31,7 +32,9 @@ impl CopyCommand {
 /// Returns whether a COPY command needs no more input. An invalid command counts as complete.
 pub(crate) fn is_complete_command(text: &str) -> bool {
     // The lines after COPY FROM STDIN are data.
-    !matches!(parse(text), Err(ParseError::Incomplete(_))) || reads_stdin(text)
+    text.len() > COMMAND_BYTES_MAX
+        || !matches!(parse(text), Err(ParseError::Incomplete(_)))
+        || reads_stdin(text)
 }
 
 /// Returns whether the text is a COPY FROM STDIN command, valid or not.

@@ -5,8 +5,11 @@
 
 use super::escapes::{Escapes, unescape_cqlsh};
 use super::record::{
-    Form, Record, Step, after_line_end, count_lines, is_line_end, skip_non_record,
+    FIELDS_MAX, Form, Record, Step, after_line_end, count_lines, is_line_end, skip_non_record,
 };
+
+/// The number of fields at which a sample ends.
+const SAMPLE_FIELDS_MAX: usize = 500_000;
 
 /// The syntax of a CSV file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +48,11 @@ impl Syntax {
             record: Record::new(line),
         };
         loop {
+            if parser.record.len() == FIELDS_MAX {
+                return Step::Fatal(format!(
+                    "the record that begins in line {line} has more than {FIELDS_MAX} fields"
+                ));
+            }
             match parser.field() {
                 Ok(()) if parser.peek() == Some(self.delimiter) => parser.position += 1,
                 Ok(()) => break,
@@ -55,6 +63,7 @@ impl Syntax {
         let Some(end) = after_line_end(input, parser.position, is_end) else {
             return Step::Incomplete;
         };
+        drop(parser.field);
         let mut record = parser.record;
         record.raw = input.get(..parser.position).unwrap_or_default().to_vec();
         record.ends_with_crlf = end == parser.position + 2;
@@ -70,9 +79,11 @@ impl Syntax {
         limit: usize,
     ) -> Sample {
         let mut sample = Sample::default();
-        while sample.records.len() < limit {
+        let mut fields = 0;
+        while sample.records.len() < limit && fields < SAMPLE_FIELDS_MAX {
             let length = match self.parse(input, is_end, line) {
                 Step::Record(record, length) => {
+                    fields += record.len();
                     sample.records.push(record);
                     length
                 }

@@ -1,6 +1,8 @@
-//! Lists the files of a Parquet input: one file, or a directory of parts as Spark, DuckDB and pyarrow
-//! write it. Subdirectories named `column=value` give that value to all rows below them.
+//! Lists the files of an input: one file, a list of patterns, or a directory of parts as Spark, DuckDB and
+//! pyarrow write it. Subdirectories named `column=value` give that value to all rows below them.
 
+use super::wildcard::{self, WILDCARDS};
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -21,14 +23,83 @@ pub(super) struct Part {
     pub(super) constants: Vec<Constant>,
 }
 
-/// Returns the files at or below `path`, sorted by name so that a resumed load has the same order.
+/// Returns whether a name is a pattern or a list. The name of an existing file is neither.
+pub(super) fn is_pattern(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    (text.contains(WILDCARDS) || text.contains(',')) && !path.exists()
+}
+
+/// Returns the files that `path` stands for. The matches of a pattern and the files of a directory are
+/// sorted by name, so that a resumed load has the same order.
 pub(super) fn list(path: &Path) -> io::Result<Vec<Part>> {
     let mut parts = Vec::new();
-    visit(path, Vec::new(), &mut parts)?;
+    if is_pattern(path) {
+        for item in path.to_string_lossy().split(',') {
+            expand(item.trim(), &mut parts)?;
+        }
+        // A file that two patterns match would be added to counters twice.
+        let mut paths = HashSet::new();
+        parts.retain(|part| {
+            paths.insert(fs::canonicalize(&part.path).unwrap_or_else(|_| part.path.clone()))
+        });
+    } else {
+        visit(path, Vec::new(), &mut parts)?;
+    }
     if parts.is_empty() {
-        return Err(io::Error::other("it is a directory without Parquet files"));
+        return Err(io::Error::other("it is a directory without data files"));
     }
     Ok(parts)
+}
+
+fn expand(pattern: &str, parts: &mut Vec<Part>) -> io::Result<()> {
+    let path = Path::new(pattern);
+    if !is_pattern(path) {
+        return visit(path, Vec::new(), parts);
+    }
+    let names: Vec<&str> = path.iter().filter_map(|name| name.to_str()).collect();
+    let count_before = parts.len();
+    visit_matches(Path::new(""), &names, Vec::new(), parts)?;
+    if parts.len() == count_before {
+        return Err(io::Error::other(format!(
+            "no data file matches '{pattern}'"
+        )));
+    }
+    Ok(())
+}
+
+/// Adds the files below `path` that match the remaining `names` of a pattern.
+fn visit_matches(
+    path: &Path,
+    names: &[&str],
+    constants: Vec<Constant>,
+    parts: &mut Vec<Part>,
+) -> io::Result<()> {
+    let (name, rest) = match names {
+        [] | ["**"] if path.exists() => return visit(path, constants, parts),
+        [name, rest @ ..] if path.join(".").is_dir() => (*name, rest),
+        _ => return Ok(()),
+    };
+    if !name.contains(WILDCARDS) {
+        return visit_matches(&path.join(name), rest, constants, parts);
+    }
+    if name == "**" {
+        visit_matches(path, rest, constants.clone(), parts)?;
+    }
+    for entry in entries(path)? {
+        let entry_name = entry.file_name().unwrap_or_default().to_string_lossy();
+        let mut constants = constants.clone();
+        if wildcard::matches(name, &entry_name) && enter(&entry, &mut constants)? {
+            // Links can form cycles, so `**` does not descend below one.
+            let descends = name == "**" && !entry.is_symlink();
+            visit_matches(
+                &entry,
+                if descends { names } else { rest },
+                constants,
+                parts,
+            )?;
+        }
+    }
+    Ok(())
 }
 
 fn visit(path: &Path, constants: Vec<Constant>, parts: &mut Vec<Part>) -> io::Result<()> {
@@ -44,31 +115,47 @@ fn visit(path: &Path, constants: Vec<Constant>, parts: &mut Vec<Part>) -> io::Re
     }
     if !metadata.is_dir() {
         return Err(located(io::Error::other(
-            "Parquet cannot be read from a pipe or device",
+            "Parquet, or one of several files, cannot be read from a pipe or device",
         )));
     }
-    let mut entries = fs::read_dir(path)
-        .map_err(located)?
-        .collect::<io::Result<Vec<_>>>()?;
-    entries.sort_by_cached_key(fs::DirEntry::file_name);
-    for entry in entries {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if TABLE_LOGS.contains(&name.as_str()) {
-            return Err(io::Error::other(
-                "it is a Delta Lake or Hudi table, whose files include deleted rows. Export the \
-                 table as plain Parquet first.",
-            ));
-        }
+    for entry in entries(path)? {
         let mut constants = constants.clone();
-        match name.split_once('=').filter(|_| entry.path().is_dir()) {
-            Some((column, NULL_VALUE)) => constants.push((unescape(column)?, None)),
-            Some((column, value)) => constants.push((unescape(column)?, Some(unescape(value)?))),
-            None if name.starts_with(['.', '_']) => continue,
-            None => {}
+        if enter(&entry, &mut constants)? {
+            visit(&entry, constants, parts)?;
         }
-        visit(&entry.path(), constants, parts)?;
     }
     Ok(())
+}
+
+/// Returns the entries of a directory, sorted by name.
+fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    if TABLE_LOGS.iter().any(|log| directory.join(log).exists()) {
+        return Err(io::Error::other(
+            "it is a Delta Lake or Hudi table, whose files include deleted rows. Export the \
+             table as plain Parquet first.",
+        ));
+    }
+    let mut paths = fs::read_dir(directory.join("."))
+        .map_err(|error| io::Error::other(format!("'{}': {error}", directory.display())))?
+        .map(|entry| Ok(directory.join(entry?.file_name())))
+        .collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
+}
+
+/// Adds the value in the name of a directory. Returns false if the entry holds no data.
+fn enter(path: &Path, constants: &mut Vec<Constant>) -> io::Result<bool> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if let Some((column, value)) = name.split_once('=')
+        && path.is_dir()
+    {
+        let value = (value != NULL_VALUE).then(|| unescape(value)).transpose()?;
+        constants.push((unescape(column)?, value));
+        return Ok(true);
+    }
+    let is_from_import =
+        name.starts_with("import_") && name.split('.').any(|part| matches!(part, "err" | "resume"));
+    Ok(!(name.starts_with(['.', '_']) || is_from_import))
 }
 
 /// Decodes `%XX` escapes.

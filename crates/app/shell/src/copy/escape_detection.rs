@@ -47,6 +47,13 @@ impl Trials {
             .any(|sample| sample.records.is_empty() && sample.fatal.is_none())
     }
 
+    /// Returns whether no style has a complete record.
+    pub(super) fn are_empty(&self) -> bool {
+        [&self.standard, &self.in_quotes, &self.everywhere]
+            .iter()
+            .all(|sample| sample.records.is_empty())
+    }
+
     /// Chooses a style. `width` is the expected number of fields, if known. `has_doubled_quote`
     /// is true if a record before the sample had a doubled quote.
     pub(super) fn choose(&self, width: Option<usize>, has_doubled_quote: bool) -> Detection {

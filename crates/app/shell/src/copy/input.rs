@@ -7,7 +7,8 @@ use super::csv::Syntax;
 use super::decode::SAMPLE_BYTES;
 use super::escape_detection::Trials;
 use super::json::JsonLines;
-use super::record::{Record, RecordSource, Step, count_lines};
+use super::open::RecordSource;
+use super::record::{Record, Step, count_lines};
 use quorate_client::REQUEST_BYTES_MAX;
 use std::io;
 use std::io::BufRead;
@@ -18,6 +19,9 @@ pub(super) const RECORD_BYTES_MAX: usize = 4 * REQUEST_BYTES_MAX;
 
 /// The maximum number of records from which the escaping style is detected.
 const ESCAPE_SAMPLE_RECORDS: usize = 10_000;
+
+/// The maximum text from which the escaping style is detected. It is held in memory in every style.
+const ESCAPE_SAMPLE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 
 /// Text with lookahead.
 pub(super) struct Buffer {
@@ -52,6 +56,9 @@ impl Buffer {
     pub(super) fn fill(&mut self, length: usize) -> io::Result<()> {
         self.bytes.drain(..self.start);
         self.start = 0;
+        // The last chunk can exceed `length`, which must not double the capacity.
+        self.bytes
+            .reserve_exact((length + SAMPLE_BYTES).saturating_sub(self.bytes.len()));
         while self.bytes.len() < length && !self.is_end {
             let chunk = self.source.fill_buf()?;
             let count = chunk.len();
@@ -133,9 +140,20 @@ impl Records {
             .fill(SAMPLE_BYTES)
             .map_err(|error| error.to_string())?;
         let trials = loop {
-            let (input, is_end) = (self.buffer.pending(), self.buffer.is_end());
+            let pending = self.buffer.pending();
+            let (input, excess) = pending.split_at(pending.len().min(ESCAPE_SAMPLE_BYTES_MAX));
+            let is_cut = !excess.is_empty();
+            let is_end = self.buffer.is_end() && !is_cut;
             let trials = Trials::new(*syntax, input, is_end, ESCAPE_SAMPLE_RECORDS);
-            if !trials.need_more_input() || !self.buffer.grow()? {
+            if is_cut && trials.are_empty() {
+                return Err(format!(
+                    "the record that begins in line {} has backslashes and is longer than {} MiB. \
+                     Specify ESCAPE, or check whether a closing quote is missing.",
+                    self.line,
+                    ESCAPE_SAMPLE_BYTES_MAX >> 20
+                ));
+            }
+            if is_cut || !trials.need_more_input() || !self.buffer.grow()? {
                 break trials;
             }
         };
@@ -162,6 +180,7 @@ impl RecordSource for Records {
                 Step::Skip(_) | Step::End => &[],
             };
             if self.awaits_backslash && examined.contains(&b'\\') {
+                drop(step);
                 self.detect_escapes()?;
                 continue;
             }

@@ -1,10 +1,14 @@
 //! Parses JSON Lines, the format of `--format json`: one object on each line.
 
+mod object;
+
 use super::header::{Names, Target};
-use super::record::{Form, Record, Step, after_line_end, line_length, skip_non_record};
-use super::values::excerpt;
-use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use super::record::{
+    Form, Record, Step, after_line_end, is_line_end, line_length, skip_non_record,
+};
+use super::values::{Notation, excerpt};
+use object::{NON_FINITE, invalid, members_of};
+use std::path::Path;
 
 /// Converts JSON objects to records with one field for each column.
 pub(super) struct JsonLines {
@@ -14,7 +18,7 @@ pub(super) struct JsonLines {
 
 impl JsonLines {
     /// Returns whether the input is JSON Lines for these columns. Other JSON is an error.
-    pub(super) fn recognizes(&self, input: &[u8]) -> Result<bool, String> {
+    pub(super) fn recognizes(&self, input: &[u8], file: Option<&Path>) -> Result<bool, String> {
         let mut input = input.trim_ascii_start();
         while self.comment.is_some() && input.first() == self.comment.as_ref() {
             input = input.split_at(line_length(input)).1.trim_ascii_start();
@@ -22,7 +26,7 @@ impl JsonLines {
         // In CSV, a first field that looks like JSON is data unless its first key names a column.
         let object = input.strip_prefix(b"[").unwrap_or(input).trim_ascii_start();
         let Some(members) = object.strip_prefix(b"{") else {
-            return Ok(false);
+            return Ok(self.has_object_below_title(input, file));
         };
         let is_column = |key: &str| self.names.resolve(key) != Target::Unknown;
         if let Ok(object) = members_of(input.split_at(line_length(input)).0) {
@@ -46,6 +50,48 @@ impl JsonLines {
             );
         }
         Ok(false)
+    }
+
+    /// Returns whether an object for these columns follows comments, or any text in a file that is named
+    /// as JSON Lines. The lines above it are then rejected as not being JSON.
+    fn has_object_below_title(&self, input: &[u8], file: Option<&Path>) -> bool {
+        const TITLES_MAX: usize = 50;
+        let is_named = file.and_then(Path::file_name).is_some_and(|name| {
+            name.to_string_lossy()
+                .split('.')
+                .any(|part| matches!(part, "jsonl" | "ndjson"))
+        });
+        let is_title = |line: &[u8]| match line {
+            [] | [b'#', ..] | [b'/', b'/' | b'*', ..] | [b'-', b'-', ..] => true,
+            _ => is_named && !line.starts_with(b"{"),
+        };
+        input
+            .split(|byte| is_line_end(*byte))
+            .take(TITLES_MAX)
+            .find(|line| !is_title(line))
+            .and_then(|line| members_of(line).ok())
+            .is_some_and(|object| {
+                object
+                    .keys()
+                    .any(|key| matches!(self.names.resolve(key), Target::Column(_)))
+            })
+    }
+
+    /// Parses up to `limit` records, without counting lines.
+    pub(super) fn sample(&self, mut input: &[u8], is_end: bool, limit: usize) -> Vec<Record> {
+        let mut records = Vec::new();
+        while records.len() < limit {
+            let length = match self.parse(input, is_end, 0) {
+                Step::Record(record, length) => {
+                    records.push(record);
+                    length
+                }
+                Step::Skip(length) => length,
+                Step::Incomplete | Step::Fatal(_) | Step::End => break,
+            };
+            input = input.split_at(length).1;
+        }
+        records
     }
 
     /// Parses the line at the start of `input`.
@@ -88,10 +134,20 @@ impl JsonLines {
                 }
             }
         }
-        for value in values {
+        for (value, column) in values.into_iter().zip(&self.names.columns) {
             match value {
                 None => record.push_field(b"", Form::Missing),
-                Some(value) => push_value(RawValue::get(value).as_bytes(), record)?,
+                // pandas represents missing text as NaN.
+                Some(value)
+                    if Notation::is_text(&column.cql_type) && NON_FINITE.contains(&value) =>
+                {
+                    return Err(format!(
+                        "column {}: {} is not text. Write null, or put it in quotes.",
+                        column.name,
+                        value.escape_ascii()
+                    ));
+                }
+                Some(value) => push_value(value, record)?,
             }
         }
         Ok(())
@@ -110,13 +166,4 @@ pub(super) fn push_value(json: &[u8], record: &mut Record) -> Result<(), String>
         _ => record.push_field(json, Form::Json),
     }
     Ok(())
-}
-
-fn members_of(line: &[u8]) -> Result<BTreeMap<String, &RawValue>, String> {
-    serde_json::from_slice(line).map_err(|error| invalid(&error))
-}
-
-fn invalid(error: &serde_json::Error) -> String {
-    // The parser sees a single line, so its line number would mislead.
-    format!("invalid JSON object: {error}").replace(" at line 1 column ", " at character ")
 }

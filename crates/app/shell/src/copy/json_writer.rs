@@ -3,6 +3,7 @@
 //!
 //! `SELECT JSON` is not used, because it writes NaN and infinity as null.
 
+use super::units;
 use quorate_parquet::Datum;
 use quorate_value::text::format_literal;
 use quorate_value::{CqlType, Scalar, Value};
@@ -16,9 +17,28 @@ pub(super) struct JsonWriter {
     pub(super) text: Vec<u8>,
     /// Set if a value does not fit its type, although its JSON would be accepted.
     pub(super) mismatch: Option<&'static str>,
+    /// The length beyond which values are left out. Escapes and field names can multiply a row's size.
+    limit: Option<usize>,
+    /// Whether a value was left out.
+    pub(super) is_cut: bool,
 }
 
 impl JsonWriter {
+    pub(super) fn with_limit(bytes: usize) -> Self {
+        Self {
+            limit: Some(bytes),
+            ..Self::default()
+        }
+    }
+
+    fn fits(&mut self, length: impl FnOnce() -> usize) -> bool {
+        self.is_cut = self.is_cut
+            || self
+                .limit
+                .is_some_and(|limit| self.text.len() + length() > limit);
+        !self.is_cut
+    }
+
     /// Writes a member of the open object, and returns the JSON of its value. `target` is the type
     /// as which the value will be read.
     pub(super) fn member(&mut self, name: &str, datum: &Datum, target: Option<&CqlType>) -> &[u8] {
@@ -37,10 +57,21 @@ impl JsonWriter {
     }
 
     fn string(&mut self, text: &str) {
+        let escaped_length = |byte| match byte {
+            b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+            ..b' ' => 6,
+            _ => 1,
+        };
+        if !self.fits(|| text.bytes().map(escaped_length).sum()) {
+            return;
+        }
         serde_json::to_writer(&mut self.text, text).expect("writing a string to memory succeeds");
     }
 
     fn value(&mut self, datum: &Datum, target: Option<&CqlType>) {
+        if !self.fits(|| 0) {
+            return;
+        }
         let target = target.map(CqlType::unfrozen);
         match (datum, target) {
             (Datum::Null, _) => self.text.extend_from_slice(b"null"),
@@ -49,6 +80,15 @@ impl JsonWriter {
                     .and_then(CqlType::scalar)
                     .and_then(|scalar| self.coerce(value, scalar));
                 self.scalar(coerced.as_ref().unwrap_or(value));
+            }
+            (Datum::Count(count, unit), _) => {
+                match units::convert(*count, *unit, target.and_then(CqlType::scalar)) {
+                    Ok(value) => self.scalar(&value),
+                    Err(reason) => {
+                        self.mismatch = Some(reason);
+                        self.string(&format!("{count} of {unit:?}"));
+                    }
+                }
             }
             (Datum::List(entries), Some(CqlType::Map(key_type, value_type)))
                 if entries.iter().all(|entry| entry.as_entry().is_some()) =>
@@ -134,6 +174,13 @@ impl JsonWriter {
                 }
                 Some(Value::Text(text?.to_owned()))
             }
+            // Some writers do not mark strings as such. In practice, no IPv6 address is all printable ASCII.
+            (Value::Blob(bytes), Inet) if bytes.len() != 4 && is_ascii_text(bytes) => {
+                self.coerce(value, Text)
+            }
+            (Value::Blob(bytes), Uuid | Timeuuid) if bytes.len() != 16 && is_ascii_text(bytes) => {
+                self.coerce(value, Text)
+            }
             (Value::Blob(bytes), Uuid | Timeuuid) => Value::decode(Uuid, bytes).ok()?,
             (Value::Blob(bytes), Inet) => Value::decode(Inet, bytes).ok()?,
             (Value::Float(number), Double) => Some(Value::Double((*number).into())),
@@ -180,10 +227,32 @@ impl JsonWriter {
     }
 }
 
+fn is_ascii_text(bytes: &[u8]) -> bool {
+    !bytes.is_empty() && bytes.iter().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
 fn literal(value: &Value) -> String {
     match value {
         Value::Int(number) => number.to_string(),
         Value::Bigint(number) => number.to_string(),
         _ => format_literal(&value.scalar().into(), &value.encode()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_and_field_names_count_toward_the_limit() {
+        let fields = Datum::Struct(vec![("n".repeat(100).into(), Datum::Null)]);
+        for datum in [
+            Datum::List(vec![fields; 50]),
+            Datum::Scalar(Value::Text("\0".repeat(500))),
+        ] {
+            let mut json = JsonWriter::with_limit(1_000);
+            json.member("v", &datum, None);
+            assert!(json.is_cut && json.text.len() < 1_100);
+        }
     }
 }

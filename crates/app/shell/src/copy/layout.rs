@@ -16,9 +16,10 @@ use super::row::Converter;
 use super::table::Column;
 use super::values::{Notation, detect_notation};
 use std::cmp::Reverse;
+use std::path::Path;
 
 /// The number of records from which the layout is detected.
-const SAMPLE_RECORDS: usize = 1_000;
+pub(super) const SAMPLE_RECORDS: usize = 1_000;
 
 /// The number of records that are searched for the header.
 const HEADER_SEARCH_RECORDS: usize = 50;
@@ -75,7 +76,7 @@ impl Layout {
             options,
             names,
         };
-        match detector.json()? {
+        match detector.json(command.file.as_deref())? {
             Some(layout) => Ok(layout),
             None => detector.csv(),
         }
@@ -145,7 +146,7 @@ impl Detector<'_> {
         )
     }
 
-    fn json(&self) -> Result<Option<Layout>, String> {
+    fn json(&self, file: Option<&Path>) -> Result<Option<Layout>, String> {
         let options = self.options;
         let mut targets = self.positional.clone();
         targets.retain(|target| *target != Target::Skipped);
@@ -159,9 +160,18 @@ impl Detector<'_> {
         };
         let is_json = match options.format {
             Some(format) => format == FileFormat::Json,
-            None => options.delimiter.is_none() && json.recognizes(self.input)?,
+            None => options.delimiter.is_none() && json.recognizes(self.input, file)?,
         };
-        Ok(is_json.then(|| Layout::new(Parser::Json(json), converter, options)))
+        if !is_json {
+            return Ok(None);
+        }
+        let sample = json.sample(self.input, self.is_end, SAMPLE_RECORDS);
+        let cells = converter.scalars(&sample);
+        let mut layout = Layout::new(Parser::Json(json), converter, options);
+        layout
+            .notes
+            .extend(layout.converter.notation.detect_dates(&cells));
+        Ok(Some(layout))
     }
 
     fn csv(&self) -> Result<Layout, String> {
@@ -279,15 +289,7 @@ impl Detector<'_> {
             .into_iter()
             .filter(|record| converter.has_width(record))
             .collect();
-        let cells = data.iter().flat_map(|record| converter.cells(record));
-        let cells: Vec<_> = cells
-            .filter_map(|(column, content)| {
-                Some((
-                    column.cql_type.scalar()?,
-                    std::str::from_utf8(content).ok()?,
-                ))
-            })
-            .collect();
+        let cells = converter.scalars(data.iter().copied());
         let notation = &mut layout.converter.notation;
         layout
             .notes

@@ -4,12 +4,33 @@ use super::CopyCommand;
 use super::decode::{SAMPLE_BYTES, decode};
 use super::input::{Buffer, Parser, Records};
 use super::layout::Layout;
-use super::record::{Record, RecordSource};
+use super::record::Record;
 use super::row::Converter;
 use super::table::Column;
+use super::values::Notation;
 use crate::format::Dialect;
 use quorate_client::ColumnKind;
 use std::io::Read;
+
+/// The records of an input.
+pub(super) trait RecordSource: Send {
+    /// Returns the next record. After an error, no more records can be read.
+    fn next(&mut self) -> Result<Option<Record>, String>;
+
+    /// Skips the first `count` records if that is possible without reading them. Returns the index of
+    /// the next record.
+    fn skip(&mut self, _count: u64) -> u64 {
+        0
+    }
+
+    /// Returns a warning that has not been returned before.
+    fn take_warning(&mut self) -> Option<String>;
+
+    /// Returns the notation of the last record's file, once for each of several files.
+    fn take_notation(&mut self) -> Option<Notation> {
+        None
+    }
+}
 
 /// An input whose next record is the first data record.
 pub(super) struct Opened {
@@ -18,6 +39,7 @@ pub(super) struct Opened {
     pub(super) header: Option<Record>,
     /// The special characters of the file, for the error file.
     pub(super) dialect: Dialect,
+    pub(super) is_csv: bool,
     /// The number of data records to skip.
     pub(super) skip_rows: u64,
     /// Notes and warnings about the detected layout, ready to print.
@@ -62,6 +84,7 @@ pub(super) fn open(
     if let Parser::Csv(syntax) = &layout.parser {
         dialect.delimiter = syntax.delimiter;
     }
+    let is_csv = matches!(layout.parser, Parser::Csv(_));
     let mut records = Records::new(buffer, layout.parser, layout.converter.width());
     records.skip_leading(layout.leading_records)?;
     let mut messages = layout.notes;
@@ -71,6 +94,7 @@ pub(super) fn open(
         converter: layout.converter,
         header: layout.header,
         dialect,
+        is_csv,
         skip_rows: layout.skip_rows,
         messages,
     })

@@ -5,18 +5,20 @@
 
 use super::CopyCommand;
 use super::dataset::Part;
+use super::decode::SAMPLE_BYTES;
 use super::header::{Names, Target};
+use super::input::RECORD_BYTES_MAX;
 use super::json::push_value;
 use super::json_writer::JsonWriter;
-use super::layout::positional_targets;
-use super::open::Opened;
-use super::record::{Form, Record, RecordSource};
+use super::layout::{SAMPLE_RECORDS, positional_targets};
+use super::open::{Opened, RecordSource, warning};
+use super::record::{FileName, Form, Record};
 use super::row::Converter;
 use super::table::Column;
 use super::values::{Notation, excerpt};
 use quorate_client::ColumnKind;
-use quorate_parquet::{Datum, Reader};
-use quorate_value::Value;
+use quorate_parquet::{Datum, RangeIndex, Reader};
+use quorate_value::{Scalar, Value};
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,16 +42,39 @@ pub(super) fn open(
     };
     let mut targets = positional_targets(command, &names)?;
     targets.retain(|target| *target != Target::Skipped);
-    let converter = Converter::new(table, targets.clone(), Notation::new(options));
+    let mut converter = Converter::new(table, targets.clone(), Notation::new(options));
     let mapping = Mapping {
         names,
         targets,
         columns: converter.columns.clone(),
         has_column_list: command.columns.is_some(),
     };
+    let has_dates = mapping.columns.iter().any(|column| {
+        matches!(
+            column.cql_type.scalar(),
+            Some(Scalar::Date | Scalar::Timestamp)
+        )
+    });
+    let mut messages = Vec::new();
+    let mut sample = Vec::new();
+    let mut sample_bytes = 0;
     for part in &parts {
-        mapping.open(part)?;
+        let mut part = mapping.open(part)?;
+        if messages.is_empty() {
+            messages.extend(part.metadata_warning());
+        }
+        // A corrupt row is reported when the load reaches it.
+        while has_dates
+            && sample.len() < SAMPLE_RECORDS
+            && sample_bytes < SAMPLE_BYTES
+            && let Ok(Some(record)) = part.read(&mapping.columns)
+        {
+            sample_bytes += record.raw.len();
+            sample.push(record);
+        }
     }
+    let cells = converter.scalars(&sample);
+    messages.extend(converter.notation.detect_dates(&cells));
     let records = ParquetRecords {
         mapping,
         parts: parts.into_iter(),
@@ -65,7 +90,8 @@ pub(super) fn open(
         header: None,
         dialect: options.dialect(),
         skip_rows: options.skip_rows,
-        messages: Vec::new(),
+        is_csv: false,
+        messages,
     })
 }
 
@@ -74,6 +100,7 @@ enum Origin {
     /// The next selected column of the reader.
     File,
     Directory(Datum),
+    Index(RangeIndex),
     Missing,
 }
 
@@ -121,6 +148,15 @@ impl Mapping {
                         .map(Value::Text)
                         .map_or(Datum::Null, Datum::Scalar),
                 )
+} else if let Some(index) = reader.range_index() && self.names.resolve(&index.name) == *target {
+    if !index.has_rows(reader.rows()) {
+        return Err(format!(
+            "the column {} is a pandas index whose values were lost when the rows were split \
+             or filtered. Write the file with index=True, or list the other columns.",
+            column.name
+        ));
+    }
+    Origin::Index(index.clone())
             } else if self.is_required(column) {
                 return Err(format!("the file lacks the column {}", column.name));
             } else {
@@ -169,27 +205,47 @@ struct OpenPart {
 }
 
 impl OpenPart {
+    fn metadata_warning(&self) -> Option<String> {
+        let key = self.reader.ignored_metadata()?;
+        Some(warning(&format!(
+            "'{}': the metadata {key} is invalid or does not match the file, and is ignored. \
+             Durations and periods may be read as plain numbers, and an index may be missing.",
+            self.name
+        )))
+    }
+
     fn read(&mut self, columns: &[Column]) -> Result<Option<Record>, String> {
         let row = self.reader.read();
         let Some(row) = row.map_err(|error| format!("'{}', {error}", self.name))? else {
             return Ok(None);
         };
         let mut record = Record::new(self.reader.position());
-        record.file = Some(Arc::clone(&self.name));
-        let (mut json, mut row) = (JsonWriter::default(), row.iter());
+        record.file = Some(FileName::Parquet(Arc::clone(&self.name)));
+        let mut json = JsonWriter::with_limit(RECORD_BYTES_MAX);
+        let mut row = row.into_iter();
         json.text.push(b'{');
         for (column, origin) in columns.iter().zip(&self.origins) {
             let datum = match origin {
                 Origin::File => row.next(),
-                Origin::Directory(datum) => Some(datum),
+                Origin::Directory(datum) => Some(datum.clone()),
+                Origin::Index(index) => {
+                    Some(Datum::Scalar(Value::Bigint(index.value(record.line - 1))))
+                }
                 Origin::Missing => None,
             };
             match datum {
                 Some(datum) => push_value(
-                    json.member(&column.name, datum, Some(&column.cql_type)),
+                    json.member(&column.name, &datum, Some(&column.cql_type)),
                     &mut record,
                 )?,
                 None => record.push_field(b"", Form::Missing),
+            }
+            if json.is_cut {
+                return Err(format!(
+                    "{}: the row is larger than {} MiB as JSON",
+                    record.position(),
+                    RECORD_BYTES_MAX >> 20
+                ));
             }
             if let Some(mismatch) = json.mismatch.take() {
                 record.error = Some(format!("column {}: {mismatch}", column.name));
@@ -224,6 +280,8 @@ impl RecordSource for ParquetRecords {
                 }
                 self.finished_bytes += part.bytes;
             }
+            // The pages of this file are freed before the next footer is read.
+            self.current = None;
             let Some(part) = self.parts.next() else {
                 return Ok(None);
             };

@@ -11,8 +11,9 @@
 //! * **CS3** Memory use does not depend on the size of the file. It is bounded by the maximum size
 //!   of a record while parsing, and by [`BYTES_IN_FLIGHT_MAX`] for rows that are being written.
 
+use super::open::RecordSource;
 use super::options::CopyOptions;
-use super::record::{Position, Record, RecordSource};
+use super::record::{Position, Record};
 use super::row::Converter;
 use super::table::Writes;
 use quorate_client::{PreparedStatement, REQUEST_BYTES_MAX, Token, Values};
@@ -40,6 +41,8 @@ pub(super) struct ImportRow {
     /// The text of the record, for the error file.
     pub(super) raw: Vec<u8>,
     pub(super) values: Values,
+    /// The size of the text or of the values, whichever is greater.
+    bytes: usize,
     pub(super) is_static_only: bool,
 }
 
@@ -64,7 +67,7 @@ pub(super) enum Event {
 impl Event {
     fn bytes(&self) -> usize {
         match self {
-            Self::Rows(rows) => rows.iter().map(|row| ROW_BYTES + row.raw.len()).sum(),
+            Self::Rows(rows) => rows.iter().map(|row| ROW_BYTES + row.bytes).sum(),
             Self::Invalid { raw, .. } => ROW_BYTES + raw.len(),
             Self::Blank { .. } | Self::Warning(_) => ROW_BYTES,
         }
@@ -134,6 +137,9 @@ impl Reader {
             if index < self.wanted.start {
                 continue;
             }
+            if let Some(notation) = self.records.take_notation() {
+                self.converter.notation = notation;
+            }
             let event = self.convert(index, record, clock.next(), &mut groups);
             ready.extend(std::iter::from_fn(|| self.records.take_warning()).map(Event::Warning));
             ready.extend(self.converter.warnings.drain(..).map(Event::Warning));
@@ -183,6 +189,7 @@ impl Reader {
         let row = ImportRow {
             index,
             position: record.position(),
+            bytes: row.bytes.max(record.raw.len()),
             raw: record.raw,
             values: Values::Positional(write.bind(row.values, timestamp)),
             is_static_only: row.is_static_only,
@@ -230,7 +237,7 @@ impl Groups {
             self.open.push(Group::default());
         }
         let group = self.open.get_mut(position)?;
-        group.bytes += row.raw.len();
+        group.bytes += row.bytes;
         group.rows.push(row);
         if group.rows.len() < most && group.bytes < BATCH_BYTES_MAX {
             return None;

@@ -4,32 +4,29 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// The records of an input.
-pub(super) trait RecordSource: Send {
-    /// Returns the next record. After an error, no more records can be read.
-    fn next(&mut self) -> Result<Option<Record>, String>;
+/// The maximum number of fields in a record. Each takes many times the memory of its delimiter.
+pub(super) const FIELDS_MAX: usize = 100_000;
 
-    /// Skips the first `count` records if that is possible without reading them. Returns the index of
-    /// the next record.
-    fn skip(&mut self, _count: u64) -> u64 {
-        0
-    }
-
-    /// Returns a warning that has not been returned before.
-    fn take_warning(&mut self) -> Option<String>;
+/// The file that a record is from.
+#[derive(Debug, Clone)]
+pub(super) enum FileName {
+    /// One of several CSV or JSON files.
+    Text(Arc<str>),
+    Parquet(Arc<str>),
 }
 
 /// The position of a record, for messages.
 #[derive(Debug)]
 pub(super) struct Position {
     number: u64,
-    file: Option<Arc<str>>,
+    file: Option<FileName>,
 }
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.file {
-            Some(file) => write!(f, "'{file}', row {}", self.number),
+            Some(FileName::Text(file)) => write!(f, "'{file}', line {}", self.number),
+            Some(FileName::Parquet(file)) => write!(f, "'{file}', row {}", self.number),
             None => write!(f, "line {}", self.number),
         }
     }
@@ -55,8 +52,8 @@ pub(super) enum Form {
 pub(super) struct Record {
     /// The number of its first line or its row, starting at 1.
     pub(super) line: u64,
-    /// The name of its file, if that is a Parquet file.
-    pub(super) file: Option<Arc<str>>,
+    /// The name of its file, unless the input is a single text.
+    pub(super) file: Option<FileName>,
     /// Its text in the file, without the line end.
     pub(super) raw: Vec<u8>,
     /// A syntax error that affects only this record.
@@ -102,6 +99,10 @@ impl Record {
     }
 
     pub(super) fn push_field(&mut self, content: &[u8], form: Form) {
+        // The next short field would otherwise double the memory of a long one.
+        if content.len() > 1 << 20 {
+            self.content.reserve(content.len() + content.len() / 8);
+        }
         self.content.extend_from_slice(content);
         self.ends.push((self.content.len(), form));
     }

@@ -74,17 +74,17 @@ impl Rejects {
         let reason = printable(reason.to_owned());
         let mut text = vec![self.comment];
         text.extend_from_slice(format!(" {reason}\n").as_bytes());
-        self.push_record(&mut text, raw);
+        let rest = self.push_start(&mut text, raw);
         self.count += 1;
         self.shown.insert(index, reason);
         if self.shown.len() > SHOWN_MAX {
             self.shown.pop_last();
         }
-        self.open()?.write_all(&text)
+        write_line(self.open()?, &text, rest)
     }
 
-    /// Appends a record. A first field that would start a comment is quoted.
-    fn push_record(&self, text: &mut Vec<u8>, mut raw: &[u8]) {
+    /// Appends the first field in quotes if it would start a comment. Returns the rest of the record.
+    fn push_start<'r>(&self, text: &mut Vec<u8>, raw: &'r [u8]) -> &'r [u8] {
         if raw.first() == Some(&self.comment) {
             let end = raw.iter().position(|byte| *byte == self.dialect.delimiter);
             let (first, rest) = raw.split_at(end.unwrap_or(raw.len()));
@@ -95,10 +95,9 @@ impl Rejects {
             };
             write_record(text, [Some(first)], first, dialect);
             text.pop();
-            raw = rest;
+            return rest;
         }
-        text.extend_from_slice(raw);
-        text.push(b'\n');
+        raw
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
@@ -139,11 +138,17 @@ impl Rejects {
         let mut file = BufWriter::new(file);
         if let Some(header) = self.header.as_ref().filter(|_| is_new) {
             let mut text = Vec::new();
-            self.push_record(&mut text, header);
-            file.write_all(&text)?;
+            let rest = self.push_start(&mut text, header);
+            write_line(&mut file, &text, rest)?;
         }
         Ok(file)
     }
+}
+
+fn write_line(file: &mut BufWriter<File>, start: &[u8], rest: &[u8]) -> io::Result<()> {
+    file.write_all(start)?;
+    file.write_all(rest)?;
+    file.write_all(b"\n")
 }
 
 /// Returns the path for a load without ERRFILE: `NAME.err`, or `NAME.1.err` and so on if that is an unrelated file.

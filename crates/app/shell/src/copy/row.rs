@@ -3,14 +3,17 @@
 use super::header::{Target, delimiter_hint};
 use super::record::{Form, Record};
 use super::table::Column;
-use super::values::{Notation, Warning, excerpt};
-use quorate_client::{ColumnKind, Value};
+use super::values::{Notation, Warning, excerpt, excerpt_of_bytes};
+use quorate_client::{ColumnKind, REQUEST_BYTES_MAX, Value};
+use quorate_value::Scalar;
 
 /// The values of a record.
 #[derive(Debug)]
 pub(super) struct Row {
     /// One value for each of [`Converter::columns`].
     pub(super) values: Vec<Value>,
+    /// The size of the values that have a variable size.
+    pub(super) bytes: usize,
     /// Whether the record describes a partition that has static values but no rows.
     pub(super) is_static_only: bool,
 }
@@ -89,6 +92,25 @@ impl Converter {
             })
     }
 
+    /// Returns the fields of scalar columns, from which the notation is detected.
+    pub(super) fn scalars<'r>(
+        &self,
+        records: impl IntoIterator<Item = &'r Record>,
+    ) -> Vec<(Scalar, &'r str)> {
+        records
+            .into_iter()
+            .flat_map(|record| self.cells(record))
+            .filter_map(|(column, content)| {
+                Some((column.cql_type.scalar()?, str::from_utf8(content).ok()?))
+            })
+            .collect()
+    }
+
+    /// Returns whether both converters load the same fields into the same columns.
+    pub(super) fn has_same_fields(&self, other: &Self) -> bool {
+        self.columns == other.columns && self.targets == other.targets
+    }
+
     /// Returns whether the record is a valid row.
     pub(super) fn accepts(&self, record: &Record) -> bool {
         self.read(record, &mut Vec::new()).is_ok()
@@ -123,9 +145,9 @@ impl Converter {
                 .take_if(|header| *header == record.raw)
                 .is_some()
         {
-            let line = record.line;
+            let position = record.position();
             self.warnings.push(format!(
-                "line {line} repeats the header, and is loaded as data."
+                "{position} repeats the header, and is loaded as data."
             ));
         }
         row.map(Some)
@@ -139,6 +161,7 @@ impl Converter {
         self.check_shape(record)
             .map_err(|problem| format!("{}: {problem}", record.position()))?;
         let mut values = Vec::with_capacity(self.columns.len());
+        let mut bytes = 0;
         for (target, (content, form)) in self.targets.iter().zip(record.fields()) {
             let Target::Column(index) = *target else {
                 continue;
@@ -152,12 +175,25 @@ impl Converter {
             let value = self
                 .notation
                 .read(&column.cql_type, text, form, &mut warning);
-            values.push(value.map_err(|problem| located(&problem))?);
+            let value = value.map_err(|problem| located(&problem))?;
+            bytes += match &value {
+                Value::Text(text) => text.len(),
+                Value::Wire(wire) => wire.len(),
+                _ => 0,
+            };
+            if bytes > REQUEST_BYTES_MAX {
+                return Err(located(&format!(
+                    "the row is larger than {} MiB, the limit of a request",
+                    REQUEST_BYTES_MAX >> 20
+                )));
+            }
+            values.push(value);
             warnings.extend(warning.map(|warning| (index, warning, text)));
         }
         let is_static_only = self.check_key(record, &values)?;
         Ok(Row {
             values,
+            bytes,
             is_static_only,
         })
     }
@@ -181,7 +217,7 @@ impl Converter {
                 "expected {} fields, but found {} in {}.{hint}",
                 self.width(),
                 record.len(),
-                excerpt(&String::from_utf8_lossy(&record.raw))
+                excerpt_of_bytes(&record.raw)
             ));
         }
         for (position, (target, (content, _))) in
@@ -192,7 +228,7 @@ impl Converter {
                     "field {} has the value {}, but no column name. To ignore the field, give it a \
                      name in the header or the column list, and specify that name in SKIPCOLS.",
                     position + 1,
-                    excerpt(&String::from_utf8_lossy(content))
+                    excerpt_of_bytes(content)
                 ));
             }
         }

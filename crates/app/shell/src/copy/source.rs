@@ -1,11 +1,12 @@
-//! The source of COPY FROM: a file, a directory, or standard input up to a line that contains only `\.`.
+//! The source of COPY FROM: one or more files, or standard input up to a line that contains only `\.`.
 
 use super::command::reads_stdin;
 use super::input::RECORD_BYTES_MAX;
 use super::open::{Opened, open};
 use super::options::FileFormat;
 use super::table::Column;
-use super::{CopyCommand, dataset, parquet};
+use super::text_files::CountingFile;
+use super::{CopyCommand, dataset, parquet, text_files};
 use crate::errors::ShellError;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fs::File;
@@ -37,7 +38,9 @@ pub(super) enum Source {
         path: PathBuf,
         bytes: u64,
     },
-    Parquet {
+    /// Parquet, or the files of a pattern or directory.
+    Parts {
+        is_parquet: bool,
         parts: Vec<dataset::Part>,
         path: PathBuf,
         bytes: u64,
@@ -80,19 +83,13 @@ impl Source {
                 path.display()
             ))
         };
+        if path.is_dir() || dataset::is_pattern(path) || format == Some(FileFormat::Parquet) {
+            return Self::parts(path, format).map_err(open_error);
+        }
         let file = File::open(path).map_err(open_error)?;
         let metadata = file.metadata().map_err(open_error)?;
-        let is_detected = format.is_none() && (metadata.is_dir() || is_parquet(path, &file));
-        if is_detected || format == Some(FileFormat::Parquet) {
-            let parts = dataset::list(path).map_err(open_error)?;
-            return Ok(Self::Parquet {
-                bytes: parts.iter().map(|part| part.bytes).sum(),
-                path: std::path::absolute(path).map_err(open_error)?,
-                parts,
-            });
-        }
-        if metadata.is_dir() {
-            return Err(open_error(io::ErrorKind::IsADirectory.into()));
+        if format.is_none() && is_parquet(path, &file) {
+            return Self::parts(path, format).map_err(open_error);
         }
         Ok(Self::File {
             file,
@@ -101,10 +98,26 @@ impl Source {
         })
     }
 
+    fn parts(path: &Path, format: Option<FileFormat>) -> io::Result<Self> {
+        let parts = dataset::list(path)?;
+        let is_parquet = match format {
+            Some(format) => format == FileFormat::Parquet,
+            None => parts
+                .iter()
+                .any(|part| File::open(&part.path).is_ok_and(|file| is_parquet(&part.path, &file))),
+        };
+        Ok(Self::Parts {
+            is_parquet,
+            bytes: parts.iter().map(|part| part.bytes).sum(),
+            path: std::path::absolute(path)?,
+            parts,
+        })
+    }
+
     /// Returns a guard that cancels reading from the terminal when COPY ends or is interrupted.
     pub(super) fn cancel_on_drop(&self) -> Option<CancelOnDrop> {
         match self {
-            Self::File { .. } | Self::Parquet { .. } => None,
+            Self::File { .. } | Self::Parts { .. } => None,
             Self::Stdin(data) => Some(CancelOnDrop(Arc::clone(&data.lines.is_cancelled))),
         }
     }
@@ -112,7 +125,7 @@ impl Source {
     /// Returns the size of a file.
     pub(super) const fn bytes(&self) -> Option<u64> {
         match self {
-            Self::File { bytes, .. } | Self::Parquet { bytes, .. } => Some(*bytes),
+            Self::File { bytes, .. } | Self::Parts { bytes, .. } => Some(*bytes),
             Self::Stdin(_) => None,
         }
     }
@@ -120,7 +133,7 @@ impl Source {
     /// Returns the absolute path of a file.
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
-            Self::File { path, .. } | Self::Parquet { path, .. } => Some(path),
+            Self::File { path, .. } | Self::Parts { path, .. } => Some(path),
             Self::Stdin(_) => None,
         }
     }
@@ -128,7 +141,7 @@ impl Source {
     /// Returns the number of files.
     pub(super) const fn files(&self) -> usize {
         match self {
-            Self::Parquet { parts, .. } => parts.len(),
+            Self::Parts { parts, .. } => parts.len(),
             Self::File { .. } | Self::Stdin(_) => 1,
         }
     }
@@ -144,22 +157,14 @@ impl Source {
             Self::File { file, .. } => {
                 open(Box::new(CountingFile { file, position }), command, table)
             }
-            Self::Parquet { parts, .. } => parquet::open(parts, position, command, table),
+            Self::Parts {
+                parts,
+                is_parquet: true,
+                ..
+            } => parquet::open(parts, position, command, table),
+            Self::Parts { parts, .. } => text_files::open(parts, position, command, table),
             Self::Stdin(data) => open(Box::new(data), command, table),
         }
-    }
-}
-
-struct CountingFile {
-    file: File,
-    position: Arc<AtomicU64>,
-}
-
-impl Read for CountingFile {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read(buffer)?;
-        self.position.fetch_add(count as u64, Ordering::Relaxed);
-        Ok(count)
     }
 }
 

@@ -6,10 +6,11 @@
 
 mod composite;
 mod formula;
+mod literal;
 mod number;
 mod temporal;
 
-use super::options::CopyOptions;
+use super::options::{CopyOptions, FileFormat};
 use super::record::Form;
 use super::separators::{Separators, is_grouped};
 use crate::format::printable;
@@ -23,6 +24,9 @@ pub(super) type Warning = &'static str;
 
 /// Advice that follows the message about an invalid value. It may be empty.
 type Hint = &'static str;
+
+/// The maximum length of a number, date or similar value. The longest `varint` has 157,825 digits.
+const SCALAR_BYTES_MAX: usize = 256 << 10;
 
 /// The notation of the values in a file.
 #[derive(Debug, Clone)]
@@ -43,21 +47,35 @@ pub(super) struct Notation {
     escapes_formulas: bool,
     warns_of_spaces: bool,
     skips_nulls: bool,
+    /// Whether the options identify the file as an export of cqlsh or of this shell.
+    has_cql_strings: bool,
 }
 
 impl Notation {
     pub(super) fn new(options: &CopyOptions) -> Self {
+        let is_cqlsh = options.format == Some(FileFormat::Cqlsh);
         Self {
             null: options.null.clone(),
             quoted_null: options.dialect().needs_quotes(options.null.as_bytes()),
             separators: options.separators,
             doubts_points: false,
-            dates: Dates::new(options.datetime_format.clone()),
+            dates: Dates::new(options.datetime_format.clone(), is_cqlsh),
             booleans: options.booleans.clone(),
             escapes_formulas: options.escape_formulas,
             warns_of_spaces: options.trim.is_none(),
             skips_nulls: options.skip_nulls,
+            has_cql_strings: is_cqlsh || options.escape == Some(b'\\'),
         }
+    }
+
+    /// Detects the order of day and month from sample values, and returns a note about it.
+    pub(super) fn detect_dates(&mut self, cells: &[(Scalar, &str)]) -> Option<String> {
+        let dates: Vec<&str> = cells
+            .iter()
+            .filter(|(scalar, _)| matches!(scalar, Scalar::Date | Scalar::Timestamp))
+            .map(|(_, text)| text.trim())
+            .collect();
+        self.dates.detect_order(&dates).map(str::to_owned)
     }
 
     pub(super) fn is_text(cql_type: &CqlType) -> bool {
@@ -134,6 +152,11 @@ impl Notation {
         separators: Option<Separators>,
         warning: &mut Option<Warning>,
     ) -> Result<Value, Hint> {
+        if text.len() > SCALAR_BYTES_MAX
+            && !matches!(scalar, Scalar::Text | Scalar::Ascii | Scalar::Blob)
+        {
+            return Err("The value is too long.");
+        }
         let is_empty_value =
             text.starts_with("blob_as_") && text == format_literal(&scalar.into(), &[]);
         match scalar {
@@ -229,13 +252,13 @@ pub(super) fn detect_notation(
     cells: &[(Scalar, &str)],
     delimiter: u8,
 ) -> Vec<String> {
-    let of = |is_wanted: fn(Scalar) -> bool| -> Vec<&str> {
-        let cells = cells.iter().filter(|(scalar, _)| is_wanted(*scalar));
-        cells.map(|(_, text)| text.trim()).collect()
-    };
     let mut notes = Vec::new();
     if notation.separators.is_none() {
-        let numbers = of(Scalar::is_numeric);
+        let numbers: Vec<&str> = cells
+            .iter()
+            .filter(|(scalar, _)| scalar.is_numeric())
+            .map(|(_, text)| text.trim())
+            .collect();
         notation.separators = Separators::detect(&numbers);
         notes.extend(
             notation
@@ -248,8 +271,7 @@ pub(super) fn detect_notation(
                 .iter()
                 .all(|text| !text.contains('.') || is_grouped(text, '.'));
     }
-    let dates = of(|scalar| matches!(scalar, Scalar::Date | Scalar::Timestamp));
-    notes.extend(notation.dates.detect_order(&dates).map(str::to_owned));
+    notes.extend(notation.detect_dates(cells));
     notes
 }
 
@@ -304,4 +326,9 @@ pub(super) fn excerpt(text: &str) -> String {
         ""
     };
     format!("'{}{ellipsis}'", printable(start))
+}
+
+/// Like [`excerpt`], for bytes that may not be UTF-8.
+pub(super) fn excerpt_of_bytes(bytes: &[u8]) -> String {
+    excerpt(&String::from_utf8_lossy(bytes.get(..256).unwrap_or(bytes)))
 }

@@ -9,7 +9,7 @@
 //! - It escapes quotes, but not the escape character itself. With a backslash as the escape, which is the
 //!   default of COPY TO, a value that ends in a backslash could not be read back.
 
-use super::{Printer, Screen, escape_controls};
+use super::{Dialect, Printer, Screen, escape_controls};
 use quorate_client::{ColumnSpec, Row};
 use std::io;
 use std::io::Write;
@@ -55,29 +55,6 @@ impl Printer for Csv {
 
     fn end(&mut self, _out: &mut dyn Write, _rows: Option<u64>) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// The special characters of a CSV file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Dialect {
-    pub(crate) delimiter: u8,
-    pub(crate) quote: u8,
-    /// Precedes a quote or itself inside a quoted field.
-    pub(crate) escape: u8,
-}
-
-impl Dialect {
-    /// Returns whether a field must be quoted. Besides special characters, this covers text that
-    /// COPY FROM could take for padding, a byte order mark, a file signature or Excel's `sep=` line.
-    pub(crate) fn needs_quotes(self, field: &[u8]) -> bool {
-        const PREFIXES: [&[u8]; 4] = [b" ", b"\xef\xbb\xbf", b"sep=", b"BZh9"];
-        let is_special = |byte: &u8| {
-            [self.delimiter, self.quote, self.escape].contains(byte) || byte.is_ascii_control()
-        };
-        field.iter().any(is_special)
-            || field.ends_with(b" ")
-            || PREFIXES.iter().any(|prefix| field.starts_with(prefix))
     }
 }
 

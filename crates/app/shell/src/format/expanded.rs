@@ -1,6 +1,6 @@
 //! The expanded format: one line per value, for rows that are wider than the screen.
 
-use super::{Cell, Printer, Screen, Style, cells, fit, printable, width, write_count};
+use super::{Cell, Printer, Screen, Style, cells, fit, width, write_count};
 use quorate_client::{ColumnSpec, Row};
 use std::io;
 use std::io::Write;
@@ -52,12 +52,12 @@ impl Printer for Expanded {
     ) -> io::Result<()> {
         let labels: Vec<String> = columns
             .iter()
-            .map(|column| printable(column.name.clone()))
+            .map(|column| self.screen.printable(column.name.clone()))
             .collect();
         let names = labels.iter().map(|name| width(name)).max().unwrap_or(0);
         for row in rows {
             self.rows += 1;
-            let cells: Vec<Cell> = cells(row).collect();
+            let cells: Vec<Cell> = cells(row, self.screen).collect();
             let widest = cells.iter().map(|cell| width(&cell.text)).max();
             let mut values = widest.unwrap_or(0) + 2;
             if let Some(screen) = self.screen.columns {

@@ -1,13 +1,16 @@
 //! The JSON Lines format: one object per row.
 
-use super::Printer;
+use super::width::is_unprintable;
+use super::{Printer, Screen};
 use quorate_client::{ColumnSpec, CqlType, Row, Value};
 use quorate_value::text::format_json;
 use std::io;
 use std::io::Write;
 
 /// Prints JSON.
-pub(super) struct Json;
+pub(super) struct Json {
+    pub(super) screen: Screen,
+}
 
 impl Printer for Json {
     fn page(
@@ -27,7 +30,11 @@ impl Printer for Json {
                 .zip(row.values())
                 .map(|((name, column), value)| format!("{name}: {}", json(value, &column.cql_type)))
                 .collect();
-            writeln!(out, "{{{}}}", without_controls(fields.join(", ")))?;
+            writeln!(
+                out,
+                "{{{}}}",
+                without_controls(fields.join(", "), self.screen)
+            )?;
         }
         Ok(())
     }
@@ -37,13 +44,19 @@ impl Printer for Json {
     }
 }
 
-/// Escapes DEL and the C1 control characters, which JSON allows in strings but terminals act on.
-fn without_controls(json: String) -> String {
-    if !json.contains(char::is_control) {
+/// Escapes DEL and the C1 control characters, which JSON allows in strings but terminals act on. On a
+/// terminal, also escapes the characters that change the direction of text.
+fn without_controls(json: String, screen: Screen) -> String {
+    let needs_escape = if screen.is_terminal {
+        is_unprintable
+    } else {
+        char::is_control
+    };
+    if !json.contains(needs_escape) {
         return json;
     }
     let escaped = json.chars().map(|character| {
-        if character.is_control() {
+        if needs_escape(character) {
             format!("\\u{:04X}", u32::from(character))
         } else {
             character.to_string()

@@ -41,7 +41,7 @@ impl Table {
         let names: Vec<Cell> = columns
             .iter()
             .map(|column| Cell {
-                text: super::printable(column.name.clone()),
+                text: self.screen.printable(column.name.clone()),
                 kind: Kind::Other,
                 alignment: Alignment::Left,
             })
@@ -127,7 +127,10 @@ impl Printer for Table {
         if let Some(expanded) = &mut self.expanded {
             return expanded.page(out, columns, rows);
         }
-        let shown: Vec<Vec<Cell>> = rows.iter().map(|row| cells(row).collect()).collect();
+        let shown: Vec<Vec<Cell>> = rows
+            .iter()
+            .map(|row| cells(row, self.screen).collect())
+            .collect();
         let is_new = self.screen.is_paged || !self.has_header;
         let mut widths: Vec<usize> = columns.iter().map(|column| width(&column.name)).collect();
         for row in &shown {

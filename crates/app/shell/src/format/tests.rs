@@ -232,3 +232,20 @@ fn wide_characters_take_two_columns_and_accents_none() {
 fn direction_override_in_a_value_is_escaped() {
     assert_eq!(printable("a\u{202e}b".to_owned()), r"a\u{202e}b");
 }
+
+#[test]
+fn bidirectional_controls_reach_a_pipe_but_not_a_terminal() {
+    let text = "\u{61c}\u{200e}\u{200f}\u{2028}\u{202a}\u{202e}\u{2066}\u{2069}";
+    let terminal = Screen {
+        is_terminal: true,
+        ..Screen::default()
+    };
+    for format in OutputFormat::EVERY {
+        let shown = print_text(format, terminal, &[Some(text)]);
+        assert!(shown.is_ascii(), "{shown:?}");
+        let piped = print_text(format, Screen::default(), &[Some(text)]);
+        assert!(piped.contains('\u{200f}'), "{piped:?}");
+        assert_eq!(piped.contains(text), format.is_machine_readable());
+    }
+    assert_eq!(escape_controls("a\u{202e}\n"), "a\\u{202e}\n");
+}

@@ -20,22 +20,31 @@ pub(crate) fn width(text: &str) -> usize {
     }
 }
 
-/// Returns whether a character ends the line or changes the direction of the text that follows it.
-fn is_layout_control(character: char) -> bool {
-    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// Returns whether a character is an invisible letter of one direction, which can reorder adjacent numbers.
+pub(super) const fn is_direction_mark(character: char) -> bool {
+    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
+}
+
+/// Returns whether a character controls a terminal, ends the line or changes the direction of text.
+pub(super) fn is_unprintable(character: char) -> bool {
+    character.is_control()
+        || is_direction_mark(character)
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Escapes control characters, so that the text stays on one line and cannot reorder its neighbours.
 pub(crate) fn printable(text: String) -> String {
-    if !text
-        .chars()
-        .any(|one| one.is_control() || is_layout_control(one))
-    {
+    escape(text, is_unprintable)
+}
+
+pub(super) fn escape(text: String, needs_escape: impl Fn(char) -> bool) -> String {
+    if !text.contains(&needs_escape) {
         return text;
     }
     let mut out = String::with_capacity(text.len() + 8);
     for character in text.chars() {
         match character {
+            _ if !needs_escape(character) => out.push(character),
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
@@ -43,25 +52,17 @@ pub(crate) fn printable(text: String) -> String {
                 // Writing to a string cannot fail.
                 let _ = write!(out, "\\x{:02x}", u32::from(control));
             }
-            control if is_layout_control(control) => out.extend(control.escape_unicode()),
-            other => out.push(other),
+            other => out.extend(other.escape_unicode()),
         }
     }
     out
 }
 
-/// Escapes control characters other than line feeds and tabs, so that a terminal does not act on
-/// them.
+/// Like [`printable`], but keeps line feeds and tabs.
 pub(crate) fn escape_controls(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() && !matches!(character, '\n' | '\t') {
-            out.push_str(&printable(character.to_string()));
-        } else {
-            out.push(character);
-        }
-    }
-    out
+    escape(text.to_owned(), |character| {
+        is_unprintable(character) && !matches!(character, '\n' | '\t')
+    })
 }
 
 /// Wraps text to a width of `columns`, with at least one character per line. Breaks at a space unless

@@ -4,19 +4,28 @@ use crate::copy::decode;
 use crate::errors::ShellError;
 use crate::format::escape_controls;
 use crate::output::Output;
-use quorate_cql::{TokenKind, Unterminated, tokenize};
-use std::io::Read;
+use quorate_cql::{TokenKind, Unterminated, tokens};
+use std::io::{self, BufRead, Read};
+
+/// The maximum decoded size of a script file and of those that are running it with SOURCE, together.
+pub(crate) const SCRIPT_BYTES_MAX: usize = 256 << 20;
 
 /// Reads a whole script, which may be compressed or in any encoding that COPY FROM detects.
 pub(crate) fn read_script(
     source: Box<dyn Read + Send>,
     name: &str,
+    limit: usize,
     output: &mut Output,
 ) -> Result<String, ShellError> {
     let unreadable = |error| ShellError::command(format!("could not read '{name}': {error}"));
     let mut decoded = decode(source, None).map_err(unreadable)?;
-    let mut bytes = Vec::new();
-    decoded.text.read_to_end(&mut bytes).map_err(unreadable)?;
+    let Some(bytes) = read_up_to(&mut decoded.text, limit).map_err(unreadable)? else {
+        return Err(ShellError::command(format!(
+            "could not read '{name}': scripts are limited to {} MiB of text. Pass a longer one on \
+             standard input, as uncompressed UTF-8.",
+            SCRIPT_BYTES_MAX >> 20
+        )));
+    };
     if decoded.is_guessed {
         output.note(&escape_controls(&format!(
             "Warning: '{name}' is not UTF-8 and is read as Windows-1252. If it has another \
@@ -24,6 +33,31 @@ pub(crate) fn read_script(
         )))?;
     }
     utf8(bytes, name, 0).map(normalize)
+}
+
+/// Reads all of a stream, or returns `None` if it is longer than `limit`.
+fn read_up_to(text: &mut dyn BufRead, limit: usize) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    while let chunk @ [_, ..] = text.fill_buf()? {
+        let count = chunk.len();
+        let length = bytes.len() + count;
+        if length > limit {
+            return Ok(None);
+        }
+        // The allocator keeps each outgrown buffer mapped, so there are only a few small ones.
+        if length > bytes.capacity() {
+            let capacity = if length > limit / 16 {
+                limit
+            } else {
+                2 * length
+            };
+            bytes.try_reserve_exact(capacity - bytes.len())?;
+        }
+        bytes.extend_from_slice(chunk);
+        text.consume(count);
+    }
+    bytes.shrink_to_fit();
+    Ok(Some(bytes))
 }
 
 /// Converts part of a script to a string. The error names the line of the first invalid byte.
@@ -40,27 +74,35 @@ pub(crate) fn utf8(bytes: Vec<u8>, name: &str, lines_before: usize) -> Result<St
 /// Replaces CR line ends with LF, and byte order marks and no-break spaces with spaces, except in
 /// strings and quoted names. Byte offsets do not change.
 pub(crate) fn normalize(text: String) -> String {
-    let lines: Vec<String> = text
-        .split("\r\n")
-        .map(|part| {
-            part.replace('\r', "\n")
-                .replace('\u{feff}', "   ")
-                .replace('\u{a0}', "  ")
-        })
-        .collect();
-    let mut normalized = lines.join("\r\n");
-    if normalized == text {
+    let mut normalized = String::new();
+    for (offset, character) in text.match_indices(['\r', '\u{feff}', '\u{a0}']) {
+        let replacement = match character {
+            "\r" if text.as_bytes().get(offset + 1) == Some(&b'\n') => continue,
+            "\r" => "\n",
+            "\u{a0}" => "  ",
+            _ => "   ",
+        };
+        if normalized.is_empty() {
+            normalized.clone_from(&text);
+        }
+        normalized.replace_range(offset..offset + character.len(), replacement);
+    }
+    if normalized.is_empty() {
         return text;
     }
     // Comments end only at LF, so strings can be found only in the normalized text.
-    for token in tokenize(&normalized) {
+    let mut end = 0;
+    let next_token = |text: &str, start: usize| tokens(text.get(start..)?).next();
+    while let Some(token) = next_token(&normalized, end) {
+        let range = end + token.range.start..end + token.range.end;
+        end = range.end;
         let is_quoted = match token.kind {
             TokenKind::String | TokenKind::QuotedIdentifier => true,
             TokenKind::Unterminated(open) => open != Unterminated::Comment,
             _ => false,
         };
-        if let Some(original) = text.get(token.range.clone()).filter(|_| is_quoted) {
-            normalized.replace_range(token.range, original);
+        if is_quoted && let Some(original) = text.get(range.clone()) {
+            normalized.replace_range(range, original);
         }
     }
     normalized

@@ -193,3 +193,35 @@ fn json_lines_are_read_by_key() {
     load(table, long, "").gives(&["1|<null>|<null>"]);
     load(table, "[\n  {\"k\": 1}\n]", HEADER).fails(&[], "JSON Lines");
 }
+
+#[test]
+fn json_lines_may_have_the_non_finite_numbers_of_python() {
+    let table = "k int; n double; l list<float>; t text";
+    let line = r#"{"k": 1, "t": "\"NaN", "n": NaN, "l": [Infinity, -Infinity]}"#;
+    load(table, line, "").gives(&["1|NaN|[Infinity, -Infinity]|\"NaN"]);
+    load(table, r#"{"k": 1, "t": NaN}"#, "").fails(&[], "NaN is not text");
+    load(table, r#"{"k": NaN}"#, "").fails(&[], "type int: 'NaN'");
+}
+
+#[test]
+fn comment_above_json_lines_is_reported_as_not_json() {
+    let data = "// notes\n{\"k\": 1, \"note\": \"a\"}\n";
+    load(NOTES, data, "").fails(&["1|a"], "line 1: invalid JSON: '// notes' is not");
+    load(NOTES, data, "WITH COMMENT = '/'").gives(&["1|a"]);
+}
+
+#[test]
+fn order_of_day_and_month_is_detected_in_json_lines() {
+    let data = "{\"k\": 1, \"d\": \"04/03/2024\"}\n{\"k\": 2, \"d\": \"25/11/2024\"}";
+    load("k int; d date", data, "").gives(&["1|2024-03-04", "2|2024-11-25"]);
+}
+
+proptest::proptest! {
+    /// The fuzz target `csv` covers the steps that need no table.
+    #[test]
+    fn detection_does_not_panic(data in r#"(k|d|m|sep=|NaN|31/|2024|[,;|\t\n\r"'\\{}\[\]: é1.#-]){0,40}"#) {
+        for with in ["", HEADER, "WITH SKIPROWS = 2", "WITH FORMAT = 'jsonl'"] {
+            load("k decimal; d timestamp; m map<text, text>", &data, with);
+        }
+    }
+}

@@ -235,3 +235,48 @@ fn skipnulls_leaves_null_fields_unset() {
     load("k int; n int", "1,2\n,3\n", "WITH SKIPNULLS = true")
         .fails(&["1|2"], "key column k is empty");
 }
+
+#[test]
+fn literals_of_python_and_duckdb_are_exact_or_rejected() {
+    for (type_name, text, advice) in [
+        ("list<text>", "['green' 'japan']", "with commas"),
+        ("list<text>", r#"["a" "b"]"#, "with commas"),
+        ("list<text>", "['a' ... 'z']", "with commas"),
+        ("list<text>", r"['it\'s', b]", "'it''s'"),
+        ("list<text>", r"['a\', \'b']", "'it''s'"),
+        ("list<text>", r#"["it's\x07"]"#, "as JSON"),
+        ("list<text>", "[b'x']", "as JSON"),
+        ("list<text>", "[np.str_('a')]", "as JSON"),
+        ("list<text>", "[['a'], ['b']]", "as JSON"),
+        ("list<text>", "[a][b]", "as JSON"),
+        ("list<text>", "['a', None]", "None stands for a missing"),
+        ("set<text>", "[nan]", "nan stands for a missing"),
+        ("tuple<text, text>", "('a', <NA>)", "missing value"),
+        ("map<text, text>", "{'a': None}", "missing value"),
+        ("map<text, text>", "{opens='9:30'}", "A map is written"),
+        ("frozen<place>", "{code: 1, code: 2}", "given twice"),
+    ] {
+        column(type_name, &[text], "").fails(&[], advice);
+    }
+    let list = |text| column("list<text>", &[text], "");
+    list(r"['x\ny', 'C:\\d']").warns(&[r"['x\ny', 'C:\\d']"], "backslashes");
+    list("{a,None}").warns(&["['a', 'None']"], "missing value");
+    list(r#"["it's", 'None', 'C:\d', b]"#).gives(&[r"['it''s', 'None', 'C:\d', 'b']"]);
+    list(r#"[{"a": [1, 2]}]"#).gives(&[r#"['{"a": [1, 2]}']"#]);
+}
+
+#[test]
+fn cqlsh_years_lack_leading_zeros() {
+    let read = |year, with| {
+        load(
+            "k int; v timestamp",
+            format!("1,{year}-01-01 00:00:00.000+0000"),
+            with,
+        )
+    };
+    for year in [1, 24, 999] {
+        read(year, "WITH FORMAT = 'cqlsh'")
+            .gives(&[&format!("1|{year:04}-01-01 00:00:00.000000+0000")]);
+    }
+    read(24, "").fails(&[], "YYYY-MM-DD");
+}

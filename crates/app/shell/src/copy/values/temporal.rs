@@ -61,12 +61,14 @@ pub(super) struct Dates {
     /// DATETIMEFORMAT.
     format: Option<String>,
     order: Option<Order>,
+    /// Whether years before 1000 lack their leading zeros, as in the exports of cqlsh.
+    has_short_years: bool,
 }
 
 impl Dates {
     /// The order of day and month in `format` also applies to values that do not match the whole
     /// format, such as dates when the format has a time.
-    pub(super) fn new(format: Option<String>) -> Self {
+    pub(super) fn new(format: Option<String>, has_short_years: bool) -> Self {
         let order = format.as_deref().and_then(|format| {
             let find = |specifiers: &[&str]| {
                 specifiers
@@ -81,7 +83,11 @@ impl Dates {
                 Order::MonthFirst
             })
         });
-        Self { format, order }
+        Self {
+            format,
+            order,
+            has_short_years,
+        }
     }
 
     /// Detects the order of day and month from sample values with a number above 12, and returns
@@ -207,7 +213,12 @@ impl Dates {
         }
         let [first, second, third] = date_parts(text).ok_or(FORMAT_HINT)?;
         let is_year = |part: &str| part.len() == 4 && part.parse::<u16>().is_ok();
-        let (year, month, day) = if is_year(first) {
+        let is_short_year = self.has_short_years
+            && self.format.is_none()
+            && third.len() == 2
+            && text == [first, second, third].join("-")
+            && first.parse::<u16>().is_ok();
+        let (year, month, day) = if is_year(first) || is_short_year {
             (first, second, third)
         } else if !is_year(third) {
             return Err(FORMAT_HINT);
@@ -227,7 +238,7 @@ impl Dates {
             .or_else(|| month.parse().ok())
             .ok_or(FORMAT_HINT)?;
         let day: u8 = day.parse().map_err(|_| FORMAT_HINT)?;
-        Ok(format!("{year}-{month:02}-{day:02}"))
+        Ok(format!("{year:0>4}-{month:02}-{day:02}"))
     }
 }
 
@@ -268,7 +279,7 @@ fn date_parts(text: &str) -> Option<[&str; 3]> {
     let parts = text
         .split(['-', '/', '.', ',', ' '])
         .filter(|part| !part.is_empty());
-    let parts: Vec<&str> = parts.collect();
+    let parts: Vec<&str> = parts.take(4).collect();
     parts.try_into().ok().filter(|_| !text.starts_with('-'))
 }
 
