@@ -97,7 +97,7 @@ compare: rocksdb ## Quorate and Cassandra under the same requests (about 90 minu
 soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to
 	@$(IN_ENV) scripts/soak.sh $(or $(SEEDS),10000..20000)
 
-fuzz: setup ## the codec of the native protocol against a minute of malformed input per target
+fuzz: setup ## the parsers of untrusted input against a minute of malformed input per target
 	@scripts/fuzz.sh
 
 docs: ## the manual as a searchable site; prints where

@@ -1,4 +1,4 @@
-//! The allocator of both fuzz targets. It aborts the process when a target exceeds a memory limit.
+//! The allocator of all fuzz targets. It aborts the process when a target exceeds a memory limit.
 //!
 //! libFuzzer measures memory with a sanitizer, which these targets do not need, or by resident size,
 //! which misses memory that was allocated but never touched. This allocator counts allocations, so

@@ -117,12 +117,17 @@ impl Header {
 impl Manifest {
     /// Returns the uncompressed size of all rows.
     pub fn raw_bytes(&self) -> u64 {
-        self.chunks().map(|chunk| chunk.bytes).sum()
+        self.chunks()
+            .map(|chunk| chunk.bytes)
+            .fold(0, u64::saturating_add)
     }
 
     /// Returns the size of all objects that the backup needs, including those that it shares with others.
     pub fn stored_bytes(&self) -> u64 {
-        self.tables.iter().map(TableBackup::stored_bytes).sum()
+        self.tables
+            .iter()
+            .map(TableBackup::stored_bytes)
+            .fold(0, u64::saturating_add)
     }
 
     /// Returns whether every page was read from all replicas.
@@ -163,7 +168,7 @@ impl TableBackup {
         chunks
             .flat_map(Chunk::objects)
             .map(|object| object.bytes)
-            .sum()
+            .fold(0, u64::saturating_add)
     }
 
     /// Returns whether the parts cover the ring exactly once.
