@@ -164,6 +164,7 @@ fn decimal_keys_are_copied_as_written_and_a_lost_scale_is_found_and_fixed() -> a
         importer.run(&[], 0).await?;
         same_values(source, target).await?;
 
+        execute(target, "DELETE FROM ks.t WHERE k IN (0, 1)").await?;
         execute(target, "DELETE FROM ks.n WHERE k = 4").await?;
         execute(target, &writes.replace("1.50", "1.5")).await?;
         importer.run(&["--verify"], 3).await?.mentions(&[

@@ -17,16 +17,22 @@ use bytes::Bytes;
 /// The column of spelling cells. No table has a column with this ID, and it sorts last in a row.
 pub const COLUMN: ColumnId = ColumnId(u16::MAX);
 
-/// The kind of write that a key spelling comes from. Each kind has its own cell.
+/// Begins the path of a key spelling. Column 0 is part of the partition key, so it never owns an element spelling.
+const KEY_PREFIX: [u8; 2] = [0, 0];
+
+/// The kind of write that a key spelling comes from, in order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
 pub enum Origin {
-    /// An INSERT or a bulk load.
-    Insert,
-    /// An UPDATE, which only refers to the key. Its spelling applies if the row has none from an INSERT.
-    Update,
+    /// A copy of a row from another table, as in a bulk load. It replaces the spelling of an older copy.
+    Copy = 0,
+    /// An INSERT.
+    Insert = 1,
+    /// An UPDATE, which only refers to the key.
+    Update = 2,
 }
 
-/// The written values of some key columns of a row, encoded as the value of a spelling cell.
+/// The written values of some key columns of a row, in encoded form.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeySpelling(Vec<u8>);
 
@@ -47,21 +53,38 @@ impl KeySpelling {
             .map(|cell| cell.timestamp)
             .chain(row.liveness.map(|liveness| liveness.timestamp))
             .max();
+        // Each form that statements write has a cell of its own, so that a second form does not replace the first.
+        let (path, value) = if origin == Origin::Copy {
+            (None, Bytes::copy_from_slice(&self.0))
+        } else {
+            let path = [&KEY_PREFIX[..], &[origin as u8], &self.0].concat();
+            (Some(Bytes::from(path)), Bytes::new())
+        };
         row.cells.extend(newest.map(|timestamp| Cell {
             column: COLUMN,
-            path: (origin == Origin::Update).then(Bytes::new),
+            path,
             timestamp,
-            state: CellState::Live(Bytes::copy_from_slice(&self.0)),
+            state: CellState::Live(value),
         }));
     }
 }
 
-/// Returns the written value of a key column, given the row's first spelling cell.
-pub fn of_key_column<'a>(first: &CellRef<'a>, column: ColumnId) -> Option<&'a [u8]> {
-    let (CellStateRef::Live(value), None) = (first.state, owner(first)) else {
-        return None;
-    };
-    let mut input = ByteReader::new(value);
+/// Returns the key spelling that applies, given the spelling cells of a row: the oldest one of the first [`Origin`].
+#[inline]
+pub fn of_key<'a>(spellings: impl Iterator<Item = CellRef<'a>>) -> Option<&'a [u8]> {
+    let ranked = spellings.map_while(|cell| match (cell.path, cell.state) {
+        (None, CellStateRef::Live(form)) => Some((Origin::Copy as u8, cell.timestamp, form)),
+        (path, _) => {
+            let (origin, form) = path?.strip_prefix(&KEY_PREFIX)?.split_first()?;
+            Some((*origin, cell.timestamp, form))
+        }
+    });
+    ranked.min().map(|(_, _, form)| form)
+}
+
+/// Returns the written value of a key column, given the result of [`of_key`].
+pub fn of_key_column(key_spelling: &[u8], column: ColumnId) -> Option<&[u8]> {
+    let mut input = ByteReader::new(key_spelling);
     loop {
         let id = input.varint_u16("a column").ok()?;
         let wire = input.sized("a value").ok()?;
@@ -98,8 +121,8 @@ pub fn owner<'a>(cell: &CellRef<'a>) -> Option<(ColumnId, &'a [u8])> {
     if cell.column != COLUMN {
         return None;
     }
-    let (column, path) = cell.path?.split_first_chunk()?;
-    Some((ColumnId(u16::from_be_bytes(*column)), path))
+    let (column, path) = cell.path?.split_first_chunk::<2>()?;
+    (*column != KEY_PREFIX).then_some((ColumnId(u16::from_be_bytes(*column)), path))
 }
 
 /// Returns whether a cell is an element spelling that the deletion of its owner's column covers. Merges drop such
@@ -178,7 +201,7 @@ mod tests {
                 shown.cells.iter().map(Cell::as_ref).partition(|cell| cell.column == COLUMN);
             let used = elements.iter().filter_map(|cell| of_element(&spellings, cell)).count();
             prop_assert_eq!(used, spellings.iter().filter_map(owner).count());
-            prop_assert!(!verdict.live || spellings.len() == used + 1, "the key spelling is lost");
+            prop_assert!(!verdict.live || of_key(spellings.into_iter()).is_some(), "the key spelling is lost");
         }
     }
 }

@@ -269,7 +269,7 @@ impl<'a> ViewMapping<'a> {
             self.table.column_by_id(column).is_some()
         });
         if let Some(key_spelling) = key_spelling {
-            key_spelling.add_to(&mut row, Origin::Insert);
+            key_spelling.add_to(&mut row, Origin::Copy);
         }
         Ok(ViewLookup::Row(Entry {
             suffix: row_suffix(&view_entry.place.clustering),
@@ -283,15 +283,15 @@ impl<'a> ViewMapping<'a> {
         target: &RowKey,
         row: &Row,
     ) -> Result<Option<KeySpelling>, RequestError> {
-        let first = row
+        let spellings = row
             .cells
             .iter()
-            .find(|cell| cell.column == spelling::COLUMN)
-            .map(Cell::as_ref);
+            .filter(|cell| cell.column == spelling::COLUMN);
+        let of_base = spelling::of_key(spellings.map(Cell::as_ref));
         let mut key_spelling: Option<KeySpelling> = None;
         for (id, value) in self.values(target, row)? {
-            let wire = first
-                .and_then(|cell| spelling::of_key_column(&cell, id))
+            let wire = of_base
+                .and_then(|form| spelling::of_key_column(form, id))
                 .unwrap_or(&value);
             if self
                 .base

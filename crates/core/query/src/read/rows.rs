@@ -66,11 +66,11 @@ impl Shape {
         now: NowInSeconds,
         values: &mut RowValues,
     ) -> Result<(), RequestError> {
-        let key_spelling = row.spellings().first();
+        let key_spelling = spelling::of_key(row.spellings().iter().copied());
         for (column, slot) in self.slots().zip(&mut values.cells) {
             if column.is_primary_key() {
                 if let Some(wire) =
-                    key_spelling.and_then(|cell| spelling::of_key_column(cell, column.id))
+                    key_spelling.and_then(|form| spelling::of_key_column(form, column.id))
                 {
                     slot.value = Some(Bytes::copy_from_slice(wire));
                 }

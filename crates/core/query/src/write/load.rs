@@ -256,7 +256,7 @@ impl LoadPlan {
                 invalid("a row marker or a regular cell needs the clustering columns in the key")
             })?;
             if let Some(spelling) = &key.spelling {
-                spelling.add_to(&mut regulars, Origin::Insert);
+                spelling.add_to(&mut regulars, Origin::Copy);
             }
             mutation.insert(row_suffix(clustering), &sorted(regulars));
         }

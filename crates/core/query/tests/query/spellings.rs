@@ -29,7 +29,7 @@ fn map_key_has_the_scale_of_the_winning_write() {
 }
 
 #[test]
-fn clustering_key_has_the_scale_of_the_latest_insert_or_else_update() {
+fn clustering_key_keeps_its_scale_until_the_row_is_deleted() {
     check(
         "INSERT INTO t (k, c) VALUES (1, 1.50)
         UPDATE t SET v = 1, l = [1] WHERE k = 1 AND c IN (1.5, 7.00, 7.0)
@@ -37,11 +37,11 @@ fn clustering_key_has_the_scale_of_the_latest_insert_or_else_update() {
         UPDATE t SET l[0] = 2 WHERE k = 1 AND c = 7.000
         DELETE v FROM t WHERE k = 1 AND c = 7
         INSERT INTO t (k, c) VALUES (1, 1.5)
-        INSERT INTO t (k, c) VALUES (1, 1.500) USING TIMESTAMP 5
-        SELECT c, count(*) FROM t WHERE k = 1 GROUP BY c ORDER BY c => 1.5 1 / 7.000 1
+        INSERT INTO t (k, c) VALUES (1, 1.500)
+        SELECT c, count(*) FROM t WHERE k = 1 GROUP BY c ORDER BY c => 1.50 1 / 7.00 1
         DELETE FROM t WHERE k = 1 AND c < 2
-        BEGIN BATCH UPDATE t SET m[1.0] = 1 WHERE k = 1 AND c = 1.50 IF v = null INSERT INTO t (k, c) VALUES (1, 0.00) APPLY BATCH
-        SELECT c, m FROM t WHERE k = 1 AND c <= 1.5 => 1.50 {1.0: 1} / 0.00 null
+        BEGIN BATCH UPDATE t SET m[1.0] = 1 WHERE k = 1 AND c = 1.5000 IF v = null INSERT INTO t (k, c) VALUES (1, 0.00) APPLY BATCH
+        SELECT c, m FROM t WHERE k = 1 AND c <= 1.5 => 1.5000 {1.0: 1} / 0.00 null
         INSERT INTO t (k, c) VALUES (1, 0) IF NOT EXISTS => false 1 0.00 null null null null
         CREATE TABLE n (k int, c decimal, n counter, PRIMARY KEY (k, c))
         UPDATE n SET n = n + 1 WHERE k = 1 AND c = 1.0
