@@ -10,7 +10,7 @@ use h2::{RecvStream, SendStream};
 use http::Request;
 use quorate_client::proto;
 use quorate_client::proto::session_response::Response;
-use quorate_tests::{Cluster, Setup};
+use quorate_tests::{Cluster, Setup, with_cluster};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -280,6 +280,41 @@ fn a_stream_that_is_not_read_does_not_stop_others_of_its_connection() -> anyhow:
             }
             ensure!(rows == 64, "{rows} rows");
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn refused_call_with_a_large_body_makes_the_client_reconnect() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
+        let mut http = connect(cluster).await?;
+        let (answer, mut body) = begin(&mut http, None, 1 << 20)?;
+        let _ = body.send_data(Bytes::from(vec![0; 1 << 20]), true);
+        let answer = answer.await?;
+        ensure!(
+            answer
+                .headers()
+                .get("grpc-status")
+                .is_some_and(|status| status == "16"),
+            "{answer:?}"
+        );
+        // Calls are refused in the same way until the connection has used up its allowance.
+        let error = loop {
+            let next = async {
+                let (answer, mut body) = begin(&mut http, None, 1 << 20)?;
+                let _ = body.send_data(Bytes::from(vec![0; 1 << 20]), true);
+                // A call that overtakes the notice is never read, so only the next call can report it.
+                let _ = tokio::time::timeout(Duration::from_millis(100), answer).await;
+                anyhow::Ok(())
+            };
+            if let Err(error) = next.await {
+                break error;
+            }
+        };
+        ensure!(
+            error.to_string().contains("too much input before login"),
+            "{error:?}"
+        );
         Ok(())
     })
 }

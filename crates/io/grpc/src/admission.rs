@@ -64,6 +64,10 @@ const SLOW_CLIENT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between attempts to reserve memory for a message.
 const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// An HTTP/2 GOAWAY frame that lets calls in progress finish: the header, the last stream, `NO_ERROR` and a text.
+const UNAUTHENTICATED_GOAWAY: &[u8] =
+    b"\0\0\x23\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\0too much input before login";
+
 /// Maximum number of concurrent health checks per connection, since each uses some memory.
 const HEALTH_CALLS_MAX: usize = 8;
 
@@ -340,7 +344,11 @@ async fn admit<F: Frontend>(
         let password_check = peer.permit.begin_password_check();
         let login = login::login_of(frontend, call.headers(), peer.address).await;
         drop(password_check);
-        let login = login.map_err(|error| errors::status(&error))?;
+        let login = login.map_err(|error| {
+            // A large body can use up the connection's allowance. The client's next call would then never be read.
+            peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY);
+            errors::status(&error)
+        })?;
         let is_new = !peer.permit.is_established();
         if !peer.permit.establish() {
             let message = "Too many clients are connected".to_owned();

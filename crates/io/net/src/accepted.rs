@@ -7,9 +7,9 @@ use std::io;
 use std::io::IoSlice;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
@@ -32,6 +32,10 @@ pub struct AcceptedConnection<T> {
     read_bytes: usize,
     /// The handshake deadline, or `None` once the connection is established.
     deadline: Option<Pin<Box<Sleep>>>,
+    /// Whether the server has written nothing since it last flushed, so that no message is incomplete.
+    is_between_messages: bool,
+    /// The bytes of the [limit notice](Traffic::set_limit_notice) that have been written.
+    notice_written: usize,
 }
 
 fn eviction_error() -> io::Error {
@@ -46,12 +50,18 @@ pub struct Traffic {
     /// Total bytes written, wrapping. Growth shows that the peer is reading.
     written: AtomicUsize,
     should_reset_limits: AtomicBool,
+    limit_notice: OnceLock<&'static [u8]>,
 }
 
 impl Traffic {
     /// Returns the total number of bytes written, wrapping.
     pub fn written(&self) -> usize {
         self.written.load(Ordering::Relaxed)
+    }
+
+    /// Sets a message that is sent once if the pending connection reaches its size limit and is no longer read.
+    pub fn set_limit_notice(&self, notice: &'static [u8]) {
+        self.limit_notice.get_or_init(|| notice);
     }
 
     /// Resets the time and size limits of a pending connection, after a request that needs no
@@ -98,6 +108,8 @@ impl<T> AcceptedConnection<T> {
             peer,
             first: None,
             read_bytes: 0,
+            is_between_messages: false,
+            notice_written: 0,
             deadline: Some(Box::pin(sleep(LOGIN_TIMEOUT))),
         }
     }
@@ -121,6 +133,23 @@ impl<T> AcceptedConnection<T> {
             return Err(eviction_error());
         }
         Ok(())
+    }
+
+    /// Writes the [limit notice](Traffic::set_limit_notice) if it is due.
+    #[inline]
+    fn poll_notice(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while (self.read_bytes >= PENDING_BYTES_MAX && self.deadline.is_some()
+            || self.notice_written > 0)
+            && self.is_between_messages
+            && let Some(notice) = self.peer.traffic.limit_notice.get()
+            && let Some(rest @ [_, ..]) = notice.get(self.notice_written..)
+        {
+            match ready!(Pin::new(&mut self.connection).poll_write(context, rest))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                bytes => self.notice_written += bytes,
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn count_written(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -220,6 +249,8 @@ impl<T: Unpin> AsyncWrite for AcceptedConnection<T> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.check_not_evicted()?;
+        ready!(this.poll_notice(context))?;
+        this.is_between_messages = false;
         let written = Pin::new(&mut this.connection).poll_write(context, bytes);
         this.count_written(written)
     }
@@ -231,6 +262,8 @@ impl<T: Unpin> AsyncWrite for AcceptedConnection<T> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.check_not_evicted()?;
+        ready!(this.poll_notice(context))?;
+        this.is_between_messages = false;
         let written = Pin::new(&mut this.connection).poll_write_vectored(context, slices);
         this.count_written(written)
     }
@@ -242,6 +275,8 @@ impl<T: Unpin> AsyncWrite for AcceptedConnection<T> {
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.check_not_evicted()?;
+        this.is_between_messages = true;
+        ready!(this.poll_notice(context))?;
         Pin::new(&mut this.connection).poll_flush(context)
     }
 
