@@ -17,8 +17,13 @@ use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 pub const REQUEST_BYTES_MAX: usize = 17 << 20;
 /// Maximum number of statements, values and names in one request.
 const ELEMENTS_MAX: usize = 1 << 18;
+/// Maximum number of parts in all values of one request.
+const PARTS_MAX: usize = 1 << 20;
 /// Shorter messages cannot exceed the element limit and are not counted.
 const COUNTED_BYTES_MIN: usize = 64 << 10;
+
+/// The decoder rejects messages that are nested more deeply.
+const DEPTH_MAX: usize = 100;
 
 /// The codec of all our services.
 #[derive(Debug)]
@@ -60,11 +65,18 @@ impl<U: Message + Default + 'static> Decoder for CountingDecoder<U> {
     fn decode(&mut self, source: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let repeated = repeated_in(TypeId::of::<U>());
         // The message is contiguous in the buffer when it is decoded.
-        if source.remaining() >= COUNTED_BYTES_MIN && count(source.chunk(), repeated) > ELEMENTS_MAX
-        {
-            return Err(Status::invalid_argument(format!(
-                "The request has more than {ELEMENTS_MAX} statements, values and names"
-            )));
+        if source.remaining() >= COUNTED_BYTES_MIN {
+            let counts = count(source.chunk(), repeated);
+            if counts.elements > ELEMENTS_MAX {
+                return Err(Status::invalid_argument(format!(
+                    "The request has more than {ELEMENTS_MAX} statements, values and names"
+                )));
+            }
+            if counts.parts > PARTS_MAX {
+                return Err(Status::invalid_argument(format!(
+                    "The values of the request have more than {PARTS_MAX} parts: send large collections in the wire encoding"
+                )));
+            }
         }
         self.0.decode(source)
     }
@@ -73,17 +85,30 @@ impl<U: Message + Default + 'static> Decoder for CountingDecoder<U> {
 /// A field that is repeated or has repeated fields in it.
 struct Field {
     number: u32,
-    fields: &'static [Self],
+    content: Content,
+}
+
+enum Content {
+    Message(&'static [Field]),
+    /// A `Value`, which can contain other values.
+    Value,
 }
 
 const fn field(number: u32, fields: &'static [Field]) -> Field {
-    Field { number, fields }
+    Field {
+        number,
+        content: Content::Message(fields),
+    }
 }
 
+const VALUES: Field = Field {
+    number: 3,
+    content: Content::Value,
+};
 /// Values and names.
-const EXECUTE: &[Field] = &[field(3, &[]), field(4, &[])];
+const EXECUTE: &[Field] = &[VALUES, field(4, &[])];
 /// Statements with their values.
-const BATCH: &[Field] = &[field(2, &[field(3, &[])])];
+const BATCH: &[Field] = &[field(2, &[VALUES])];
 /// Column names, and rows with their keys and cells.
 const LOAD: &[Field] = &[field(3, &[]), field(4, &[field(1, &[]), field(2, &[])])];
 const SESSION: &[Field] = &[field(2, EXECUTE), field(4, BATCH), field(5, LOAD)];
@@ -99,42 +124,115 @@ fn repeated_in(message: TypeId) -> &'static [Field] {
         BATCH
     } else if message == TypeId::of::<v1::LoadRequest>() {
         LOAD
+    } else if message == TypeId::of::<v1::RecoverRequest>() {
+        const { &[field(1, &[])] }
+    } else if message == TypeId::of::<v1::RestoreRequest>() {
+        const { &[field(5, &[])] }
+    } else if message == TypeId::of::<v1::WhatIfRequest>() {
+        const { &[field(8, &[])] }
+    } else if message == TypeId::of::<v1::GetReportRequest>() {
+        const { &[field(2, &[])] }
     } else {
         &[]
     }
 }
 
-/// Counts the occurrences of `fields`, recursively. Stops at malformed input, which the decoder
-/// then rejects.
-fn count(mut message: &[u8], fields: &[Field]) -> usize {
-    let mut found = 0;
-    while !message.is_empty() && !fields.is_empty() {
-        let Ok((number, wire_type)) = decode_key(&mut message) else {
-            break;
-        };
-        let known = fields.iter().find(|field| field.number == number);
-        let Some(known) = known.filter(|_| wire_type == WireType::LengthDelimited) else {
-            if skip_field(wire_type, number, &mut message, DecodeContext::default()).is_err() {
-                break;
-            }
+#[derive(Default)]
+struct Counts {
+    elements: usize,
+    parts: usize,
+}
+
+/// Counts the occurrences of `fields`, recursively.
+fn count(message: &[u8], fields: &[Field]) -> Counts {
+    let mut counts = Counts::default();
+    if fields.is_empty() {
+        return counts;
+    }
+    for (number, inside) in nested_fields(message) {
+        let Some(field) = fields.iter().find(|field| field.number == number) else {
             continue;
         };
-        let length = decode_varint(&mut message).ok();
-        let length = length.and_then(|length| usize::try_from(length).ok());
-        let Some((inside, rest)) = length.and_then(|length| message.split_at_checked(length))
-        else {
-            break;
-        };
-        found += 1 + count(inside, known.fields);
-        message = rest;
+        counts.elements += 1;
+        match field.content {
+            Content::Value => counts.parts += count_parts(inside, DEPTH_MAX),
+            Content::Message(fields) => {
+                let inner = count(inside, fields);
+                counts.elements += inner.elements;
+                counts.parts += inner.parts;
+            }
+        }
     }
-    found
+    counts
+}
+
+/// Counts the parts of a `Value` at all depths, and stops soon after the limit.
+fn count_parts(value: &[u8], depth_left: usize) -> usize {
+    /// The field number of `Value.parts`.
+    const PARTS: u32 = 7;
+    /// The decoder makes room for this many parts as soon as there is one.
+    const CAPACITY_MIN: usize = 4;
+    let mut direct = 0;
+    let mut nested = 0;
+    let lists = nested_fields(value).filter(|(number, _)| *number == PARTS);
+    for (_, part) in lists.flat_map(|(_, list)| nested_fields(list)) {
+        if depth_left == 0 || direct + nested > PARTS_MAX {
+            break;
+        }
+        direct += 1;
+        if !part.is_empty() {
+            nested += count_parts(part, depth_left - 1);
+        }
+    }
+    if direct == 0 {
+        0
+    } else {
+        direct.max(CAPACITY_MIN) + nested
+    }
+}
+
+/// Yields the number and content of each length-delimited field. Stops at malformed input, which the decoder then
+/// rejects.
+fn nested_fields(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    std::iter::from_fn(move || {
+        while !message.is_empty() {
+            let (number, wire_type) = decode_key(&mut message).ok()?;
+            if wire_type == WireType::LengthDelimited {
+                let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+                return Some((number, message.split_off(..length)?));
+            }
+            skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
+        }
+        None
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use v1::batch_request::Statement;
+
+    fn count(message: &[u8], fields: &[Field]) -> usize {
+        super::count(message, fields).elements
+    }
+
+    #[test]
+    fn parts_are_counted_at_every_depth() {
+        let list = |part, count| v1::Value {
+            kind: Some(v1::value::Kind::Parts(v1::Parts {
+                parts: vec![part; count],
+            })),
+        };
+        let statement = Statement {
+            values: vec![list(list(v1::Value::default(), 10), 5)],
+            ..Statement::default()
+        };
+        let batch = v1::BatchRequest {
+            statements: vec![statement; 2],
+            ..v1::BatchRequest::default()
+        };
+        assert_eq!(super::count(&batch.encode_to_vec(), BATCH).parts, 110);
+    }
 
     fn execute(values: usize) -> v1::ExecuteRequest {
         v1::ExecuteRequest {
