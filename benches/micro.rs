@@ -334,6 +334,7 @@ fn in_context<R>(values: &[BoundValue], call: impl FnOnce(&mut Context<'_>) -> R
         uuids: &mut uuid,
         time_uuids: &mut time_uuid,
         now_millis: MICROS / 1000,
+        budget: &quorate_query::Budget::default(),
         result_bytes_max: usize::MAX,
         page_bytes_max: usize::MAX,
     })

@@ -4,6 +4,7 @@
 
 mod bodies;
 mod connections;
+mod evaluation;
 mod files;
 mod harness;
 mod internode;

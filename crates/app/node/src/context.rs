@@ -9,6 +9,7 @@ pub(crate) mod conditions;
 pub(crate) mod config;
 pub(crate) mod detach_on_drop;
 mod disk_space;
+mod evaluation;
 pub(crate) mod fence;
 pub(crate) mod history;
 pub(crate) mod in_progress;
@@ -36,6 +37,7 @@ use quorate_data::Mutation;
 use quorate_engine::{Engine, TableStats};
 use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
 use quorate_internode::Destination;
+use quorate_request::Memory;
 use quorate_types::sync::lock;
 use quorate_types::{Endpoint, Epoch, HostId, Monotonic, NowInSeconds, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +91,7 @@ struct Inner<W: World> {
     identity: Identity,
     config: NodeConfig,
     live: live_settings::LiveSettings,
+    leader_memory: Arc<Memory>,
     metadata: ArcSwap<Metadata>,
     gossip: Mutex<Gossip>,
     liveness: Liveness,
@@ -128,6 +131,7 @@ impl<W: World> NodeContext<W> {
         fence: Fence,
     ) -> Self {
         Self(Arc::new(Inner {
+            leader_memory: Memory::new(config.leader_memory_bytes),
             live: live_settings::LiveSettings::new(&config, &metadata),
             lag: lag::Lag::new(identity.host_id, fence.incarnation),
             runs: runs::Runs::default(),

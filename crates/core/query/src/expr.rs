@@ -10,16 +10,18 @@ mod times;
 pub(crate) use slots::Slots;
 pub(crate) use times::{CellTimes, TimeKind, TimePart, Times, TimesOf};
 
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::function::{
     Accumulator, AggregateKind, Function, Runner, UserAccumulator, UserAggregate, is_valueless,
 };
+use crate::sizes::{ENTRY_BYTES, VALUE_BYTES};
 use crate::term::{Bound, IdSource};
 use bytes::Bytes;
 use quorate_types::RequestError;
 use quorate_value::{
-    ArithmeticError, ArithmeticOp, CqlType, Part, Scalar, arithmetic, cast, encode_parts, in_order,
-    negate, parts,
+    ArithmeticError, ArithmeticOp, CqlType, Scalar, arithmetic, assemble, cast, encode_parts,
+    iter_parts, negate, part_count,
 };
 use std::sync::Arc;
 
@@ -119,6 +121,24 @@ impl AggregateSpec {
         self.argument.as_ref().map(|typed| &typed.expr)
     }
 
+    /// Returns whether the size of the aggregate's state depends on the values.
+    pub(crate) fn has_growing_state(&self) -> bool {
+        let is_count = matches!(self.kind, AggregateFunction::Native(AggregateKind::Count));
+        !is_count
+            && self.argument.as_ref().is_some_and(|argument| {
+                matches!(
+                    argument.cql_type.scalar(),
+                    None | Some(
+                        Scalar::Ascii
+                            | Scalar::Text
+                            | Scalar::Blob
+                            | Scalar::Varint
+                            | Scalar::Decimal
+                    )
+                )
+            })
+    }
+
     /// Returns an empty accumulator for this aggregate.
     pub(crate) fn start(&self) -> Result<Accumulator, RequestError> {
         let argument = self.argument.as_ref();
@@ -137,6 +157,7 @@ pub(crate) struct Scope<'a> {
     /// The columns of an INSERT JSON, by position.
     pub(crate) json: &'a [Bound],
     pub(crate) now_millis: i64,
+    pub(crate) budget: &'a Budget<'a>,
     pub(crate) ids: &'a mut dyn IdSource,
     /// The UDF runner; `None` on request threads, which call no UDF.
     pub(crate) runner: Option<&'a mut Runner>,
@@ -163,21 +184,33 @@ impl RowValues {
 
 impl Expr {
     /// Evaluates the expression. Columns are read from `row`, and aggregate results from `aggregates`.
+    ///
+    /// A value that it builds stays charged to the scope's budget; the operands of that value are released.
     pub(crate) fn evaluate(
         &self,
         scope: &mut Scope<'_>,
         row: &RowValues,
         aggregates: &[Option<Bytes>],
     ) -> Result<Bound, RequestError> {
+        let budget = scope.budget;
+        let mark = budget.used();
         let value = match self {
-            Self::Constant(value) => value.clone(),
-            Self::Marker(index) | Self::Elements(index, _) => {
+            Self::Constant(value) => return Ok(value.clone().into()),
+            Self::Elements(index, list) => {
+                let value = scope.markers.get(*index).cloned().unwrap_or(Bound::Null);
+                if let Bound::Value(wire) = &value {
+                    // Every caller splits the list.
+                    budget.charge_each(part_count(list, wire), ENTRY_BYTES)?;
+                }
+                return Ok(value);
+            }
+            Self::Marker(index) => {
                 return Ok(scope.markers.get(*index).cloned().unwrap_or(Bound::Null));
             }
             Self::Json(column) => {
                 return Ok(scope.json.get(*column).cloned().unwrap_or(Bound::Null));
             }
-            Self::Column(slot) => row.value(*slot).cloned(),
+            Self::Column(slot) => return Ok(row.value(*slot).cloned().into()),
             Self::Times(times) => times.evaluate(scope, row)?,
             Self::Call {
                 function,
@@ -185,7 +218,11 @@ impl Expr {
                 arguments,
             } => Self::call(function, name, arguments, scope, row, aggregates)?,
             Self::Cast { of, target } => match of.operand(scope, row, aggregates)? {
-                Some(wire) => Some(cast(of.scalar()?, *target, &wire).map_err(of_value)?),
+                Some(wire) => {
+                    budget.arithmetic(&of.cql_type)?;
+                    budget.charge(2 * wire.len())?;
+                    Some(cast(of.scalar()?, *target, &wire).map_err(of_value)?)
+                }
                 None => None,
             },
             Self::Negate(of) => match of.operand(scope, row, aggregates)? {
@@ -198,24 +235,28 @@ impl Expr {
                 let a = left.operand(scope, row, aggregates)?;
                 let b = right.operand(scope, row, aggregates)?;
                 match (a, b) {
-                    (Some(a), Some(b)) => Some(
-                        arithmetic(*op, (left.scalar()?, &a), (right.scalar()?, &b))
-                            .map_err(|error| failed(*op, left, right, &error))?,
-                    ),
+                    (Some(a), Some(b)) => {
+                        budget.arithmetic(&left.cql_type)?;
+                        budget.arithmetic(&right.cql_type)?;
+                        budget.charge(a.len() + b.len())?;
+                        let result = arithmetic(*op, (left.scalar()?, &a), (right.scalar()?, &b));
+                        Some(result.map_err(|error| failed(*op, left, right, &error))?)
+                    }
                     _ => None,
                 }
             }
             Self::Composite { cql_type, parts } => {
+                budget.charge_each(parts.len(), 2 * VALUE_BYTES)?;
                 let parts = parts
                     .iter()
                     .map(|part| part.evaluate(scope, row, aggregates));
-                Some(compose(cql_type, parts.collect::<Result<_, _>>()?)?)
+                Some(compose(cql_type, parts.collect::<Result<_, _>>()?, budget)?)
             }
             Self::Component(of, index) => match of.expr.value(scope, row, aggregates)? {
                 Some(whole) => {
-                    let parts = parts(&of.cql_type, &whole).map_err(of_value)?;
-                    let part = parts.get(*index).and_then(|(_, part)| *part);
-                    part.map(|part| whole.slice_ref(part))
+                    budget.work(whole.len())?;
+                    let mut parts = iter_parts(&of.cql_type, &whole).map_err(of_value)?;
+                    copy_part(parts.nth(*index).and_then(|(_, part)| part), budget)?
                 }
                 None => None,
             },
@@ -224,15 +265,16 @@ impl Expr {
                 let key = key.value(scope, row, aggregates)?;
                 match (whole, key) {
                     (Some(whole), Some(key)) => {
-                        let found = slice(&of.cql_type, &whole, Some(&key), Some(&key))?;
-                        found.into_iter().next_back().flatten()
+                        let found = slice(&of.cql_type, &whole, Some(&key), Some(&key), budget)?;
+                        copy_part(found.last().and_then(Option::as_deref), budget)?
                     }
                     _ => None,
                 }
             }
             Self::Slice { of, bounds } => Self::slice_of(of, bounds, scope, row, aggregates)?,
-            Self::Aggregate(index) => aggregates.get(*index).cloned().flatten(),
+            Self::Aggregate(index) => return Ok(aggregates.get(*index).cloned().flatten().into()),
         };
+        budget.keep(mark, value.as_ref().map_or(0, Bytes::len))?;
         Ok(value.into())
     }
 
@@ -258,11 +300,17 @@ impl Expr {
                 },
             )
             .collect::<Result<Vec<_>, _>>()?;
+        let argument_bytes = arguments.iter().flatten().map(Bytes::len).sum();
+        if function.copies_arguments() {
+            scope.budget.charge(argument_bytes)?;
+        } else {
+            scope.budget.work(argument_bytes)?;
+        }
         match function {
             Function::User(routine) => {
                 Runner::required(scope.runner.as_deref_mut())?.call(routine, &arguments)
             }
-            native => native.call(name, &arguments, scope.now_millis, scope.ids),
+            native => native.call(name, &arguments, scope.now_millis, scope.ids, scope.budget),
         }
     }
 
@@ -283,7 +331,13 @@ impl Expr {
             None => Ok(None),
         };
         let (first, last) = (bound(&bounds.0)?, bound(&bounds.1)?);
-        let parts = slice(&of.cql_type, &whole, first.as_ref(), last.as_ref())?;
+        let parts = slice(
+            &of.cql_type,
+            &whole,
+            first.as_ref(),
+            last.as_ref(),
+            scope.budget,
+        )?;
         // An empty slice of a non-frozen collection is null; that of a frozen one is an empty
         // collection.
         let is_null = parts.is_empty() && of.cql_type.is_multi_cell();
@@ -312,9 +366,7 @@ impl Expr {
         match self {
             // Fast path for the common case, a constant or marker.
             Self::Constant(value) => Ok(value.clone().into()),
-            Self::Marker(index) | Self::Elements(index, _) => {
-                Ok(scope.markers.get(*index).cloned().unwrap_or(Bound::Null))
-            }
+            Self::Marker(index) => Ok(scope.markers.get(*index).cloned().unwrap_or(Bound::Null)),
             _ => self.evaluate(scope, &RowValues::default(), &[]),
         }
     }
@@ -367,22 +419,36 @@ impl Expr {
     }
 }
 
-/// Yields, for each set element or map entry, whether its key is between `first` and `last` inclusive.
-fn between<'p>(
+/// Copies a part out of its value. A slice would keep the whole value in memory, which is no longer charged.
+fn copy_part(part: Option<&[u8]>, budget: &Budget<'_>) -> Result<Option<Bytes>, RequestError> {
+    budget.charge(part.map_or(0, <[u8]>::len))?;
+    Ok(part.map(Bytes::copy_from_slice))
+}
+
+/// Returns, for each set element or map entry, whether its key is between `first` and `last` inclusive.
+fn between(
     cql_type: &CqlType,
-    parts: &'p [Part<'p>],
-    first: Option<&'p Bytes>,
-    last: Option<&'p Bytes>,
-) -> impl Iterator<Item = bool> + 'p {
-    parts
-        .chunks(entry_width(cql_type))
-        .map(move |entry| match entry {
-            [(key_type, Some(key)), ..] => {
-                first.is_none_or(|first| key_type.compare(key, first).is_ge())
-                    && last.is_none_or(|last| key_type.compare(key, last).is_le())
-            }
-            _ => false,
-        })
+    whole: &[u8],
+    first: Option<&Bytes>,
+    last: Option<&Bytes>,
+    budget: &Budget<'_>,
+) -> Result<Vec<bool>, RequestError> {
+    let keys = iter_parts(cql_type, whole)
+        .map_err(of_value)?
+        .step_by(entry_width(cql_type));
+    budget.charge(keys.len())?;
+    let bound_bytes = first.map_or(0, Bytes::len) + last.map_or(0, Bytes::len);
+    keys.map(|(key_type, key)| {
+        let Some(key) = key else {
+            return Ok(false);
+        };
+        budget.work(key.len() + bound_bytes)?;
+        Ok(
+            first.is_none_or(|first| key_type.compare(key, first).is_ge())
+                && last.is_none_or(|last| key_type.compare(key, last).is_le()),
+        )
+    })
+    .collect()
 }
 
 /// Returns the number of parts per element: two for a map (key and value), otherwise one.
@@ -393,25 +459,32 @@ fn entry_width(cql_type: &CqlType) -> usize {
     }
 }
 
-/// Returns the parts of a set or map whose keys are between `first` and `last` inclusive.
+/// Returns the parts of a set or map whose keys are between `first` and `last` inclusive, and charges a copy of them.
 fn slice(
     cql_type: &CqlType,
     whole: &Bytes,
     first: Option<&Bytes>,
     last: Option<&Bytes>,
+    budget: &Budget<'_>,
 ) -> Result<Vec<Option<Bytes>>, RequestError> {
-    let parts = parts(cql_type, whole).map_err(of_value)?;
-    let entries = parts.chunks(entry_width(cql_type));
-    let entries = entries.zip(between(cql_type, &parts, first, last));
-    let inside = entries.filter(|(_, is_inside)| *is_inside);
-    let inside = inside.flat_map(|(entry, _)| entry);
-    Ok(inside
-        .map(|(_, part)| part.map(|part| whole.slice_ref(part)))
-        .collect())
+    let inside = between(cql_type, whole, first, last, budget)?;
+    let width = entry_width(cql_type);
+    let mut parts = Vec::new();
+    for (index, (_, part)) in iter_parts(cql_type, whole).map_err(of_value)?.enumerate() {
+        if inside.get(index / width) == Some(&true) {
+            budget.charge(VALUE_BYTES + part.map_or(0, <[u8]>::len))?;
+            parts.push(part.map(|part| whole.slice_ref(part)));
+        }
+    }
+    Ok(parts)
 }
 
 /// Encodes a composite value from its parts, given in the order in which they were written.
-pub(crate) fn compose(cql_type: &CqlType, parts: Vec<Bound>) -> Result<Bytes, RequestError> {
+pub(crate) fn compose(
+    cql_type: &CqlType,
+    parts: Vec<Bound>,
+    budget: &Budget<'_>,
+) -> Result<Bytes, RequestError> {
     let wanted = cql_type.unfrozen();
     let whole = match wanted {
         CqlType::Vector(..) => "vectors",
@@ -445,7 +518,7 @@ pub(crate) fn compose(cql_type: &CqlType, parts: Vec<Bound>) -> Result<Bytes, Re
             }
         });
     }
-    Ok(encode_parts(cql_type, &in_order(cql_type, values)))
+    assemble(cql_type, values, budget).map_err(|error| budget.error(error))
 }
 
 fn of_arithmetic(error: &ArithmeticError) -> RequestError {

@@ -11,6 +11,7 @@ mod sandbox;
 mod time;
 mod user;
 
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::term::IdSource;
 use bytes::Bytes;
@@ -87,6 +88,55 @@ fn signature(function: Function, arguments: &[Scalar], returns: Scalar) -> Signa
     }
 }
 
+/// The functions whose overloads [`signatures`] lists one by one. A function that is missing here cannot be called.
+const NAMES: &[&str] = &[
+    "token",
+    "uuid",
+    "now",
+    "current_timeuuid",
+    "currenttimeuuid",
+    "min_timeuuid",
+    "mintimeuuid",
+    "max_timeuuid",
+    "maxtimeuuid",
+    "current_timestamp",
+    "currenttimestamp",
+    "current_date",
+    "currentdate",
+    "current_time",
+    "currenttime",
+    "to_date",
+    "todate",
+    "to_timestamp",
+    "totimestamp",
+    "to_unix_timestamp",
+    "tounixtimestamp",
+    "floor",
+];
+
+/// Returns the names of all native functions and aggregates.
+pub fn function_names() -> Vec<String> {
+    let conversions = Scalar::EVERY
+        .into_iter()
+        .filter(|scalar| *scalar != Scalar::Blob)
+        .flat_map(|scalar| [format!("{scalar}_as_blob"), format!("blob_as_{scalar}")]);
+    NAMES
+        .iter()
+        .chain(Generic::NAMES.iter().map(|(name, _)| name))
+        .chain(MathFunction::NAMES.iter().map(|(name, _)| name))
+        .chain(AggregateKind::NAMES.iter().map(|(name, _)| name))
+        .map(ToString::to_string)
+        .chain(conversions)
+        .collect()
+}
+
+fn find<T: Copy>(functions: &[(&str, T)], name: &str) -> Option<T> {
+    functions
+        .iter()
+        .find(|(other, _)| *other == name)
+        .map(|(_, function)| *function)
+}
+
 /// Returns whether a native function or aggregate has this name.
 pub(crate) fn is_native(name: &str, table: &TableSchema) -> bool {
     AggregateKind::from_name(name).is_some()
@@ -97,6 +147,12 @@ pub(crate) fn is_native(name: &str, table: &TableSchema) -> bool {
 /// Returns the overloads of the native function with this name; empty if there is none.
 pub(crate) fn signatures(name: &str, table: &TableSchema) -> Vec<Signature> {
     use Scalar::{Bigint, Date, Time, Timestamp, Timeuuid, Uuid};
+    if !NAMES.contains(&name) {
+        return match MathFunction::from_name(name) {
+            Some(function) => math_signatures(function),
+            None => blob_conversion(name).into_iter().collect(),
+        };
+    }
     let time_forms = |function: fn(Scalar) -> Function, from: &[Scalar], returns| {
         from.iter()
             .map(|from| signature(function(*from), &[*from], returns))
@@ -136,10 +192,7 @@ pub(crate) fn signatures(name: &str, table: &TableSchema) -> Vec<Signature> {
             Bigint,
         ),
         "floor" => floor_signatures(),
-        _ => match MathFunction::from_name(name) {
-            Some(function) => math_signatures(function),
-            None => blob_conversion(name).into_iter().collect(),
-        },
+        _ => Vec::new(),
     }
 }
 
@@ -236,6 +289,11 @@ impl Function {
         )
     }
 
+    /// Returns whether a call is charged a copy of its arguments. Generic functions charge what they build.
+    pub(crate) const fn copies_arguments(&self) -> bool {
+        !matches!(self, Self::Generic(_))
+    }
+
     /// Calls a native function. A null argument yields null, except for some generic functions.
     pub(crate) fn call(
         &self,
@@ -243,9 +301,10 @@ impl Function {
         arguments: &[Option<Bytes>],
         now_millis: i64,
         ids: &mut dyn IdSource,
+        budget: &Budget<'_>,
     ) -> Result<Option<Bytes>, RequestError> {
         if let Self::Generic(call) = self {
-            return call.call(name, arguments);
+            return call.call(name, arguments, budget);
         }
         let present: Option<Vec<&Bytes>> = arguments.iter().map(Option::as_ref).collect();
         let Some(present) = present else {
@@ -287,7 +346,7 @@ impl Function {
                 if to.validate(argument).is_err() {
                     return Err(invalid(format!(
                         "In call to function system.{name}, value 0x{} is not a valid binary representation for type {to}",
-                        Hex(argument)
+                        Hex(argument.get(..512).unwrap_or(argument))
                     )));
                 }
                 Bytes::copy_from_slice(argument)
@@ -309,7 +368,10 @@ impl Function {
                 floor(of, &moment, duration, start).map_err(of_value)?
             }
             Self::Math(..) if argument.is_empty() => return Ok(None),
-            Self::Math(function, cql_type) => math::compute(*function, *cql_type, argument)?,
+            Self::Math(function, cql_type) => {
+                budget.arithmetic(&(*cql_type).into())?;
+                math::compute(*function, *cql_type, argument)?
+            }
             Self::Generic(_) | Self::User(_) => return Ok(None),
         };
         Ok(Some(result))

@@ -19,6 +19,7 @@
 //!
 //! | Layer | Responsibility |
 //! |---|---|
+//! | `budget` | limits the memory and time of building values |
 //! | `names` | resolves the names of keyspaces, tables and types |
 //! | `term` | converts literals and bound values |
 //! | `function` | native and user-defined functions and aggregates |
@@ -40,6 +41,7 @@
 //! Start with [`prepare`], then [`ModifyPlan`] and [`SelectPlan`].
 
 mod authorize;
+mod budget;
 mod calls;
 mod digest;
 mod error;
@@ -53,6 +55,7 @@ mod read;
 mod restrict;
 mod result;
 mod schema;
+mod sizes;
 mod spec;
 mod steps;
 mod term;
@@ -60,11 +63,13 @@ mod typing;
 pub mod view;
 mod write;
 
+pub use budget::{Account, Budget, EVALUATION_BYTES_MAX};
 pub use error::refused;
 pub use explanation::{Description, Target, explanation};
-pub use function::{Instance, Sandbox};
+pub use function::{Instance, Sandbox, function_names};
 pub use plan::{
     ExplainPlan, Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_load, prepare_statement,
+    prepare_within,
 };
 pub use quorate_cql::ast::BatchKind;
 pub use quorate_cql::{REDACTED_BYTES_MAX, redact};

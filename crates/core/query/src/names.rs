@@ -3,6 +3,11 @@
 //! A statement with unqualified names depends on the session's keyspace. The resolver records this, because
 //! the same text then has a different plan and id in each keyspace.
 
+mod length;
+
+pub(crate) use length::{check_name, check_new_names};
+
+use crate::budget::Budget;
 use crate::calls::Calls;
 use crate::digest::murmur3;
 use crate::error::{invalid, unsupported};
@@ -21,12 +26,19 @@ pub(crate) struct Names<'a> {
     used_session: Cell<bool>,
     /// The user-defined functions that the statement calls.
     pub(crate) calls: RefCell<Calls>,
+    /// Charged for the parts of a plan that can be much larger than their text.
+    pub(crate) budget: &'a Budget<'a>,
 }
 
 impl<'a> Names<'a> {
     /// Creates a resolver. `session` is the session's current keyspace.
-    pub(crate) fn new(metadata: &'a Metadata, session: Option<&'a str>) -> Self {
+    pub(crate) fn new(
+        metadata: &'a Metadata,
+        session: Option<&'a str>,
+        budget: &'a Budget<'a>,
+    ) -> Self {
         Self {
+            budget,
             metadata,
             session,
             used_session: Cell::new(false),

@@ -6,10 +6,11 @@ mod permissions;
 
 pub use explain::ExplainPlan;
 
+use crate::budget::Budget;
 use crate::calls::Calls;
 use crate::digest::murmur3;
 use crate::error::invalid;
-use crate::names::Names;
+use crate::names::{Names, check_name, check_new_names};
 use crate::read::SelectPlan;
 use crate::schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 use crate::spec::{ColumnSpec, Markers};
@@ -50,6 +51,8 @@ pub struct Prepared {
     pub(crate) calls: Option<Arc<Calls>>,
     /// The kind of statement, such as `SELECT` or `DROP TABLE`.
     pub kind: &'static str,
+    /// The memory of the plan in addition to [`plan_bytes`].
+    pub expanded_bytes: usize,
     redacted: OnceLock<Arc<str>>,
 }
 
@@ -131,9 +134,19 @@ pub fn prepare(
     metadata: &Metadata,
     keyspace: Option<&str>,
 ) -> Result<Prepared, RequestError> {
+    prepare_within(text, metadata, keyspace, &Budget::default())
+}
+
+/// Like [`prepare`], and charges the memory that [`plan_bytes`] does not cover to a new budget.
+pub fn prepare_within(
+    text: &str,
+    metadata: &Metadata,
+    keyspace: Option<&str>,
+    budget: &Budget<'_>,
+) -> Result<Prepared, RequestError> {
     let statement =
         parse_statement(text).map_err(|error| RequestError::Syntax(error.to_string()))?;
-    prepare_with(&statement, text, metadata, keyspace)
+    prepare_with(&statement, text, metadata, keyspace, budget)
 }
 
 /// Returns a conservative estimate of the memory that the plan of `text` takes, including the text.
@@ -149,7 +162,13 @@ pub fn prepare_statement(
     metadata: &Metadata,
     keyspace: Option<&str>,
 ) -> Result<Prepared, RequestError> {
-    prepare_with(statement, &statement.to_string(), metadata, keyspace)
+    prepare_with(
+        statement,
+        &statement.to_string(),
+        metadata,
+        keyspace,
+        &Budget::default(),
+    )
 }
 
 /// Resolves the table of a bulk load. The returned statement represents the load for authorization, the audit log and
@@ -159,7 +178,8 @@ pub fn prepare_load(
     keyspace: &str,
     table: &str,
 ) -> Result<(Prepared, Arc<TableSchema>), RequestError> {
-    let names = Names::new(metadata, None);
+    let budget = Budget::default();
+    let names = Names::new(metadata, None, &budget);
     let table = names.table(&QualifiedName {
         keyspace: Some(keyspace.to_owned()),
         name: table.to_owned(),
@@ -178,6 +198,7 @@ pub fn prepare_load(
         is_idempotent: true,
         calls: None,
         kind: "LOAD",
+        expanded_bytes: 0,
         redacted: OnceLock::from(text),
     };
     Ok((prepared, table))
@@ -188,9 +209,15 @@ fn prepare_with(
     text: &str,
     metadata: &Metadata,
     keyspace: Option<&str>,
+    budget: &Budget<'_>,
 ) -> Result<Prepared, RequestError> {
-    let names = Names::new(metadata, keyspace);
-    let given = statement.bind_markers().len();
+    check_new_names(statement)?;
+    let names = Names::new(metadata, keyspace, budget);
+    let markers = statement.bind_markers();
+    for name in markers.iter().filter_map(|marker| marker.name.as_ref()) {
+        check_name("Bind marker", name)?;
+    }
+    let given = markers.len();
     if let Statement::Rows(_) | Statement::Explain(_) | Statement::ExplainConsistency(_) = statement
     {
         names.calls.replace(Calls::with_client_markers(given));
@@ -217,6 +244,7 @@ fn prepare_with(
         id: names.statement_id(text),
         calls: calls.finish(),
         kind: statement.name(),
+        expanded_bytes: budget.used(),
         redacted: OnceLock::new(),
         plan,
     })

@@ -56,6 +56,7 @@ impl Prepared {
                 markers: &markers,
                 json: &[],
                 now_millis: context.now_millis,
+                budget: context.budget,
                 ids: context,
                 runner: Some(&mut runner),
             })?;

@@ -16,6 +16,7 @@ pub(crate) use inference::InferredExpr;
 use crate::error::{invalid, unsupported};
 use crate::expr::{AggregateSpec, Expr, Slots, TimeKind, TimePart, TimesOf, Typed, operator_name};
 use crate::names::{Names, native_type};
+use crate::sizes::{parsed_text_bytes, type_bytes};
 use crate::spec::Markers;
 use crate::steps;
 use crate::term::literal;
@@ -131,6 +132,11 @@ impl<'a> Compiler<'a> {
         receiver: Receiver<'_>,
     ) -> Result<Expr, RequestError> {
         steps::count();
+        // Enforces the limit for the markers so far, and the deadline.
+        self.names.budget.charge(0)?;
+        if let Expression::Literal(literal) = node.written {
+            self.names.budget.work(literal.text.len())?;
+        }
         match (node.written, node.parts.as_slice()) {
             (Expression::Tuple(_), [of]) if !node.is_tuple_of_one(receiver.cql_type) => {
                 self.receive(of, receiver)
@@ -139,6 +145,9 @@ impl<'a> Compiler<'a> {
                 if literal.kind == LiteralKind::String
                     && matches!(receiver.cql_type, CqlType::Tuple(_)) =>
             {
+                self.names
+                    .budget
+                    .charge(parsed_text_bytes(receiver.cql_type, &literal.text))?;
                 let value = composite::tuple_of_text(receiver.cql_type, &literal.text)?;
                 Ok(Expr::Constant(Some(value)))
             }
@@ -150,7 +159,7 @@ impl<'a> Compiler<'a> {
                     ..receiver
                 };
                 let only = self.receive(node, receiver_of_one)?;
-                composite::of_parts(receiver.cql_type, vec![only])
+                composite::of_parts(receiver.cql_type, vec![only], self.names.budget)
             }
             (Expression::Literal(literal), _) => literal::value(
                 literal.kind,
@@ -199,12 +208,15 @@ impl<'a> Compiler<'a> {
     /// Registers the marker of `IN ?`, which is bound to a list.
     pub(crate) fn list_marker(&mut self, marker: &BindMarker, column: &str, list: CqlType) -> Expr {
         let name = format!("in({})", column.trim_matches(['(', ')']));
-        self.markers.add(marker, self.table, &name, list.clone());
+        self.marker(marker, &name, &list);
         Expr::Elements(marker.index, list)
     }
 
     /// Registers a marker of this type.
     pub(crate) fn marker(&mut self, marker: &BindMarker, name: &str, cql_type: &CqlType) -> Expr {
+        self.names
+            .budget
+            .count(self.table.name.len() + name.len() + type_bytes(cql_type));
         self.markers.add(marker, self.table, name, cql_type.clone());
         Expr::Marker(marker.index)
     }

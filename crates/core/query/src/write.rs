@@ -33,6 +33,7 @@ pub(crate) use update::update;
 use crate::error::invalid;
 use crate::expr::{Expr, Scope};
 use crate::restrict::{StatementKind, Where};
+use crate::sizes::ENTRY_BYTES;
 use crate::spec::ColumnSpec;
 use crate::term::{Bound, Context, TimestampLimits, bind_markers};
 use change::{Change, ListOrder};
@@ -41,7 +42,7 @@ use json::JsonSource;
 use quorate_cluster::{Level, TableSchema};
 use quorate_data::{ColumnId, Expiring, Mutation};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
-use quorate_value::CqlType;
+use quorate_value::{CqlType, Meter};
 use std::sync::Arc;
 
 /// The longest time to live, 20 years.
@@ -159,29 +160,38 @@ impl ModifyPlan {
             keeps_spelling: context.format_level >= Level::SPELLINGS,
         };
         let limits = context.timestamps;
-        self.in_scope(markers, context, |scope| {
+        let (mutations, warning) = self.in_scope(markers, context, |scope| {
             self.bind_in(scope, defaults, default_timestamp, limits, found)
-        })
+        })?;
+        context
+            .budget
+            .charge(mutations.iter().map(mutation_bytes).sum())?;
+        Ok((mutations, warning))
     }
 
-    /// Calls `act` with an evaluation scope that includes the columns of an INSERT JSON.
+    /// Calls `act` with an evaluation scope that includes the columns of an INSERT JSON. Releases everything that
+    /// was charged meanwhile, so the caller must charge the part of the result that it keeps.
     fn in_scope<T>(
         &self,
         markers: &[Bound],
         context: &mut Context<'_>,
         act: impl FnOnce(&mut Scope<'_>) -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
+        let mark = context.budget.used();
         let json = match &self.json {
-            Some(source) => source.columns(&self.table, markers)?,
+            Some(source) => source.columns(&self.table, markers, context.budget)?,
             None => Vec::new(),
         };
-        act(&mut Scope {
+        let result = act(&mut Scope {
             markers,
             json: &json,
             now_millis: context.now_millis,
+            budget: context.budget,
             ids: context,
             runner: None,
-        })
+        });
+        context.budget.free_to(mark);
+        result
     }
 
     fn bind_in(
@@ -269,6 +279,16 @@ impl ModifyPlan {
             ))),
         }
     }
+}
+
+/// Returns the memory of a mutation.
+#[inline]
+fn mutation_bytes(mutation: &Mutation) -> usize {
+    let entries = mutation
+        .entries
+        .iter()
+        .map(|entry| ENTRY_BYTES + entry.suffix.len() + entry.fragment.len());
+    ENTRY_BYTES + mutation.key.len() + entries.sum::<usize>()
 }
 
 #[inline]

@@ -13,6 +13,7 @@
 //! * **H2** The node's counter is the sum of the connections' counters, each rounded down to a multiple of
 //!   [`FREE_BYTES`].
 
+use quorate_query::EVALUATION_BYTES_MAX;
 use quorate_types::RequestError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
@@ -63,12 +64,20 @@ pub struct Reservation {
 
 /// The error for an exhausted client memory budget. A retry may succeed later or on another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "The node is overloaded: client requests need more than its limit of {bytes_max} bytes of memory; retry later"
-)]
-pub struct MemoryExhausted {
-    /// The size of the budget in bytes.
-    pub bytes_max: usize,
+pub enum MemoryExhausted {
+    /// Requests have used up the budget.
+    #[error(
+        "The node is overloaded: client requests need more than its limit of {bytes_max} bytes of memory; retry later"
+    )]
+    Budget {
+        /// The size of the budget in bytes.
+        bytes_max: usize,
+    },
+    /// The process as a whole is short of memory.
+    #[error(
+        "The node is close to its memory limit and is temporarily rejecting large requests; retry later"
+    )]
+    Process,
 }
 
 impl From<MemoryExhausted> for RequestError {
@@ -126,6 +135,11 @@ impl Share {
     /// Returns the maximum size of one request's result.
     pub fn result_bytes_max(&self) -> usize {
         (self.0.memory.bytes_max / 2).min(RESULT_BYTES_MAX)
+    }
+
+    /// Returns the maximum size of the values that one step of a request builds.
+    pub fn evaluation_bytes_max(&self) -> usize {
+        (self.0.memory.bytes_max / 4 * 3).min(EVALUATION_BYTES_MAX)
     }
 
     /// Returns the size at which a page ends now, even if it has fewer rows than were asked for.
@@ -196,10 +210,10 @@ impl Share {
             .fetch_add(added.cast_signed(), Ordering::Relaxed);
         let others = usize::try_from(others).unwrap_or(0);
         if memory.is_short() {
-            return Err(MemoryExhausted { bytes_max: others });
+            return Err(MemoryExhausted::Process);
         }
         if others + added > memory.bytes_max {
-            return Err(MemoryExhausted {
+            return Err(MemoryExhausted::Budget {
                 bytes_max: memory.bytes_max,
             });
         }
@@ -322,7 +336,7 @@ mod tests {
             .map(|share| share.hold(2 * MIB).unwrap())
             .collect();
         let light = memory.share();
-        let full = MemoryExhausted { bytes_max: 8 * MIB };
+        let full = MemoryExhausted::Budget { bytes_max: 8 * MIB };
         assert_eq!(light.hold(MIB).unwrap_err(), full);
         assert_eq!((light.used(), used(&memory)), (0, 8 * MIB));
         let mut small = light.hold(FREE_BYTES - 1).unwrap();
@@ -345,6 +359,14 @@ mod tests {
         assert!(large.is_blocking_others() && !light.is_blocking_others());
         drop(small);
         assert_eq!((light.used(), used(&memory)), (0, 8 * MIB));
+    }
+
+    #[test]
+    fn shortage_of_process_memory_is_not_reported_as_a_budget() {
+        let memory = Memory::new(8 * MIB);
+        memory.set_short(true);
+        let error = memory.share().hold(MIB).unwrap_err().to_string();
+        assert!(error.contains("close to its memory limit"), "{error}");
     }
 
     #[test]

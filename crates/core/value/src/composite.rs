@@ -6,6 +6,11 @@
 //! concatenation of its elements, each prefixed with its length unless the element type has a fixed
 //! width.
 
+mod reader;
+
+pub use reader::{Parts, iter_parts, nested_part_count, part_count};
+
+use crate::meter::{Meter, Unmetered};
 use crate::ordered::encode_component;
 use crate::{CqlType, InvalidValue, Scalar, vint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -45,9 +50,7 @@ fn put_sized(out: &mut BytesMut, bytes: &[u8]) {
 /// be sorted; see [`in_order`].
 pub fn encode_parts(cql_type: &CqlType, parts: &[Option<Bytes>]) -> Bytes {
     let filled = parts.iter().flatten();
-    let mut out = BytesMut::with_capacity(
-        4 * (1 + parts.len()) + filled.clone().map(Bytes::len).sum::<usize>(),
-    );
+    let mut out = BytesMut::with_capacity(encoded_bytes(cql_type, parts));
     match cql_type.unfrozen() {
         CqlType::Vector(element, _) if width(element).is_some() => {
             filled.for_each(|part| out.put_slice(part));
@@ -77,42 +80,84 @@ pub fn encode_parts(cql_type: &CqlType, parts: &[Option<Bytes>]) -> Bytes {
     out.freeze()
 }
 
+/// Returns the capacity that [`encode_parts`] needs.
+fn encoded_bytes(cql_type: &CqlType, parts: &[Option<Bytes>]) -> usize {
+    let framing = match cql_type.unfrozen() {
+        CqlType::Vector(element, _) if width(element).is_some() => 0,
+        _ => 4 * (1 + parts.len()),
+    };
+    framing + parts.iter().flatten().map(Bytes::len).sum::<usize>()
+}
+
+/// Applies [`in_order`] and [`encode_parts`]. Only the result stays counted by the meter.
+pub fn assemble(
+    cql_type: &CqlType,
+    parts: Vec<Option<Bytes>>,
+    meter: &dyn Meter,
+) -> Result<Bytes, InvalidValue> {
+    let mark = meter.allocated();
+    let parts = in_order_metered(cql_type, parts, meter)?;
+    meter.free_to(mark);
+    meter.allocate(encoded_bytes(cql_type, &parts))?;
+    Ok(encode_parts(cql_type, &parts))
+}
+
 /// Sorts and deduplicates the parts of a set or map for [`encode_parts`]. Of equal elements or
 /// keys, the last one wins. The parts of other types are returned unchanged.
 pub fn in_order(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Vec<Option<Bytes>> {
+    in_order_metered(cql_type, values, &Unmetered).expect("only a meter can fail")
+}
+
+fn in_order_metered(
+    cql_type: &CqlType,
+    values: Vec<Option<Bytes>>,
+    meter: &dyn Meter,
+) -> Result<Vec<Option<Bytes>>, InvalidValue> {
+    /// The memory that sorting takes for each part, and again for each precomputed key.
+    const SORT_BYTES: usize = 80;
+    /// Longer numbers are too slow to decode for each comparison.
+    const SHORT_NUMBER_BYTES: usize = 64;
     let (by, width) = match cql_type.unfrozen() {
         CqlType::Set(element) => (element, 1),
         CqlType::Map(key, _) => (key, 2),
-        _ => return values,
+        _ => return Ok(values),
     };
+    meter.allocate(values.len() * SORT_BYTES)?;
+    let has_long_numbers = by.is_numeric()
+        && values
+            .iter()
+            .step_by(width)
+            .flatten()
+            .any(|key| key.len() > SHORT_NUMBER_BYTES);
     let compare = |a: &[Option<Bytes>], b: &[Option<Bytes>]| match (a, b) {
         ([Some(a), ..], [Some(b), ..]) => by.compare(a, b),
         _ => Ordering::Equal,
     };
     let mut entries: Vec<&[Option<Bytes>]> = values.chunks(width).collect();
     entries.reverse();
-    if by.scalar().is_some() {
+    if by.scalar().is_some() && !has_long_numbers {
         entries.sort_by(|a, b| compare(a, b));
         entries.dedup_by(|a, b| compare(a, b).is_eq());
-        return entries.concat();
+        return Ok(entries.concat());
     }
     // Sort by precomputed keys: a direct comparison would parse both composite values each time,
     // and one long value may be compared with all the others.
-    let sorted = |entry: &[Option<Bytes>]| {
-        let mut bytes = Vec::new();
+    let mut keyed = Vec::with_capacity(entries.len());
+    for entry in entries {
+        let mut key = Vec::new();
         if let [Some(wire), ..] = entry {
-            encode_component(by, wire, false, &mut bytes);
+            meter.allocate(SORT_BYTES + 3 * wire.len())?;
+            encode_component(by, wire, false, &mut key);
         }
-        bytes
-    };
-    let mut entries: Vec<_> = entries.into_iter().map(|one| (sorted(one), one)).collect();
-    entries.sort_by(|a, b| a.0.cmp(&b.0));
-    entries.dedup_by(|a, b| a.0 == b.0);
-    entries
+        keyed.push((key, entry));
+    }
+    keyed.sort_by(|a, b| a.0.cmp(&b.0));
+    keyed.dedup_by(|a, b| a.0 == b.0);
+    Ok(keyed
         .into_iter()
-        .flat_map(|(_, one)| one)
+        .flat_map(|(_, entry)| entry)
         .cloned()
-        .collect()
+        .collect())
 }
 
 /// Encodes and validates a composite value. The elements of a set or map may come in any order.
@@ -121,6 +166,15 @@ pub fn in_order(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Vec<Option<By
 /// Fails if the number of parts does not fit the type, if a collection contains null, or if
 /// [`CqlType::validate`] rejects the result.
 pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, InvalidValue> {
+    compose_metered(cql_type, parts, &Unmetered)
+}
+
+/// Like [`compose`], within the limits of a meter.
+pub fn compose_metered(
+    cql_type: &CqlType,
+    parts: Vec<Option<Bytes>>,
+    meter: &dyn Meter,
+) -> Result<Bytes, InvalidValue> {
     let invalid = |reason: &str| Err(InvalidValue(reason.to_owned()));
     match cql_type.unfrozen() {
         CqlType::Tuple(_) | CqlType::UserType(_) => {}
@@ -141,7 +195,7 @@ pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, I
             parts.len()
         )));
     }
-    let wire = encode_parts(cql_type, &in_order(cql_type, parts));
+    let wire = assemble(cql_type, parts, meter)?;
     cql_type.validate(&wire)?;
     Ok(wire)
 }
@@ -153,134 +207,11 @@ pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, I
 /// # Errors
 /// Fails if the bytes are malformed or the type is not composite.
 pub fn parts<'a>(cql_type: &'a CqlType, wire: &'a [u8]) -> Result<Vec<Part<'a>>, InvalidValue> {
-    match cql_type.unfrozen() {
-        CqlType::List(element) => elements(&[element], "list", wire),
-        CqlType::Set(element) => elements(&[element], "set", wire),
-        CqlType::Map(key, value) => elements(&[key, value], "map", wire),
-        CqlType::Tuple(components) => {
-            let components = components.iter().map(|component| ("component", component));
-            fields(components, "tuple", wire)
-        }
-        CqlType::UserType(user_type) => {
-            let fields = user_type.fields.iter();
-            self::fields(
-                fields.map(|(name, field)| (name.as_str(), field)),
-                "UDT",
-                wire,
-            )
-        }
-        CqlType::Vector(element, dimensions) => vector(element, *dimensions, wire),
-        CqlType::Scalar(_) | CqlType::Frozen(_) => {
-            Err(InvalidValue(format!("{cql_type} is not a collection")))
-        }
-    }
-}
-
-fn elements<'a>(
-    types: &[&'a CqlType],
-    name: &str,
-    wire: &'a [u8],
-) -> Result<Vec<Part<'a>>, InvalidValue> {
-    let short = || InvalidValue(format!("Not enough bytes to read a {name}"));
-    let (count, mut rest) = wire.split_first_chunk::<4>().ok_or_else(short)?;
-    let count = usize::try_from(i32::from_be_bytes(*count)).map_err(|_| short())?;
-    // Each element takes at least four bytes, so a false count is rejected before allocating.
-    if count
-        .checked_mul(4 * types.len())
-        .is_none_or(|least| least > rest.len())
-    {
-        return Err(short());
-    }
-    let mut parts = Vec::with_capacity(count * types.len());
-    for _ in 0..count {
-        for element_type in types {
-            let (length, after) = rest.split_first_chunk::<4>().ok_or_else(short)?;
-            let Ok(length) = usize::try_from(i32::from_be_bytes(*length)) else {
-                parts.push((*element_type, None));
-                rest = after;
-                continue;
-            };
-            let (element, after) = after.split_at_checked(length).ok_or_else(short)?;
-            parts.push((*element_type, Some(element)));
-            rest = after;
-        }
-    }
-    if rest.is_empty() {
-        Ok(parts)
-    } else {
-        Err(InvalidValue(format!(
-            "Unexpected extraneous bytes after {name} value"
-        )))
-    }
-}
-
-fn fields<'a>(
-    types: impl Iterator<Item = (&'a str, &'a CqlType)>,
-    name: &str,
-    wire: &'a [u8],
-) -> Result<Vec<Part<'a>>, InvalidValue> {
-    let mut rest = wire;
-    let mut parts = Vec::new();
-    for (index, (field, field_type)) in types.enumerate() {
-        if rest.is_empty() {
-            break;
-        }
-        let short =
-            |what: &str| InvalidValue(format!("Not enough bytes to read {what}{index}th {field}"));
-        let (length, after) = rest
-            .split_first_chunk::<4>()
-            .ok_or_else(|| short("size of "))?;
-        let Ok(length) = usize::try_from(i32::from_be_bytes(*length)) else {
-            parts.push((field_type, None));
-            rest = after;
-            continue;
-        };
-        let (part, after) = after.split_at_checked(length).ok_or_else(|| short(""))?;
-        parts.push((field_type, Some(part)));
-        rest = after;
-    }
-    if rest.is_empty() {
-        Ok(parts)
-    } else {
-        Err(InvalidValue(format!(
-            "Invalid remaining data after end of {name} value"
-        )))
-    }
-}
-
-fn vector<'a>(
-    element: &'a CqlType,
-    dimensions: u16,
-    wire: &'a [u8],
-) -> Result<Vec<Part<'a>>, InvalidValue> {
-    let vector = || format!("vector<{element}, {dimensions}>");
-    let short = || InvalidValue(format!("Not enough bytes to read a {}", vector()));
-    if wire.is_empty() {
-        return Err(InvalidValue("Invalid empty vector value".to_owned()));
-    }
-    let mut rest = wire;
-    let mut parts = Vec::new();
-    let width = width(element);
-    for _ in 0..dimensions {
-        let mut next = || {
-            let (first, after) = rest.split_first()?;
-            rest = after;
-            Some(*first)
-        };
-        let length = width.or_else(|| usize::try_from(vint::read_unsigned(&mut next)?).ok());
-        let length = length.ok_or_else(short)?;
-        let (part, after) = rest.split_at_checked(length).ok_or_else(short)?;
-        parts.push((element, Some(part)));
-        rest = after;
-    }
-    if rest.is_empty() {
-        return Ok(parts);
-    }
-    let extra = rest.len();
-    Err(InvalidValue(format!(
-        "Unexpected {extra} extraneous bytes after {} value",
-        vector()
-    )))
+    let mut reader = Parts::unchecked(cql_type, wire)?;
+    let mut parts = Vec::with_capacity(reader.len());
+    parts.extend(&mut reader);
+    reader.finish()?;
+    Ok(parts)
 }
 
 /// Returns the width of a vector element, if its type is stored without a length prefix. `tinyint`,

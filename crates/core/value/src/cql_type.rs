@@ -6,7 +6,8 @@
 
 mod compat;
 
-use crate::composite::{Part, encode_parts, in_order, parts};
+use crate::composite::{Parts, assemble, iter_parts};
+use crate::meter::{Meter, Unmetered};
 use crate::name::quoted_name;
 use crate::{InvalidValue, Scalar};
 use bytes::Bytes;
@@ -133,7 +134,7 @@ impl CqlType {
         )
     }
 
-    /// Returns the type of the part at `index` in the result of [`parts`], or `None` if there is no
+    /// Returns the type of the part at `index` in the result of [`iter_parts`], or `None` if there is no
     /// such part.
     pub fn part_type(&self, index: usize) -> Option<&Self> {
         match self.unfrozen() {
@@ -255,15 +256,29 @@ impl CqlType {
     /// Returns the value with all its sets and maps sorted and deduplicated, so that its bytes do
     /// not depend on the order of their elements.
     pub fn canonical(&self, wire: &Bytes) -> Result<Bytes, InvalidValue> {
+        self.canonical_metered(wire, &Unmetered)
+    }
+
+    /// Like [`Self::canonical`], within the limits of a meter. Only a new value stays counted.
+    pub fn canonical_metered(
+        &self,
+        wire: &Bytes,
+        meter: &dyn Meter,
+    ) -> Result<Bytes, InvalidValue> {
         if !self.any(&|of| matches!(of, Self::Set(_) | Self::Map(..))) {
             return Ok(wire.clone());
         }
-        let parts = parts(self, wire)?.into_iter().map(|(part_type, part)| {
-            let part = part.map(|part| part_type.canonical(&wire.slice_ref(part)));
-            part.transpose()
-        });
-        let parts = parts.collect::<Result<Vec<_>, _>>()?;
-        Ok(encode_parts(self, &in_order(self, parts)))
+        let mark = meter.allocated();
+        let given = iter_parts(self, wire)?;
+        meter.allocate(given.len() * size_of::<Bytes>())?;
+        let mut parts = Vec::with_capacity(given.len());
+        for (part_type, part) in given {
+            let part = part.map(|part| part_type.canonical_metered(&wire.slice_ref(part), meter));
+            parts.push(part.transpose()?);
+        }
+        let canonical = assemble(self, parts, meter)?;
+        meter.free_to(mark + canonical.len());
+        Ok(canonical)
     }
 
     /// Whether this type is `scalar` or contains it at any depth.
@@ -282,15 +297,13 @@ impl CqlType {
             return scalar.validate(wire);
         }
         let may_be_null = matches!(self.unfrozen(), Self::Tuple(_) | Self::UserType(_));
-        parts(self, wire)?
-            .into_iter()
-            .try_for_each(|(part_type, part)| match part {
-                Some(part) => part_type.validate(part),
-                None if may_be_null => Ok(()),
-                None => Err(InvalidValue(
-                    "null is not supported inside collections".to_owned(),
-                )),
-            })
+        iter_parts(self, wire)?.try_for_each(|(part_type, part)| match part {
+            Some(part) => part_type.validate(part),
+            None if may_be_null => Ok(()),
+            None => Err(InvalidValue(
+                "null is not supported inside collections".to_owned(),
+            )),
+        })
     }
 
     /// Compares two values in wire format. Composite values compare part by part, with null first
@@ -300,9 +313,9 @@ impl CqlType {
         if let Self::Scalar(scalar) = self {
             return scalar.compare(a, b);
         }
-        match (parts(self, a), parts(self, b)) {
+        match (iter_parts(self, a), iter_parts(self, b)) {
             (Ok(parts_a), Ok(parts_b)) => {
-                let pairs = parts_a.iter().zip(&parts_b);
+                let pairs = parts_a.clone().zip(parts_b.clone());
                 let order = pairs
                     .map(|((part_type, a), (_, b))| match (a, b) {
                         (Some(a), Some(b)) => part_type.compare(a, b),
@@ -310,8 +323,8 @@ impl CqlType {
                     })
                     .find(|order| order.is_ne());
                 // Trailing nulls of a tuple are equivalent to missing components.
-                let longer = |parts: &[Part<'_>], shorter: usize| {
-                    let mut rest = parts.iter().skip(shorter);
+                let longer = |parts: &Parts<'_>, shorter: usize| {
+                    let mut rest = parts.clone().skip(shorter);
                     rest.any(|(_, part)| part.is_some())
                 };
                 order.unwrap_or_else(|| {

@@ -17,6 +17,7 @@ mod error;
 mod exponential;
 mod floor;
 mod hex;
+mod meter;
 mod name;
 pub mod ordered;
 mod partition_key;
@@ -33,13 +34,15 @@ pub use aggregate::{Average, Extreme, Resumable, Sum};
 pub use arithmetic::{ArithmeticError, ArithmeticOp, arithmetic, arithmetic_type, negate};
 pub use cast::{can_cast, cast};
 pub use composite::{
-    Part, compose, encode_elements, encode_entries, encode_parts, in_order, parts,
+    Part, Parts, assemble, compose, compose_metered, encode_elements, encode_entries, encode_parts,
+    in_order, iter_parts, nested_part_count, part_count, parts,
 };
 pub use cql_type::{CqlType, UserType};
 pub use duration::Duration;
 pub use error::InvalidValue;
 pub use exponential::{Exponential, exponential};
 pub use floor::floor;
+pub use meter::Meter;
 pub use name::quoted_name;
 pub use ordered::CorruptKey;
 pub use partition_key::{partition_key, partition_key_components};

@@ -24,7 +24,7 @@
 mod number;
 mod sequence;
 
-use crate::composite::parts;
+use crate::composite::iter_parts;
 use crate::scalar::Shape;
 use crate::uuid_order::{
     timeuuid_from_sort_key, timeuuid_sort_key, uuid_from_sort_key, uuid_sort_key,
@@ -72,10 +72,10 @@ pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: 
             Shape::Empty => out.push(SEPARATOR_EMPTY),
             Shape::Invalid => encode_invalid(wire, out),
         },
-        composite => match parts(composite, wire) {
+        composite => match iter_parts(composite, wire) {
             Ok(parts) => {
                 out.push(SEPARATOR);
-                sequence::encode(&parts, out);
+                sequence::encode(parts, out);
             }
             Err(_) => encode_invalid(wire, out),
         },

@@ -8,18 +8,21 @@ mod composite;
 mod datetime;
 pub(crate) mod float;
 mod json;
+mod json_writer;
 mod zone;
 
 use crate::composite::parts;
 use crate::decimal::{Decimal, parse_digits};
 pub use crate::hex::Hex;
+use crate::meter::Unmetered;
 use crate::name::quoted_name;
 use crate::time::{NANOS_PER_DAY, date_of_days, days_of_date};
 use crate::{CqlType, Duration, InvalidValue, Scalar, Value};
 use bytes::Bytes;
 use composite::parse_composite;
 use float::Shortest;
-pub use json::{column_name, parse_json, parse_json_object};
+pub use json::{column_name, parse_json, parse_json_metered, parse_json_object};
+pub use json_writer::JsonWriter;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use uuid::Uuid;
@@ -297,7 +300,7 @@ fn format_composite(cql_type: &CqlType, wire: &[u8]) -> String {
         CqlType::Set(_) => format!("{{{}}}", literals.join(", ")),
         CqlType::Map(..) | CqlType::UserType(_) => {
             let entry = |(name, value)| format!("{name}: {value}");
-            let entries = entries(cql_type, literals, &quoted_name).map(entry);
+            let entries = entries(cql_type, literals).map(entry);
             let entries: Vec<String> = entries.collect();
             format!("{{{}}}", entries.join(", "))
         }
@@ -318,46 +321,17 @@ fn with_nulls(cql_type: &CqlType, parts: impl Iterator<Item = String>) -> Vec<St
 }
 
 /// Pairs the formatted parts of a map or user type as key and value, or field name and value.
-fn entries(
-    cql_type: &CqlType,
-    parts: Vec<String>,
-    field_name: &dyn Fn(&str) -> String,
-) -> impl Iterator<Item = (String, String)> {
+fn entries(cql_type: &CqlType, parts: Vec<String>) -> impl Iterator<Item = (String, String)> {
     let names: Vec<String> = match cql_type.unfrozen() {
         CqlType::UserType(user_type) => {
             let fields = user_type.fields.iter();
-            fields.map(|(name, _)| field_name(name)).collect()
+            fields.map(|(name, _)| quoted_name(name)).collect()
         }
         _ => parts.iter().step_by(2).cloned().collect(),
     };
     let skipped = usize::from(names.len() != parts.len());
     let values = parts.into_iter().skip(skipped).step_by(1 + skipped);
     names.into_iter().zip(values)
-}
-
-/// Formats a composite value as JSON: maps and user types as objects, all others as arrays.
-fn format_json_composite(cql_type: &CqlType, wire: &[u8]) -> String {
-    let Ok(parts) = parts(cql_type, wire) else {
-        return format!("\"0x{}\"", Hex(wire));
-    };
-    let parts = parts.into_iter().map(|(part_type, part)| match part {
-        Some(part) => format_json(part_type, part),
-        None => "null".to_owned(),
-    });
-    let parts = with_nulls(cql_type, parts);
-    if !matches!(cql_type.unfrozen(), CqlType::Map(..) | CqlType::UserType(_)) {
-        return format!("[{}]", parts.join(", "));
-    }
-    let entries = entries(cql_type, parts, &json_name).map(|(name, value)| {
-        // JSON object keys are strings, regardless of the map's key type.
-        if name.starts_with('"') {
-            format!("{name}: {value}")
-        } else {
-            format!("{}: {value}", quote_json(&name))
-        }
-    });
-    let entries: Vec<String> = entries.collect();
-    format!("{{{}}}", entries.join(", "))
 }
 
 /// Formats a name as a JSON key. A name with upper-case letters gets inner quotes, to preserve its
@@ -373,7 +347,11 @@ pub fn json_name(name: &str) -> String {
 /// Formats a value as JSON.
 pub fn format_json(cql_type: &CqlType, wire: &[u8]) -> String {
     let Some(scalar) = cql_type.scalar() else {
-        return format_json_composite(cql_type, wire);
+        let mut writer = JsonWriter::new(&Unmetered);
+        writer
+            .value(cql_type, Some(wire))
+            .expect("only a meter can fail");
+        return writer.finish();
     };
     let value = match Value::decode(scalar, wire) {
         Ok(Some(value)) => value,
@@ -399,6 +377,11 @@ pub fn format_json(cql_type: &CqlType, wire: &[u8]) -> String {
 
 fn quote_json(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
+    push_quoted_json(&mut out, text);
+    out
+}
+
+fn push_quoted_json(out: &mut String, text: &str) {
     out.push('"');
     for char in text.chars() {
         match char {
@@ -417,7 +400,6 @@ fn quote_json(text: &str) -> String {
         }
     }
     out.push('"');
-    out
 }
 
 #[cfg(test)]

@@ -97,6 +97,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-cluster",
             "quorate-cql",
             "quorate-system",
+            "quorate-random",
         ],
     ),
     (

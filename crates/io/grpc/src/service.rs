@@ -2,7 +2,7 @@
 
 use crate::admission::{Caller, Unsent, UnsentResponses};
 use crate::proto::quorate_server::Quorate;
-use crate::values::ValueFormat;
+use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
 use crate::{convert, errors, load, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
@@ -238,9 +238,13 @@ fn deadline_of(metadata: &MetadataMap) -> Option<Duration> {
 /// A response with its memory reservation, or an error.
 type Outcome<T> = Result<(T, Reservation), Failure>;
 
-/// Reserves memory for a request in its connection's share.
-fn reserve(caller: &Caller, request: &impl Message) -> Result<Reservation, RequestError> {
-    Ok(caller.share.hold(request.encoded_len())?)
+/// Reserves memory for a request in its connection's share: its encoded size and the `overhead` of its decoded form.
+fn reserve(
+    caller: &Caller,
+    request: &impl Message,
+    overhead: usize,
+) -> Result<Reservation, RequestError> {
+    Ok(caller.share.hold(request.encoded_len() + overhead)?)
 }
 
 async fn execute<F: Frontend>(
@@ -249,16 +253,31 @@ async fn execute<F: Frontend>(
     caller: &Caller,
     timeout: Option<Duration>,
 ) -> Outcome<proto::ExecuteResponse> {
-    let _request = reserve(caller, &request)?;
+    let _request = reserve(
+        caller,
+        &request,
+        decoded_bytes(&request.values) + size_of_val(request.names.as_slice()),
+    )?;
     let wanted = wants_receipt(&request);
     let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::execute(request, timeout)?;
     caller.complete(&mut request.options);
-    Ok(finish(
-        frontend.execute_reported(request).await?,
-        wanted,
-        format,
-    ))
+    let mut response = frontend.execute_reported(request).await?;
+    reserve_parts(&mut response)?;
+    Ok(finish(response, wanted, format))
+}
+
+/// Reserves memory for converting a result with more parts than fit into an ordinary page. Only reads have a
+/// reservation, so a write that was applied cannot fail here.
+fn reserve_parts(response: &mut quorate_request::Response) -> Result<(), RequestError> {
+    const PAGE_PARTS_BYTES: usize = 16 << 20;
+    if response.held.bytes() > FREE_BYTES
+        && let quorate_request::Outcome::Rows(rows) = &response.outcome
+    {
+        let excess = parts_bytes(rows).saturating_sub(PAGE_PARTS_BYTES);
+        response.held.resize(response.held.bytes() + excess)?;
+    }
+    Ok(())
 }
 
 fn finish(
@@ -309,7 +328,7 @@ async fn prepare<F: Frontend>(
     request: proto::PrepareRequest,
     caller: &Caller,
 ) -> Outcome<proto::PrepareResponse> {
-    let held = reserve(caller, &request)?;
+    let held = reserve(caller, &request, 0)?;
     let keyspace = (!request.keyspace.is_empty()).then_some(request.keyspace);
     let mut options = Options {
         keyspace,
@@ -326,7 +345,12 @@ async fn batch<F: Frontend>(
     caller: &Caller,
     timeout: Option<Duration>,
 ) -> Outcome<proto::ExecuteResponse> {
-    let _request = reserve(caller, &request)?;
+    let decoded = request
+        .statements
+        .iter()
+        .map(|statement| size_of_val(statement) + decoded_bytes(&statement.values))
+        .sum();
+    let _request = reserve(caller, &request, decoded)?;
     let wanted = request
         .options
         .as_ref()
@@ -347,7 +371,7 @@ async fn load_rows<F: Frontend>(
     caller: &Caller,
     timeout: Option<Duration>,
 ) -> Outcome<proto::LoadResponse> {
-    let mut held = reserve(caller, &request)?;
+    let mut held = reserve(caller, &request, 0)?;
     let mut request = load::request(request, timeout)?;
     caller.complete(&mut request.options);
     let response = load::response(frontend.load_rows(request).await?);

@@ -3,10 +3,10 @@
 use crate::proto;
 use bytes::Bytes;
 use proto::value::Kind;
-use quorate_query::BoundValue;
+use quorate_query::{BoundValue, ResultSet};
 use quorate_types::RequestError;
 use quorate_value::text::format_text;
-use quorate_value::{CqlType, Value, parts, year_month_day};
+use quorate_value::{CqlType, Value, nested_part_count, parts, year_month_day};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
@@ -33,6 +33,32 @@ impl ValueFormat {
 /// Converts the values of a request. They are checked against their markers' types when they are bound.
 pub(crate) fn from_proto(values: Vec<proto::Value>) -> Result<Vec<BoundValue>, RequestError> {
     values.into_iter().map(bound_value).collect()
+}
+
+/// Returns the memory that decoded values take in addition to their encoded size.
+pub(crate) fn decoded_bytes(values: &[proto::Value]) -> usize {
+    let parts = values.iter().map(|value| match &value.kind {
+        Some(Kind::Parts(composite)) => decoded_bytes(&composite.parts),
+        _ => 0,
+    });
+    size_of_val(values) + parts.sum::<usize>()
+}
+
+/// Returns the memory that the parts of a result's values take as messages.
+pub(crate) fn parts_bytes(result: &ResultSet) -> usize {
+    let mut parts = 0;
+    for (index, column) in result.columns.iter().enumerate() {
+        if column.cql_type.scalar().is_none() {
+            for wire in result
+                .rows
+                .iter()
+                .filter_map(|row| row.get(index)?.as_ref())
+            {
+                parts += nested_part_count(&column.cql_type, wire);
+            }
+        }
+    }
+    parts * size_of::<proto::Value>()
 }
 
 fn bound_value(value: proto::Value) -> Result<BoundValue, RequestError> {

@@ -99,7 +99,9 @@ impl PreparedStatements {
         &self,
         statement: CachedStatement,
     ) -> Result<Arc<CachedStatement>, RequestError> {
-        let bytes = plan_bytes(&statement.text) + statement.prepared.routine_bytes();
+        let bytes = plan_bytes(&statement.text)
+            + statement.prepared.expanded_bytes
+            + statement.prepared.routine_bytes();
         if bytes > self.bytes_max {
             return Err(RequestError::Invalid(format!(
                 "The prepared statement needs {bytes} bytes of memory, but the prepared statement \

@@ -53,7 +53,7 @@ use explain::explained;
 use quorate_cluster::Metadata;
 use quorate_data::counter::operation::named_at;
 use quorate_gossip::ApplicationState;
-use quorate_query::{BoundValue, Plan, RowPlan, TimestampLimits};
+use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
     Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, Outcome,
     PreparedStatement, Reservation, Response, ResultColumns, Statement,
@@ -65,7 +65,7 @@ use report::{RequestSummary, Subject};
 use std::future::Future;
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// The state that all parts of one request share.
@@ -84,6 +84,8 @@ struct Request<'a> {
     sample_weight: u32,
     recorder: Recorder,
     session: Session,
+    /// The reservations for the values that planning and binding have built.
+    accounts: Mutex<Vec<Box<dyn Account>>>,
 }
 
 impl Request<'_> {
@@ -496,6 +498,7 @@ impl<W: World> Executor<W> {
             sample_weight: 0,
             recorder: summary.recorder.clone(),
             session,
+            accounts: Mutex::default(),
         })
     }
 

@@ -1,10 +1,11 @@
 //! Evaluates WRITETIME, MAXWRITETIME and TTL of a column, or of elements or fields of a non-frozen column.
 
 use super::{Expr, RowValues, Scope, between};
-use crate::error::of_value;
+use crate::budget::Budget;
+use crate::sizes::ENTRY_BYTES;
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::{CqlType, Scalar, encode_parts, parts};
+use quorate_value::{CqlType, Scalar, encode_parts};
 
 /// The write timestamp of a cell, and its remaining TTL in seconds if it expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,15 +97,20 @@ impl TimesOf {
             Times::Cell(cell) => return Ok(self.encode_result(*cell)),
             Times::Elements(each) => each,
         };
+        scope.budget.charge_each(each.len(), ENTRY_BYTES)?;
         let wanted: Vec<Option<CellTimes>> = match &self.part {
             TimePart::Whole => each.to_vec(),
             TimePart::Field(index) => each.get(*index).copied().into_iter().collect(),
             TimePart::Key(key) => {
                 let key = key.value(scope, row, &[])?;
                 match key {
-                    Some(key) => {
-                        self.between(column.value.as_ref(), each, Some(&key), Some(&key))?
-                    }
+                    Some(key) => self.between(
+                        column.value.as_ref(),
+                        each,
+                        Some(&key),
+                        Some(&key),
+                        scope.budget,
+                    )?,
                     None => return Ok(None),
                 }
             }
@@ -114,7 +120,13 @@ impl TimesOf {
                     None => Ok(None),
                 };
                 let (first, last) = (bound(first)?, bound(last)?);
-                self.between(column.value.as_ref(), each, first.as_ref(), last.as_ref())?
+                self.between(
+                    column.value.as_ref(),
+                    each,
+                    first.as_ref(),
+                    last.as_ref(),
+                    scope.budget,
+                )?
             }
         };
         if self.kind == TimeKind::MaxWriteTime {
@@ -157,12 +169,12 @@ impl TimesOf {
         each: &[Option<CellTimes>],
         first: Option<&Bytes>,
         last: Option<&Bytes>,
+        budget: &Budget<'_>,
     ) -> Result<Vec<Option<CellTimes>>, RequestError> {
         let Some(value) = value else {
             return Ok(Vec::new());
         };
-        let parts = parts(&self.cql_type, value).map_err(of_value)?;
-        let inside = between(&self.cql_type, &parts, first, last);
+        let inside = between(&self.cql_type, value, first, last, budget)?;
         let mut cells = each.iter().zip(inside);
         let mut wanted = Vec::new();
         cells.by_ref().for_each(|(cell, is_inside)| {

@@ -18,15 +18,16 @@ pub(crate) enum AggregateKind {
 }
 
 impl AggregateKind {
+    pub(super) const NAMES: &[(&str, Self)] = &[
+        ("count", Self::Count),
+        ("min", Self::Min),
+        ("max", Self::Max),
+        ("sum", Self::Sum),
+        ("avg", Self::Average),
+    ];
+
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        Some(match name {
-            "count" => Self::Count,
-            "min" => Self::Min,
-            "max" => Self::Max,
-            "sum" => Self::Sum,
-            "avg" => Self::Average,
-            _ => return None,
-        })
+        super::find(Self::NAMES, name)
     }
 
     /// Returns the result type for an argument type, or `None` if the aggregate does not accept it.
@@ -91,6 +92,15 @@ impl Accumulator {
             Self::Average(average) => average
                 .add(wire)
                 .map_err(|error| invalid(error.to_string())),
+        }
+    }
+
+    /// Returns the size of the state.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Extreme(extreme) => extreme.finish().map_or(0, |value| value.len()),
+            Self::User(accumulator) => accumulator.bytes(),
+            Self::Count(_) | Self::Sum(_) | Self::Average(_) => self.state().len(),
         }
     }
 

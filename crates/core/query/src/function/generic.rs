@@ -1,10 +1,14 @@
 //! Generic functions, which accept many types: collection, vector similarity, masking and JSON functions.
 
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
+use crate::sizes::{ENTRY_BYTES, VALUE_BYTES};
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::text::{format_json, parse_json, parse_text};
-use quorate_value::{Average, CqlType, Extreme, Scalar, Sum, Value, encode_parts, in_order, parts};
+use quorate_value::text::{JsonWriter, parse_json_metered, parse_text};
+use quorate_value::{
+    Average, CqlType, Extreme, Scalar, Sum, Value, assemble, encode_parts, iter_parts,
+};
 use ring::digest;
 
 /// A generic function. The `typing` module determines its argument types.
@@ -52,28 +56,31 @@ impl Generic {
         )
     }
 
+    pub(super) const NAMES: &[(&str, Self)] = &[
+        ("map_keys", Self::MapKeys),
+        ("map_values", Self::MapValues),
+        ("collection_count", Self::CollectionCount),
+        ("collection_min", Self::CollectionMin),
+        ("collection_max", Self::CollectionMax),
+        ("collection_sum", Self::CollectionSum),
+        ("collection_avg", Self::CollectionAvg),
+        ("similarity_cosine", Self::SimilarityCosine),
+        ("similarity_euclidean", Self::SimilarityEuclidean),
+        ("similarity_dot_product", Self::SimilarityDotProduct),
+        ("mask_null", Self::MaskNull),
+        ("mask_default", Self::MaskDefault),
+        ("mask_replace", Self::MaskReplace),
+        ("mask_inner", Self::MaskInner),
+        ("mask_outer", Self::MaskOuter),
+        ("mask_hash", Self::MaskHash),
+        ("to_json", Self::ToJson),
+        ("tojson", Self::ToJson),
+        ("from_json", Self::FromJson),
+        ("fromjson", Self::FromJson),
+    ];
+
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        Some(match name {
-            "map_keys" => Self::MapKeys,
-            "map_values" => Self::MapValues,
-            "collection_count" => Self::CollectionCount,
-            "collection_min" => Self::CollectionMin,
-            "collection_max" => Self::CollectionMax,
-            "collection_sum" => Self::CollectionSum,
-            "collection_avg" => Self::CollectionAvg,
-            "similarity_cosine" => Self::SimilarityCosine,
-            "similarity_euclidean" => Self::SimilarityEuclidean,
-            "similarity_dot_product" => Self::SimilarityDotProduct,
-            "mask_null" => Self::MaskNull,
-            "mask_default" => Self::MaskDefault,
-            "mask_replace" => Self::MaskReplace,
-            "mask_inner" => Self::MaskInner,
-            "mask_outer" => Self::MaskOuter,
-            "mask_hash" => Self::MaskHash,
-            "to_json" | "tojson" => Self::ToJson,
-            "from_json" | "fromjson" => Self::FromJson,
-            _ => return None,
-        })
+        super::find(Self::NAMES, name)
     }
 }
 
@@ -83,6 +90,7 @@ impl GenericCall {
         &self,
         name: &str,
         arguments: &[Option<Bytes>],
+        budget: &Budget<'_>,
     ) -> Result<Option<Bytes>, RequestError> {
         let argument = |index: usize| arguments.get(index).and_then(Option::as_ref);
         let first_type = self.arguments.first().unwrap_or(&self.returns);
@@ -94,11 +102,13 @@ impl GenericCall {
                 return Ok(Some(Bytes::from_static(b"null")));
             }
             Generic::ToJson => {
-                let json = argument(0).map(|wire| format_json(first_type, wire));
-                return Ok(Some(json.map_or(Bytes::from_static(b"null"), Bytes::from)));
+                let mut json = JsonWriter::new(budget);
+                json.value(first_type, argument(0).map(AsRef::as_ref))
+                    .map_err(|error| budget.error(error))?;
+                return Ok(Some(json.finish().into()));
             }
             Generic::MaskNull => return Ok(None),
-            Generic::MaskDefault => return Ok(Some(masked(first_type)?)),
+            Generic::MaskDefault => return Ok(Some(masked(first_type, budget)?)),
             Generic::MaskReplace => return Ok(argument(1).cloned()),
             _ => {}
         }
@@ -108,7 +118,8 @@ impl GenericCall {
         Ok(Some(match self.function {
             Generic::FromJson => {
                 let text = String::from_utf8_lossy(first);
-                return parse_json(&self.returns, &text).map_err(|error| failed(name, error.0));
+                return parse_json_metered(&self.returns, &text, budget)
+                    .map_err(|error| budget.failure_or(failed(name, error.0)));
             }
             Generic::MaskInner | Generic::MaskOuter => {
                 let is_inner = self.function == Generic::MaskInner;
@@ -116,12 +127,9 @@ impl GenericCall {
                     Some(wire) => int(wire).max(0) as usize,
                     None => 0,
                 };
-                partly_masked(
-                    first,
-                    is_inner,
-                    (count(1), count(2)),
-                    padding(name, argument(3))?,
-                )
+                let padding = padding(name, argument(3))?;
+                budget.charge_each(first.len(), padding.len_utf8())?;
+                partly_masked(first, is_inner, (count(1), count(2)), padding)
             }
             Generic::MaskHash => hashed(first, argument(1))?,
             Generic::SimilarityCosine
@@ -132,7 +140,7 @@ impl GenericCall {
                 };
                 similarity(self.function, name, first, second)?
             }
-            _ => return self.of_collection(first_type, first),
+            _ => return self.of_collection(first_type, first, budget),
         }))
     }
 
@@ -140,13 +148,14 @@ impl GenericCall {
         &self,
         cql_type: &CqlType,
         whole: &Bytes,
+        budget: &Budget<'_>,
     ) -> Result<Option<Bytes>, RequestError> {
-        let parts = parts(cql_type, whole).map_err(of_value)?;
+        let parts = iter_parts(cql_type, whole).map_err(of_value)?;
         let is_map = matches!(cql_type.unfrozen(), CqlType::Map(..));
         let skipped = usize::from(self.function == Generic::MapValues);
         let width = if is_map { 2 } else { 1 };
-        let elements = parts.iter().skip(skipped).step_by(width);
-        let elements = || elements.clone().filter_map(|(_, part)| *part);
+        let elements = parts.clone().skip(skipped).step_by(width);
+        let elements = || elements.clone().filter_map(|(_, part)| part);
         let scalar = || {
             let element = cql_type.part_type(0).and_then(CqlType::scalar);
             element.ok_or_else(|| invalid(format!("The elements of {cql_type} are not numeric")))
@@ -154,11 +163,12 @@ impl GenericCall {
         let of_number = |error: quorate_value::ArithmeticError| invalid(error.to_string());
         Ok(match self.function {
             Generic::MapKeys | Generic::MapValues => {
+                budget.charge_each(parts.len() / width, VALUE_BYTES)?;
                 let elements = elements().map(|part| Some(whole.slice_ref(part))).collect();
-                Some(encode_parts(
-                    &self.returns,
-                    &in_order(&self.returns, elements),
-                ))
+                Some(
+                    assemble(&self.returns, elements, budget)
+                        .map_err(|error| budget.error(error))?,
+                )
             }
             Generic::CollectionCount => {
                 // Null elements count too; a list of TTLs can contain them.
@@ -171,13 +181,19 @@ impl GenericCall {
                     Generic::CollectionMin => Extreme::min(of),
                     _ => Extreme::max(of),
                 };
-                elements().for_each(|element| extreme.add(element));
+                let longest = elements().map(<[u8]>::len).max().unwrap_or(0);
+                budget.charge(2 * longest)?;
+                for element in elements() {
+                    budget.work(longest)?;
+                    extreme.add(element);
+                }
                 extreme.finish()
             }
             Generic::CollectionSum => {
                 let mut sum = Sum::new(scalar()?)
                     .ok_or_else(|| invalid("The elements of the collection are not numeric"))?;
                 for element in elements() {
+                    budget.arithmetic(&self.returns)?;
                     sum.add(element).map_err(of_number)?;
                 }
                 Some(sum.finish())
@@ -186,6 +202,7 @@ impl GenericCall {
                 let mut average = Average::new(scalar()?)
                     .ok_or_else(|| invalid("The elements of the collection are not numeric"))?;
                 for element in elements() {
+                    budget.arithmetic(&self.returns)?;
                     average.add(element).map_err(of_number)?;
                 }
                 Some(average.finish())
@@ -224,12 +241,13 @@ fn masked_parts(cql_type: &CqlType) -> usize {
 }
 
 /// Returns the result of `mask_default`, a fixed value for each type.
-fn masked(cql_type: &CqlType) -> Result<Bytes, RequestError> {
+fn masked(cql_type: &CqlType, budget: &Budget<'_>) -> Result<Bytes, RequestError> {
     if masked_parts(cql_type) > MASKED_PARTS_MAX {
         return Err(invalid(format!(
             "A value of type {cql_type} is too large to be masked"
         )));
     }
+    budget.charge_each(masked_parts(cql_type), ENTRY_BYTES)?;
     masked_value(cql_type)
 }
 
@@ -268,7 +286,7 @@ fn padding(name: &str, argument: Option<&Bytes>) -> Result<char, RequestError> {
     match (chars.next(), chars.next()) {
         (Some(only), None) => Ok(only),
         _ => Err(invalid(format!(
-            "The padding argument for function system.{name} should be single-character, but '{text}' has {} characters.",
+            "The padding argument for function system.{name} should be single-character, but '{text:.1024}' has {} characters.",
             text.chars().count()
         ))),
     }
@@ -282,7 +300,10 @@ fn partly_masked(text: &[u8], inner: bool, (first, last): (usize, usize), paddin
         let is_inside = index >= first && index + last < count;
         if is_inside == inner { padding } else { char }
     });
-    Bytes::from(chars.collect::<String>())
+    let mut masked = String::with_capacity(text.len() * padding.len_utf8());
+    masked.extend(chars);
+    masked.shrink_to_fit();
+    masked.into()
 }
 
 fn hashed(wire: &[u8], algorithm: Option<&Bytes>) -> Result<Bytes, RequestError> {
@@ -292,7 +313,7 @@ fn hashed(wire: &[u8], algorithm: Option<&Bytes>) -> Result<Bytes, RequestError>
         "SHA-256" => &digest::SHA256,
         "SHA-384" => &digest::SHA384,
         "SHA-512" => &digest::SHA512,
-        other => return Err(invalid(format!("Hash algorithm not found: {other}"))),
+        other => return Err(invalid(format!("Hash algorithm not found: {other:.1024}"))),
     };
     Ok(Bytes::copy_from_slice(
         digest::digest(algorithm, wire).as_ref(),

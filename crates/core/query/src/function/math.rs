@@ -16,15 +16,16 @@ pub(crate) enum MathFunction {
 }
 
 impl MathFunction {
+    pub(super) const NAMES: &[(&str, Self)] = &[
+        ("abs", Self::Abs),
+        ("exp", Self::Exp),
+        ("log", Self::Log),
+        ("log10", Self::Log10),
+        ("round", Self::Round),
+    ];
+
     pub(super) fn from_name(name: &str) -> Option<Self> {
-        Some(match name {
-            "abs" => Self::Abs,
-            "exp" => Self::Exp,
-            "log" => Self::Log,
-            "log10" => Self::Log10,
-            "round" => Self::Round,
-            _ => return None,
-        })
+        super::find(Self::NAMES, name)
     }
 
     const fn name(self) -> &'static str {

@@ -226,6 +226,10 @@ impl UserAccumulator {
         Ok(())
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.state.as_ref().map_or(0, Bytes::len)
+    }
+
     /// Serializes the state: no bytes for null, otherwise the byte 1 followed by the value.
     pub(super) fn state(&self) -> Vec<u8> {
         let state = self.state.as_deref();

@@ -181,6 +181,7 @@ impl SelectExecution {
             markers: &markers,
             json: &[],
             now_millis,
+            budget: context.budget,
             ids: context,
             runner: None,
         };
@@ -234,6 +235,9 @@ impl SelectExecution {
                 rows_max: usize::try_from(rows_max).unwrap_or(usize::MAX),
             },
         );
+        if shape.projection.is_none() || !filters.is_empty() {
+            collector.budget = context.budget.fork();
+        }
         if let Some(aggregate_states) = aggregate_states {
             collector.resume(&aggregate_states)?;
         }
@@ -340,7 +344,7 @@ impl SelectExecution {
         self.reader.accept(replies)?;
         while self.state == State::Reading {
             let Some((index, reply)) = self.reader.take_reply() else {
-                return Ok(());
+                break;
             };
             if self.nearest_rows.is_some() {
                 self.consume_nearest(&reply)?;
@@ -348,6 +352,7 @@ impl SelectExecution {
                 self.consume(index, reply)?;
             }
         }
+        self.collector.hand_over();
         Ok(())
     }
 
@@ -362,13 +367,16 @@ impl SelectExecution {
         self.collector.runner = sandbox.map(|sandbox| Box::new(Runner::new(sandbox)));
     }
 
-    /// Returns the memory used by buffered replies and result rows.
+    /// Returns the memory used by buffered replies, result rows and aggregates.
     pub fn bytes(&self) -> usize {
         let nearest_rows = self
             .nearest_rows
             .as_ref()
             .map_or(0, |nearest_rows| nearest_rows.rows.bytes());
-        self.reader.reply_bytes() + self.collector.bytes() + nearest_rows
+        self.reader.reply_bytes()
+            + self.collector.bytes()
+            + self.collector.state_bytes
+            + nearest_rows
     }
 
     /// Returns whether the page already has result rows.
@@ -695,6 +703,9 @@ impl SelectExecution {
         values: &RowValues,
     ) -> Result<(), RequestError> {
         let is_accepted = self.current.as_ref().is_some_and(|it| it.is_accepted);
+        for filter in &self.filters {
+            self.collector.budget.work(filter.work(values))?;
+        }
         let is_wanted = is_accepted && accept_row(&self.filters, values);
         if is_wanted && !self.can_add_row(prefix)? {
             return Ok(());
@@ -729,7 +740,7 @@ impl SelectExecution {
             Grouping::Everything | Grouping::ByPrefix(_) => {
                 let sorted_in = sorted_suffix.map(|_| current.index);
                 self.collector.accumulate(prefix, values, sorted_in)?;
-                if self.collector.is_page_fuel_spent()
+                if self.collector.is_out_of_time()
                     && self.is_paged
                     && self.shape.can_page_aggregates()
                 {
@@ -785,8 +796,7 @@ impl SelectExecution {
             }
             self.page_left -= 1;
             self.has_all_rows = self.page_left == 0;
-            if self.collector.bytes() >= self.page_bytes_max || self.collector.is_page_fuel_spent()
-            {
+            if self.collector.bytes() >= self.page_bytes_max || self.collector.is_out_of_time() {
                 self.page_left = 0;
             }
         }

@@ -25,6 +25,7 @@ fn scope<'a>(markers: &'a [Bound], context: &'a mut Context<'_>) -> Scope<'a> {
         markers,
         json: &[],
         now_millis: context.now_millis,
+        budget: context.budget,
         ids: context,
         runner: None,
     }

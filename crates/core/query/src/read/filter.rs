@@ -12,7 +12,7 @@ use quorate_data::analyzer::TokenSearch;
 use quorate_data::read::Comparison;
 use quorate_data::text::{Folding, Pattern};
 use quorate_types::RequestError;
-use quorate_value::{CqlType, Part, Scalar, parts};
+use quorate_value::{CqlType, Part, Scalar, iter_parts};
 use std::borrow::Cow;
 
 /// A filter with its bound values. The values are folded (normalized) in the same way as the column's.
@@ -220,6 +220,15 @@ pub(super) fn value_of(
 }
 
 impl BoundFilter {
+    /// Returns an estimate of the bytes that testing a row reads.
+    pub(super) fn work(&self, row: &RowValues) -> usize {
+        let operands = match &self.test {
+            Test::Value(Comparison::OneOf(operands)) => operands.len(),
+            _ => 1,
+        };
+        operands * row.value(self.slot).map_or(0, |value| 1 + value.len())
+    }
+
     fn accepts(&self, row: &RowValues) -> bool {
         match row.value(self.slot) {
             Some(value) => self.holds(value) != self.is_negated,
@@ -239,16 +248,21 @@ impl BoundFilter {
 impl Test {
     /// Returns whether any element matches. A value that is not a valid collection has no elements.
     fn accepts(&self, cql_type: &CqlType, folding: Folding, value: &[u8]) -> bool {
-        let parts = parts(cql_type, value).unwrap_or_default();
+        let Ok(mut parts) = iter_parts(cql_type, value) else {
+            return false;
+        };
         let is = |(part_type, part): &Part<'_>, wanted: &Bytes| {
             part.is_some_and(|part| part_type.compare(&folding.apply(part), wanted).is_eq())
         };
         let is_map = matches!(cql_type.unfrozen(), CqlType::Map(..));
-        let mut entries = parts.chunks(if is_map { 2 } else { 1 });
-        entries.any(|entry| match (self, entry) {
-            (Self::Contains(wanted), [.., value]) => is(value, wanted),
-            (Self::ContainsKey(wanted), [key, _]) => is(key, wanted),
-            (Self::Entry(at, wanted), [key, value]) => is(key, at) && is(value, wanted),
+        let mut entries = std::iter::from_fn(|| {
+            let key = if is_map { parts.next() } else { None };
+            Some((key, parts.next()?))
+        });
+        entries.any(|(key, value)| match (self, key) {
+            (Self::Contains(wanted), _) => is(&value, wanted),
+            (Self::ContainsKey(wanted), Some(key)) => is(&key, wanted),
+            (Self::Entry(at, wanted), Some(key)) => is(&key, at) && is(&value, wanted),
             _ => false,
         })
     }

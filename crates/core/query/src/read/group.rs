@@ -6,6 +6,7 @@ use super::paging::refused;
 use super::projection::StoredRow;
 use super::{Grouping, Shape};
 use crate::EncodedRows;
+use crate::budget::Budget;
 use crate::error::invalid;
 use crate::expr::{Expr, RowValues, Scope};
 use crate::function::{Accumulator, Runner};
@@ -14,7 +15,8 @@ use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_types::RequestError;
 use quorate_value::ordered::encode_component;
-use quorate_value::text::{format_json, json_name};
+use quorate_value::text::{JsonWriter, json_name};
+use quorate_value::{InvalidValue, Meter};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -44,6 +46,12 @@ pub(super) struct Collector {
     bytes_max: usize,
     /// The size of all values of the current source row, selected or not.
     pub(super) source_bytes: usize,
+    /// Charged for intermediate values, and for the growth of the rows and aggregates since [`Self::hand_over`].
+    pub(super) budget: Budget<'static>,
+    /// The size of the open group's aggregate states.
+    pub(super) state_bytes: usize,
+    /// The size of the rows and aggregates that the caller has reserved.
+    handed_over: usize,
 }
 
 /// An output row, with its sort key if the result is sorted.
@@ -111,6 +119,9 @@ impl Collector {
             bytes: 0,
             bytes_max,
             source_bytes: 0,
+            budget: Budget::default(),
+            state_bytes: 0,
+            handed_over: 0,
         }
     }
 
@@ -139,11 +150,26 @@ impl Collector {
         self.bytes -= self.rows.pop().map_or(0, |last| last.bytes);
     }
 
-    /// Returns whether UDFs have spent the fuel budget of a page.
-    pub(super) fn is_page_fuel_spent(&self) -> bool {
-        self.runner
-            .as_deref()
-            .is_some_and(Runner::is_page_fuel_spent)
+    /// Returns whether the page should end, because its deadline has passed or UDFs have spent its fuel.
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.budget.is_late()
+            || self
+                .runner
+                .as_deref()
+                .is_some_and(Runner::is_page_fuel_spent)
+    }
+
+    /// Releases the budget's reservation, because the caller reserves the rows and aggregates between replies.
+    pub(super) fn hand_over(&mut self) {
+        self.handed_over = self.bytes + self.state_bytes;
+        self.budget.free_to(0);
+        self.budget.trim();
+    }
+
+    /// Releases the intermediate values of a row.
+    fn end_row(&self) {
+        self.budget
+            .free_to((self.bytes + self.state_bytes).saturating_sub(self.handed_over));
     }
 
     /// Adds an ungrouped row to the result.
@@ -191,6 +217,7 @@ impl Collector {
     ) -> Result<bool, RequestError> {
         let after = self.page.after.as_ref();
         if after.is_some_and(|after| self.compare(&sort_key, after).is_le()) {
+            self.end_row();
             return Ok(false);
         }
         self.output(values, aggregates, Some(Box::new(sort_key)))?;
@@ -280,6 +307,7 @@ impl Collector {
         let Some(function) = &shape.group_function else {
             return Ok(None);
         };
+        self.end_row();
         let value = function.expr.evaluate(&mut self.scope(), values, &[])?;
         let value = match value {
             Bound::Value(value) => value,
@@ -325,21 +353,38 @@ impl Collector {
         };
         let shape = Arc::clone(&self.shape);
         let values = &*self.masked_row(values)?;
+        self.budget.work(VALUE_BYTES * group.accumulators.len())?;
+        let mark = self.budget.used();
+        let mut state_bytes = 0;
         for (spec, accumulators) in shape
             .selected
             .aggregates
             .iter()
             .zip(&mut group.accumulators)
         {
-            let Some(argument) = spec.argument() else {
+            let Some(argument) = &spec.argument else {
                 accumulators.add(&[], None)?;
                 continue;
             };
+            let can_grow = spec.has_growing_state();
             let mut scope = self.scope();
-            if let Bound::Value(value) = argument.evaluate(&mut scope, values, &[])? {
+            if let Bound::Value(value) = argument.expr.evaluate(&mut scope, values, &[])? {
+                if can_grow {
+                    scope.budget.arithmetic(&argument.cql_type)?;
+                    scope.budget.charge(value.len())?;
+                }
                 accumulators.add(&value, scope.runner)?;
             }
+            if can_grow {
+                let bytes = accumulators.bytes();
+                self.budget.keep(mark + state_bytes, bytes)?;
+                state_bytes += bytes;
+            } else {
+                self.budget.free_to(mark + state_bytes);
+            }
         }
+        self.state_bytes = state_bytes;
+        self.end_row();
         self.open = Some(group);
         Ok(())
     }
@@ -351,8 +396,13 @@ impl Collector {
             return Ok(false);
         };
         let accumulators = group.accumulators.iter();
-        let results = accumulators.map(|one| one.finish(self.runner.as_deref_mut()));
-        let results = results.collect::<Result<Vec<_>, _>>()?;
+        let results = accumulators.map(|accumulator| {
+            let result = accumulator.finish(self.runner.as_deref_mut())?;
+            self.budget.charge(result.as_ref().map_or(0, Bytes::len))?;
+            Ok(result)
+        });
+        let results = results.collect::<Result<Vec<_>, RequestError>>()?;
+        self.state_bytes = 0;
         match group.sort_key {
             Some(sort_key) => self.put(&group.first, &results, sort_key),
             None => self.output(&group.first, &results, None).map(|()| false),
@@ -397,6 +447,7 @@ impl Collector {
             markers: &self.markers,
             json: &[],
             now_millis: self.now_millis,
+            budget: &self.budget,
             ids: &mut self.ids,
             runner: self.runner.as_deref_mut(),
         }
@@ -450,7 +501,9 @@ impl Collector {
             row.push(value);
         }
         if let Some(names) = &shape.json_names {
-            row = vec![Some(json(&shape, names, &row))];
+            let text = json(&shape, names, &row, &self.budget)
+                .map_err(|error| self.budget.error(error))?;
+            row = vec![Some(text)];
             bytes = before + VALUE_BYTES + row.iter().flatten().map(Bytes::len).sum::<usize>();
             check_size(bytes, bytes_max)?;
         }
@@ -466,7 +519,11 @@ impl Collector {
             row,
             bytes: bytes - before,
         });
-        Ok(())
+        if shape.projection.is_some() {
+            return Ok(());
+        }
+        self.end_row();
+        self.budget.charge(0)
     }
 }
 
@@ -481,18 +538,22 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), RequestError> {
 }
 
 /// Formats a row as the single column of SELECT JSON.
-fn json(shape: &Shape, names: &[String], row: &[Option<Bytes>]) -> Bytes {
-    let fields = names
-        .iter()
-        .zip(row)
-        .zip(&shape.outputs)
-        .map(|((name, value), output)| {
-            let name = json_name(name);
-            let value = value
-                .as_ref()
-                .map_or_else(|| "null".to_owned(), |v| format_json(&output.cql_type, v));
-            format!("{name}: {value}")
-        });
-    let fields: Vec<String> = fields.collect();
-    Bytes::from(format!("{{{}}}", fields.join(", ")))
+fn json(
+    shape: &Shape,
+    names: &[String],
+    row: &[Option<Bytes>],
+    budget: &Budget<'_>,
+) -> Result<Bytes, InvalidValue> {
+    let mut json = JsonWriter::new(budget);
+    json.raw("{")?;
+    for (index, ((name, value), output)) in names.iter().zip(row).zip(&shape.outputs).enumerate() {
+        if index > 0 {
+            json.raw(", ")?;
+        }
+        json.raw(&json_name(name))?;
+        json.raw(": ")?;
+        json.value(&output.cql_type, value.as_deref())?;
+    }
+    json.raw("}")?;
+    Ok(json.finish().into())
 }

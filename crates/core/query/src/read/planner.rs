@@ -4,7 +4,7 @@ use super::{Grouping, SelectPlan, Shape, nearest, order};
 use crate::error::invalid;
 use crate::expr::{Expr, Slots, Typed};
 use crate::function::{AggregateKind, Function, Generic, GenericCall};
-use crate::names::Names;
+use crate::names::{Names, check_name};
 use crate::restrict::{Clause, REQUIRES_FILTERING, StatementKind, Where, compile_where};
 use crate::spec::{ColumnSpec, Markers};
 use crate::typing::{Compiler, Receiver, Selected, undefined_column};
@@ -154,6 +154,10 @@ fn outputs(
         }
         Selection::Items(items) => {
             for item in items {
+                check_name("Alias", item.alias.as_deref().unwrap_or_default())?;
+                names
+                    .budget
+                    .charge(table.keyspace.len() + table.name.len())?;
                 let node = compiler.infer(&item.expression)?;
                 outputs.push(compiler.typed(&node, None)?);
                 titles.push(item.alias.clone().unwrap_or_else(|| node.to_string()));

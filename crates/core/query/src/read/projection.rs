@@ -17,6 +17,9 @@ use quorate_value::ordered::append_decoded;
 /// Larger rows are not worth copying.
 pub(super) const ROW_BYTES_MAX: usize = 16 << 10;
 
+/// A selection that repeats more columns can be much larger than its reply, so its rows are charged one by one.
+const REPEATS_MAX: usize = 8;
+
 /// The source of one result column.
 #[derive(Debug)]
 pub(super) enum OutputSource {
@@ -46,7 +49,8 @@ impl Shape {
             && self.json_names.is_none()
             && self.search.is_none()
             && self.sort.is_empty()
-            && self.masks.is_empty();
+            && self.masks.is_empty()
+            && self.outputs.len() <= self.selected.slots.positions().len() + REPEATS_MAX;
         let sources = self.outputs.iter().map(|output| {
             let Expr::Column(slot) = output.expr else {
                 return None;

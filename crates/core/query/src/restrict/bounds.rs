@@ -8,6 +8,7 @@ use super::product::KeyProduct;
 use super::{ClusteringRestriction, End, Restriction, Where, as_ref};
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
+use crate::sizes::ENTRY_BYTES;
 use crate::term::Bound as TermValue;
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
@@ -104,6 +105,7 @@ pub(crate) fn clustering_prefixes(
 ) -> Result<Vec<Prefix>, RequestError> {
     let mut prefixes = vec![Prefix::new(clause)];
     let mut named = KeyProduct::ONE;
+    let mut charged = 0;
     for restriction in &clause.clustering {
         let columns = columns_of(table, restriction);
         let tuples = match &restriction.restriction {
@@ -113,6 +115,10 @@ pub(crate) fn clustering_prefixes(
         };
         let bytes_of = |tuple: &Vec<Bytes>| tuple.iter().map(Bytes::len).sum();
         named = named.times(tuples.iter().map(bytes_of))?;
+        // A read makes two bounds of each prefix.
+        let bytes = 2 * named.bytes(ENTRY_BYTES / 2);
+        scope.budget.charge(bytes.saturating_sub(charged))?;
+        charged = bytes;
         let mut longer = Vec::with_capacity(prefixes.len() * tuples.len());
         for prefix in &prefixes {
             for values in &tuples {
@@ -163,8 +169,19 @@ impl Where {
         }
         let start = ends(columns, as_ref(start), scope)?;
         let end = ends(columns, as_ref(end), scope)?;
+        let edge_bytes: usize = start
+            .iter()
+            .chain(&end)
+            .flat_map(|(values, _)| values)
+            .map(Bytes::len)
+            .sum();
         let mut slices = Vec::new();
         for prefix in &prefixes {
+            // Each column can have its own slice, with two bounds.
+            scope.budget.charge_each(
+                columns.len(),
+                ENTRY_BYTES + 2 * (prefix.framed.len() + edge_bytes),
+            )?;
             slices.extend(between(columns, prefix, start.as_ref(), end.as_ref())?);
         }
         slices.retain(|slice| !slice.is_empty());

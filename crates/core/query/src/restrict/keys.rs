@@ -4,6 +4,7 @@ use super::product::KeyProduct;
 use super::{End, Restriction, as_ref};
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
+use crate::sizes::VALUE_BYTES;
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
@@ -71,6 +72,11 @@ impl Partitions {
         for (column, component) in columns.iter().zip(components) {
             let values = values_of(column, component, scope)?;
             named = named.times(values.iter().map(Bytes::len))?;
+            if values.len() > 1 {
+                scope
+                    .budget
+                    .charge(named.bytes(VALUE_BYTES + columns.len() * size_of::<Bytes>()))?;
+            }
             tuples = match values.as_slice() {
                 [only] => {
                     for tuple in &mut tuples {
@@ -98,6 +104,9 @@ impl Partitions {
         let mut keys = Vec::with_capacity(tuples.len());
         for tuple in &tuples {
             let key = key_bytes(tuple)?;
+            if tuple.len() > 1 {
+                scope.budget.charge(key.len())?;
+            }
             let inside = match allowed {
                 TokenFilter::All => true,
                 TokenFilter::Nothing => false,

@@ -23,6 +23,11 @@ impl KeyProduct {
         value_bytes: 0,
     };
 
+    /// Returns the memory of the product if each key or row takes `overhead` bytes in addition to its values.
+    pub(crate) const fn bytes(self, overhead: usize) -> usize {
+        self.value_bytes + self.count * overhead
+    }
+
     /// Multiplies the product by a list of values, given by their sizes. Fails if it exceeds the limit.
     pub(crate) fn times(self, values: impl Iterator<Item = usize>) -> Result<Self, RequestError> {
         let (mut count, mut value_bytes) = (0_usize, 0_usize);

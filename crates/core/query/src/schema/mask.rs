@@ -63,7 +63,9 @@ pub(super) fn compile(
     }
     Ok(Mask {
         function: name.name.clone(),
-        arguments: others.map(value_of).collect::<Result<_, _>>()?,
+        arguments: others
+            .map(|other| value_of(other, names))
+            .collect::<Result<_, _>>()?,
     })
 }
 
@@ -81,14 +83,15 @@ pub(super) fn constant(
     if !term.is_pure() {
         return Err(invalid(format!("{name} must be a constant")));
     }
-    value_of(&term)
+    value_of(&term, names)
 }
 
-fn value_of(constant: &Expr) -> Result<Option<Bytes>, RequestError> {
+fn value_of(constant: &Expr, names: &Names<'_>) -> Result<Option<Bytes>, RequestError> {
     let mut scope = Scope {
         markers: &[],
         json: &[],
         now_millis: 0,
+        budget: names.budget,
         ids: &mut NoIds,
         runner: None,
     };

@@ -246,6 +246,7 @@ fn constant(
         markers: &[],
         json: &[],
         now_millis: 0,
+        budget: names.budget,
         ids: &mut NoIds,
         runner: None,
     };

@@ -4,14 +4,16 @@
 //! here: [`Context`] holds everything that differs between two executions of a plan.
 
 use super::literal;
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
+use crate::sizes::{VALUE_BYTES, parsed_text_bytes};
 use crate::spec::ColumnSpec;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_cql::ast::LiteralKind;
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use quorate_value::text::parse_text;
-use quorate_value::{CqlType, Scalar, compose};
+use quorate_value::{CqlType, Scalar, compose_metered};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
@@ -37,6 +39,19 @@ pub enum BoundValue {
     Parts(Vec<Self>),
 }
 
+impl BoundValue {
+    /// Returns the size of the value's content.
+    #[inline]
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Wire(bytes) => bytes.len(),
+            Self::Text(text) => text.len(),
+            Self::Parts(parts) => parts.iter().map(Self::bytes).sum(),
+            _ => 0,
+        }
+    }
+}
+
 /// The inputs of one execution of a plan.
 pub struct Context<'a> {
     /// One per marker, in the markers' order, or in the order of `names`.
@@ -59,6 +74,8 @@ pub struct Context<'a> {
     pub time_uuids: &'a mut dyn FnMut() -> Uuid,
     /// The coordinator's clock in milliseconds since 1970, as returned by `current_timestamp()`.
     pub now_millis: i64,
+    /// The memory and time for building values.
+    pub budget: &'a Budget<'a>,
     /// The memory limit for the rows of a result. A statement that exceeds it fails.
     pub result_bytes_max: usize,
     /// A page ends after the row with which it reaches this size, regardless of the page size in rows.
@@ -139,6 +156,10 @@ pub(crate) fn bind_markers(
     markers: &[ColumnSpec],
     context: &Context<'_>,
 ) -> Result<Vec<Bound>, RequestError> {
+    let budget = context.budget;
+    // The request's own reservation stands for the copies that every write makes. Charging them again would refuse
+    // the largest values on a small node.
+    budget.allow(2 * context.values.iter().map(BoundValue::bytes).sum::<usize>());
     let Some(names) = context.names else {
         if context.values.len() != markers.len() {
             return Err(invalid("Invalid amount of bind variables"));
@@ -146,7 +167,7 @@ pub(crate) fn bind_markers(
         return markers
             .iter()
             .zip(context.values)
-            .map(|(marker, value)| convert(value, &marker.name, &marker.cql_type))
+            .map(|(marker, value)| convert(value, &marker.name, &marker.cql_type, budget))
             .collect();
     };
     if names.len() != context.values.len() {
@@ -158,14 +179,23 @@ pub(crate) fn bind_markers(
     markers
         .iter()
         .map(|marker| match by_name.get(marker.name.as_str()) {
-            Some(value) => convert(value, &marker.name, &marker.cql_type),
+            Some(value) => {
+                // One value can serve thousands of markers, and is copied for each when they are hashed or forwarded.
+                budget.charge(value.bytes())?;
+                convert(value, &marker.name, &marker.cql_type, budget)
+            }
             None => Err(invalid("Invalid amount of bind variables")),
         })
         .collect()
 }
 
 /// Converts a value for the marker `name`, or a part of such a value, to `cql_type`.
-fn convert(value: &BoundValue, name: &str, cql_type: &CqlType) -> Result<Bound, RequestError> {
+fn convert(
+    value: &BoundValue,
+    name: &str,
+    cql_type: &CqlType,
+    budget: &Budget<'_>,
+) -> Result<Bound, RequestError> {
     let bytes = match value {
         BoundValue::Null => return Ok(Bound::Null),
         BoundValue::Unset => return Ok(Bound::Unset),
@@ -176,13 +206,22 @@ fn convert(value: &BoundValue, name: &str, cql_type: &CqlType) -> Result<Bound, 
             }
             composite => {
                 composite.validate(bytes).map_err(of_value)?;
-                composite.canonical(bytes).map_err(of_value)?
+                composite
+                    .canonical_metered(bytes, budget)
+                    .map_err(|error| budget.error(error))?
             }
         },
-        BoundValue::Text(text) => match cql_type.scalar() {
-            Some(Scalar::Text) => Bytes::copy_from_slice(text.as_bytes()),
-            _ => parse_text(cql_type, text).map_err(of_value)?,
-        },
+        BoundValue::Text(text) if *cql_type == Scalar::Text => {
+            budget.charge(text.len())?;
+            Bytes::copy_from_slice(text.as_bytes())
+        }
+        BoundValue::Text(text) => {
+            let mark = budget.used();
+            budget.charge(parsed_text_bytes(cql_type, text))?;
+            let value = parse_text(cql_type, text).map_err(of_value)?;
+            budget.keep(mark, value.len())?;
+            value
+        }
         BoundValue::Integer(number) => integer(*number, name, cql_type)?,
         BoundValue::Floating(number) => floating(*number, name, cql_type)?,
         BoundValue::Boolean(value) => match cql_type.scalar() {
@@ -190,7 +229,13 @@ fn convert(value: &BoundValue, name: &str, cql_type: &CqlType) -> Result<Bound, 
             _ => literal::value(LiteralKind::Boolean, &value.to_string(), name, cql_type)?,
         },
         BoundValue::Parts(parts) => {
-            compose(cql_type, converted(parts, name, cql_type)?).map_err(of_value)?
+            let mark = budget.used();
+            budget.charge_each(parts.len(), VALUE_BYTES)?;
+            let value =
+                compose_metered(cql_type, converted(parts, name, cql_type, budget)?, budget)
+                    .map_err(|error| budget.error(error))?;
+            budget.keep(mark, value.len())?;
+            value
         }
     };
     Ok(Bound::Value(bytes))
@@ -200,6 +245,7 @@ fn converted(
     parts: &[BoundValue],
     name: &str,
     cql_type: &CqlType,
+    budget: &Budget<'_>,
 ) -> Result<Vec<Option<Bytes>>, RequestError> {
     let parts = parts.iter().enumerate().map(|(index, part)| {
         let Some(part_type) = cql_type.part_type(index) else {
@@ -208,7 +254,7 @@ fn converted(
                 index + 1
             )));
         };
-        match convert(part, name, part_type)? {
+        match convert(part, name, part_type, budget)? {
             Bound::Value(bytes) => Ok(Some(bytes)),
             Bound::Null => Ok(None),
             Bound::Unset => Err(invalid(format!("Invalid unset value in {name}"))),

@@ -4,6 +4,7 @@
 
 use super::inference::{Fit, InferredExpr, field_name, is_user_type};
 use super::{Compiler, Receiver};
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, compose};
 use bytes::Bytes;
@@ -59,7 +60,7 @@ impl Compiler<'_> {
         {
             return Err(wrong_count(node, receiver));
         }
-        of_parts(receiver.cql_type, parts)
+        of_parts(receiver.cql_type, parts, self.names.budget)
     }
 
     /// Compiles a UDT literal. Omitted fields are null.
@@ -70,6 +71,9 @@ impl Compiler<'_> {
         user_type: &UserType,
         receiver: Receiver<'_>,
     ) -> Result<Expr, RequestError> {
+        let budget = self.names.budget;
+        let mark = budget.used();
+        budget.charge_each(user_type.fields.len(), size_of::<Expr>())?;
         let mut parts = vec![Expr::Constant(None); user_type.fields.len()];
         for ((name, _), part) in entries.iter().zip(&node.parts) {
             let name = field_name(name).unwrap_or_default();
@@ -94,18 +98,26 @@ impl Compiler<'_> {
                 *slot = value;
             }
         }
-        of_parts(receiver.cql_type, parts)
+        let expr = of_parts(receiver.cql_type, parts, budget)?;
+        if let Expr::Constant(Some(value)) = &expr {
+            budget.keep(mark, value.len())?;
+        }
+        Ok(expr)
     }
 }
 
 /// Returns the expression for a composite value, folded to a constant if all parts are constants.
-pub(super) fn of_parts(cql_type: &CqlType, parts: Vec<Expr>) -> Result<Expr, RequestError> {
+pub(super) fn of_parts(
+    cql_type: &CqlType,
+    parts: Vec<Expr>,
+    budget: &Budget<'_>,
+) -> Result<Expr, RequestError> {
     let constants = parts.iter().map(|part| match part {
         Expr::Constant(value) => Some(value.clone().into()),
         _ => None,
     });
     Ok(match constants.collect::<Option<Vec<_>>>() {
-        Some(constants) => Expr::Constant(Some(compose(cql_type, constants)?)),
+        Some(constants) => Expr::Constant(Some(compose(cql_type, constants, budget)?)),
         None => Expr::Composite {
             cql_type: cql_type.clone(),
             parts,

@@ -8,6 +8,7 @@ mod title;
 use super::{generic, undefined_column};
 use crate::function::{AggregateKind, Generic, Signature, is_native, signatures, user_signatures};
 use crate::names::{Names, native_type};
+use crate::sizes::type_bytes;
 use crate::steps;
 use crate::term::literal;
 use quorate_cluster::TableSchema;
@@ -262,8 +263,14 @@ impl<'a> InferredExpr<'a> {
             Expression::Function { name, .. } => user_keyspace(name, table, names),
             _ => None,
         };
+        let own = own_type(written, &parts, table, names)?;
+        let names_type = user_keyspace.is_some()
+            || matches!(written, Expression::Column(_) | Expression::TypeHint { .. });
+        if names_type && let InferredType::Resolved(cql_type) = &own {
+            names.budget.charge(type_bytes(cql_type))?;
+        }
         Ok(Self {
-            own: own_type(written, &parts, table, names)?,
+            own,
             user_keyspace: user_keyspace.map(str::to_owned),
             written,
             parts,

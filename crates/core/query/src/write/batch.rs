@@ -186,6 +186,7 @@ impl BatchPlan {
                 markers: &markers,
                 json: &[],
                 now_millis: context.now_millis,
+                budget: context.budget,
                 ids: &mut *context,
                 runner: None,
             };
@@ -266,6 +267,7 @@ pub(super) fn with_values<'c>(
         uuids: &mut *context.uuids,
         time_uuids: &mut *context.time_uuids,
         now_millis: context.now_millis,
+        budget: context.budget,
         result_bytes_max: context.result_bytes_max,
         page_bytes_max: context.page_bytes_max,
     }

@@ -6,14 +6,16 @@
 //! write's timestamp, so that repeating the write changes nothing.
 
 use super::Stamp;
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
+use crate::sizes::{ELEMENT_BYTES, cells_bytes};
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_data::{CellState, ColumnId, Row, spelling};
 use quorate_types::RequestError;
 use quorate_value::ordered::{encode_component, may_lose_bytes, normal_form};
-use quorate_value::{CqlType, Scalar, parts};
+use quorate_value::{CqlType, Scalar, iter_parts, parts};
 use uuid::{Timestamp, Uuid};
 
 /// 2010-01-01, in the time of UUIDs: 100 ns since 1582.
@@ -152,6 +154,7 @@ impl Change {
                         .push((column, stamp.tombstone_of_older()));
                 }
                 if let Bound::Value(value) = value {
+                    scope.budget.charge(cells_bytes(cql_type, &value))?;
                     let paths = |count| match stamp.list_order {
                         ListOrder::Statement(index) if is_whole => {
                             first_paths(count, stamp.timestamp, index)
@@ -163,6 +166,7 @@ impl Change {
             }
             Self::Prepended(cql_type, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
+                    scope.budget.charge(cells_bytes(cql_type, &value))?;
                     let values = parts(cql_type, &value).map_err(of_value)?;
                     let paths = next_paths(values.len(), true, scope);
                     for (path, (_, element)) in paths.into_iter().zip(values) {
@@ -173,6 +177,7 @@ impl Change {
             }
             Self::Removed(set, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
+                    scope.budget.charge(cells_bytes(set, &value))?;
                     for (element_type, element) in parts(set, &value).map_err(of_value)? {
                         let path = path_of(element_type, element.unwrap_or_default());
                         row.cells.push(stamp.cell(column, Some(path), None));
@@ -189,6 +194,7 @@ impl Change {
                     Bound::Null => return Err(invalid("Invalid null map key")),
                     Bound::Unset => return Err(invalid("Invalid unset map key")),
                 };
+                scope.budget.charge(2 * key.len())?;
                 let value = match value.term(scope)? {
                     Bound::Unset => return Ok(()),
                     Bound::Null => None,
@@ -210,7 +216,7 @@ impl Change {
             }
             Self::Discarded(cql_type, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
-                    for path in discarded_paths(cql_type, &value, column, before)? {
+                    for path in discarded_paths(cql_type, &value, column, before, scope.budget)? {
                         row.cells.push(stamp.cell(column, Some(path), None));
                     }
                 }
@@ -287,19 +293,27 @@ fn list_update(
 }
 
 /// Returns the paths of the existing list elements that equal an element of `discarded`.
-fn discarded_paths<'a>(
-    cql_type: &'a CqlType,
-    discarded: &'a Bytes,
+fn discarded_paths(
+    cql_type: &CqlType,
+    discarded: &Bytes,
     column: ColumnId,
     before: Option<&Row>,
-) -> Result<impl Iterator<Item = Bytes> + use<'a>, RequestError> {
-    let discarded = parts(cql_type, discarded).map_err(of_value)?;
-    let is_discarded = move |element: &Bytes| {
-        let mut discarded = discarded.iter();
-        discarded.any(|(of, part)| part.is_some_and(|part| of.compare(part, element).is_eq()))
-    };
-    let elements = list_elements(column, before).into_iter();
-    Ok(elements.filter_map(move |(path, element)| is_discarded(&element).then_some(path)))
+    budget: &Budget<'_>,
+) -> Result<Vec<Bytes>, RequestError> {
+    let discarded = iter_parts(cql_type, discarded).map_err(of_value)?;
+    let mut paths = Vec::new();
+    for (path, element) in list_elements(column, before) {
+        budget.work(0)?;
+        for (part_type, part) in discarded.clone() {
+            budget.work(element.len() + part.map_or(0, <[u8]>::len))?;
+            if part.is_some_and(|part| part_type.compare(part, &element).is_eq()) {
+                budget.charge(ELEMENT_BYTES)?;
+                paths.push(path);
+                break;
+            }
+        }
+    }
+    Ok(paths)
 }
 
 fn list_index(index: Bound) -> Result<i32, RequestError> {

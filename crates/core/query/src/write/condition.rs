@@ -3,10 +3,12 @@
 //! Conditions are evaluated on the row as `SELECT *` returns it.
 
 use super::assignment::{element_key, find, list_index};
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
 use crate::names::Names;
 use crate::read::{SelectPlan, select};
+use crate::sizes::ENTRY_BYTES;
 use crate::term::Bound;
 use crate::typing::{Compiler, Receiver};
 use bytes::Bytes;
@@ -15,7 +17,7 @@ use quorate_cql::ast;
 use quorate_cql::ast::{IfClause, InValues, Operator, Target};
 use quorate_data::ColumnId;
 use quorate_types::RequestError;
-use quorate_value::{CqlType, Scalar, parts};
+use quorate_value::{CqlType, Meter, Scalar, iter_parts, part_count, parts};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -115,6 +117,11 @@ impl If {
                 "Conditional updates are not supported on counter tables",
             ));
         }
+        // Each statement of a batch gets its own selection of all columns.
+        let column_bytes = |column: &Column| 4 * ENTRY_BYTES + table.name.len() + column.name.len();
+        names
+            .budget
+            .charge(table.columns().iter().map(column_bytes).sum())?;
         let everything = ast::Select {
             json: false,
             distinct: false,
@@ -230,6 +237,15 @@ impl Condition {
         scope: &mut Scope<'_>,
     ) -> Result<bool, RequestError> {
         let column = row.and_then(|row| row.get(self.column)?.as_ref());
+        if let Some(column) = column {
+            scope.budget.work(column.len())?;
+            if !matches!(self.part, Part::Whole) {
+                scope.budget.charge_each(
+                    part_count(&self.column_type, column),
+                    size_of::<quorate_value::Part<'_>>(),
+                )?;
+            }
+        }
         let value = self.part_of(column, scope)?;
         let value = value.as_ref();
         match &self.test {
@@ -243,7 +259,9 @@ impl Condition {
                         ))
                     })?;
                     let is_key = *operator == Operator::ContainsKey;
-                    value.map_or(Ok(false), |value| self.contains(value, &wanted, is_key))
+                    value.map_or(Ok(false), |value| {
+                        self.contains(value, &wanted, is_key, scope.budget)
+                    })
                 }
                 _ => {
                     let wanted = given(wanted.term(scope)?)?;
@@ -254,6 +272,9 @@ impl Condition {
                 let wanted = listed(wanted, scope)?;
                 let mut wanted = wanted.into_iter();
                 wanted.try_fold(false, |fits, wanted| {
+                    scope.budget.work(
+                        value.map_or(0, Bytes::len) + wanted.as_ref().map_or(0, Bytes::len),
+                    )?;
                     Ok(fits || self.compares(Operator::Equal, value, wanted.as_ref())?)
                 })
             }
@@ -309,13 +330,24 @@ impl Condition {
         }
     }
 
-    fn contains(&self, value: &Bytes, wanted: &Bytes, is_key: bool) -> Result<bool, RequestError> {
-        let parts = parts(&self.cql_type, value).map_err(of_value)?;
+    fn contains(
+        &self,
+        value: &Bytes,
+        wanted: &Bytes,
+        is_key: bool,
+        budget: &Budget<'_>,
+    ) -> Result<bool, RequestError> {
+        let parts = iter_parts(&self.cql_type, value).map_err(of_value)?;
         let is_map = matches!(self.cql_type.unfrozen(), CqlType::Map(..));
         let width = if is_map { 2 } else { 1 };
         let position = usize::from(is_map && !is_key);
-        let mut looked_at = parts.chunks(width).filter_map(|entry| entry.get(position));
-        Ok(looked_at.any(|(of, part)| part.is_some_and(|part| of.compare(part, wanted).is_eq())))
+        for (part_type, part) in parts.skip(position).step_by(width) {
+            budget.work(wanted.len() + part.map_or(0, <[u8]>::len))?;
+            if part.is_some_and(|part| part_type.compare(part, wanted).is_eq()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the compared part of the column's value.
@@ -351,16 +383,15 @@ impl Condition {
                     return Ok(None);
                 };
                 let parts = parts(&self.column_type, whole).map_err(of_value)?;
-                let mut entries = parts.chunks_exact(2);
-                let entry = entries.find_map(|entry| match entry {
-                    [(_, Some(other)), (_, value)]
-                        if key_type.compare(other, &key) == Ordering::Equal =>
-                    {
-                        *value
+                for entry in parts.chunks_exact(2) {
+                    if let [(_, Some(other)), (_, Some(value))] = entry {
+                        scope.budget.work(key.len() + other.len())?;
+                        if key_type.compare(other, &key) == Ordering::Equal {
+                            return Ok(Some(whole.slice_ref(value)));
+                        }
                     }
-                    _ => None,
-                });
-                Ok(entry.map(|value| whole.slice_ref(value)))
+                }
+                Ok(None)
             }
         }
     }
@@ -492,7 +523,10 @@ impl Predicate {
             Self::Conditions(conditions) => {
                 // Do not short-circuit: an invalid condition is an error even if an earlier one is false.
                 conditions.iter().try_fold(true, |holds, condition| {
-                    Ok(condition.holds(row, scope)? && holds)
+                    let mark = scope.budget.used();
+                    let is_true = condition.holds(row, scope)?;
+                    scope.budget.free_to(mark);
+                    Ok(is_true && holds)
                 })
             }
         }

@@ -29,6 +29,7 @@ use quorate_data::{
 use quorate_types::RequestError;
 use quorate_value::Scalar;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Tombstones after which a replica refuses to read the rows.
@@ -51,9 +52,28 @@ pub struct Conditional<'p> {
 #[derive(Debug)]
 struct Part<'p> {
     plan: &'p ModifyPlan,
-    markers: Vec<Bound>,
+    markers: MarkerValues,
     /// The suffix of the statement's row; `None` if it does not select a single row.
     row: Option<Bytes>,
+}
+
+/// The values of a statement's markers.
+#[derive(Debug)]
+enum MarkerValues {
+    Own(Vec<Bound>),
+    /// Those of a whole BATCH. A copy for each of its statements would take quadratic memory.
+    Shared(Arc<[Bound]>),
+}
+
+impl Deref for MarkerValues {
+    type Target = [Bound];
+
+    fn deref(&self) -> &[Bound] {
+        match self {
+            Self::Own(values) => values,
+            Self::Shared(values) => values,
+        }
+    }
 }
 
 impl RowPlan {
@@ -95,17 +115,21 @@ impl<'p> Conditional<'p> {
                 RowPlan::Select(_) => {}
                 RowPlan::Modify(plan) => {
                     let markers = bind_markers(&plan.markers, &own)?;
-                    parts.push(Part::new(plan, markers, &mut own)?);
+                    parts.push(Part::new(plan, MarkerValues::Own(markers), &mut own)?);
                 }
                 RowPlan::Batch(batch) => {
-                    let markers = bind_markers(&batch.markers, &own)?;
+                    let markers = Arc::from(bind_markers(&batch.markers, &own)?);
                     if batch.has_timestamp() {
                         return Err(invalid(
                             "Cannot provide custom timestamp for conditional BATCH",
                         ));
                     }
                     for plan in batch.statements() {
-                        parts.push(Part::new(plan, markers.clone(), &mut own)?);
+                        parts.push(Part::new(
+                            plan,
+                            MarkerValues::Shared(Arc::clone(&markers)),
+                            &mut own,
+                        )?);
                     }
                 }
             }
@@ -120,6 +144,9 @@ impl<'p> Conditional<'p> {
         let mut keys = BTreeSet::new();
         for part in &parts {
             keys.extend(part.keys(context)?);
+            if keys.len() > 1 {
+                break;
+            }
         }
         let key = keys.pop_first();
         let key = key.filter(|_| keys.is_empty()).ok_or_else(|| {
@@ -224,6 +251,9 @@ impl<'p> Conditional<'p> {
             let Some(condition) = part.plan.condition.as_deref() else {
                 continue;
             };
+            if self.is_batch {
+                context.budget.work(rows.bytes())?;
+            }
             let only = BTreeSet::from_iter(part.row.as_ref());
             let shown = Self::shown(condition, rows, Some(&only), metadata, context)?;
             let row = shown.rows.first().map(Vec::as_slice);
@@ -232,6 +262,7 @@ impl<'p> Conditional<'p> {
                 markers: &part.markers,
                 json: &[],
                 now_millis: context.now_millis,
+                budget: context.budget,
                 ids: &mut *context,
                 runner: None,
             };
@@ -331,10 +362,13 @@ impl<'p> Conditional<'p> {
 impl<'p> Part<'p> {
     fn new(
         plan: &'p ModifyPlan,
-        markers: Vec<Bound>,
+        markers: MarkerValues,
         context: &mut Context<'_>,
     ) -> Result<Self, RequestError> {
         let row = plan.named_row(&markers, context)?;
+        context
+            .budget
+            .charge(row.as_ref().map_or(0, |row| 3 * row.len()))?;
         Ok(Self {
             plan,
             markers,

@@ -126,6 +126,9 @@ fn insert_json(
     (value, default_unset): (&JsonValue, bool),
     markers: &mut Markers,
 ) -> Result<PartialPlan, RequestError> {
+    names
+        .budget
+        .charge_each(table.columns().len(), 2 * size_of::<Assigned>())?;
     let text = match value {
         JsonValue::Text(text) => JsonText::Written(text.clone()),
         JsonValue::Marker(marker) => {

@@ -1,10 +1,11 @@
 //! Parses the document of INSERT JSON into column values.
 
+use crate::budget::Budget;
 use crate::error::invalid;
 use crate::term::Bound;
 use quorate_cluster::TableSchema;
 use quorate_types::RequestError;
-use quorate_value::text::{column_name, parse_json, parse_json_object};
+use quorate_value::text::{column_name, parse_json_metered, parse_json_object};
 
 /// The source of the JSON text: a literal or a bind marker.
 #[derive(Debug, Clone)]
@@ -27,22 +28,23 @@ impl JsonSource {
         &self,
         table: &TableSchema,
         markers: &[Bound],
+        budget: &Budget<'_>,
     ) -> Result<Vec<Bound>, RequestError> {
         let bound;
-        let text = match &self.text {
+        let text: &str = match &self.text {
             JsonText::Written(text) => text,
             JsonText::Marker(index) => match markers.get(*index) {
                 Some(Bound::Value(text)) => {
-                    bound = String::from_utf8_lossy(text).into_owned();
+                    bound = String::from_utf8_lossy(text);
                     &bound
                 }
                 _ => return Err(invalid("Got null for INSERT JSON values")),
             },
         };
-        let members = parse_json_object(text).map_err(|error| {
-            invalid(format!(
-                "Could not decode JSON string as a map: {error}. (String was: {text})"
-            ))
+        let members = parse_json_object(text, budget).map_err(|error| {
+            budget.failure_or(invalid(format!(
+                "Could not decode JSON string as a map: {error:.1024}. (String was: {text:.1024})"
+            )))
         })?;
         let members = members.ok_or_else(|| invalid("Got null for INSERT JSON values"))?;
         let omitted = if self.default_unset {
@@ -63,9 +65,12 @@ impl JsonSource {
             else {
                 continue;
             };
-            let value = parse_json(&column.cql_type, value.get()).map_err(|error| {
-                invalid(format!("Error decoding JSON value for {name}: {error}"))
-            })?;
+            let value =
+                parse_json_metered(&column.cql_type, value.get(), budget).map_err(|error| {
+                    budget.failure_or(invalid(format!(
+                        "Error decoding JSON value for {name}: {error}"
+                    )))
+                })?;
             *slot = value.into();
         }
         Ok(columns)

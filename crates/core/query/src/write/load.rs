@@ -14,6 +14,7 @@ use super::change::ListOrder;
 use super::{EXPIRY_SECS_MAX, Found, Stamp, TTL_SECS_MAX, check_timestamp};
 use crate::error::invalid;
 use crate::restrict::{Prefix, key_bytes};
+use crate::sizes::{ELEMENT_BYTES, cells_bytes};
 use bytes::Bytes;
 use cells::{validated, write_cell};
 use quorate_cluster::{Column, Level, TableSchema};
@@ -21,6 +22,7 @@ use quorate_data::key::{header_suffix, row_suffix, static_suffix};
 use quorate_data::spelling::{KeySpelling, Origin};
 use quorate_data::{Expiring, Liveness, Mutation, PartitionData, Row};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
+use quorate_value::{CqlType, nested_part_count};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -135,6 +137,47 @@ impl LoadPlan {
                 reason: "a counter does not have the expected value".to_owned(),
                 counter_changed: true,
             })
+    }
+
+    /// Returns the memory that [`Self::compile_row`] needs for the elements of the row's collections.
+    pub fn element_bytes(&self, row: &LoadRow) -> usize {
+        let of_value = |cql_type: Option<&CqlType>, wire: Option<&Bytes>| {
+            let (Some(cql_type), Some(wire)) = (cql_type, wire) else {
+                return 0;
+            };
+            let is_sorted =
+                cql_type.any(&|part| matches!(part, CqlType::Set(_) | CqlType::Map(..)));
+            let sorting = if is_sorted {
+                ELEMENT_BYTES * nested_part_count(cql_type, wire)
+            } else {
+                0
+            };
+            if cql_type.is_multi_cell() {
+                sorting.max(cells_bytes(cql_type, wire))
+            } else {
+                sorting
+            }
+        };
+        let key_columns = self
+            .table
+            .partition_key()
+            .iter()
+            .chain(self.table.clustering());
+        let keys = key_columns
+            .zip(&row.key)
+            .map(|(column, value)| of_value(Some(&column.cql_type), Some(value)));
+        let cells = row.cells.iter().filter_map(|cell| {
+            let whole = &self.column(cell).ok()?.cql_type;
+            let value = cell.value.as_ref();
+            Some(match &cell.element {
+                LoadElement::Whole | LoadElement::CounterIf(_) => of_value(Some(whole), value),
+                LoadElement::Key(key) => {
+                    of_value(whole.part_type(0), Some(key)) + of_value(whole.part_type(1), value)
+                }
+                LoadElement::Index(index) => of_value(whole.part_type(*index as usize), value),
+            })
+        });
+        keys.chain(cells).sum()
     }
 
     /// Merges consecutive mutations of the same partition, and drops empty ones.

@@ -102,6 +102,7 @@ impl ModifyPlan {
             markers,
             json: &[],
             now_millis: context.now_millis,
+            budget: context.budget,
             ids: context,
             runner: None,
         };
@@ -112,6 +113,10 @@ impl ModifyPlan {
             // Only the static row.
             slices.push(Vec::new());
         }
+        scope.budget.charge_each(
+            keys.len() * slices.len(),
+            size_of::<ReadCommand>() + size_of::<Slice>(),
+        )?;
         let each = keys
             .iter()
             .flat_map(|key| slices.iter().map(move |slices| (key, slices)));

@@ -4,6 +4,7 @@ use super::{Assigned, Found, ModifyPlan, Stamp};
 use crate::error::invalid;
 use crate::expr::Scope;
 use crate::restrict::{KeyProduct, Prefix, StatementKind, clustering_prefixes};
+use crate::sizes::ENTRY_BYTES;
 use bytes::Bytes;
 use quorate_data::key::{header_suffix, row_suffix, static_suffix};
 use quorate_data::spelling::{KeySpelling, Origin};
@@ -91,6 +92,14 @@ impl ModifyPlan {
                 rows.iter()
                     .map(|clustering| clustering.framed.len() + row_bytes),
             )?;
+        let rows_bytes: usize = rows
+            .iter()
+            .map(|clustering| clustering.framed.len() + encoded_bytes(&row, row_bytes))
+            .sum();
+        scope.budget.charge_each(
+            keys.len(),
+            encoded_bytes(&static_row, static_bytes) + rows_bytes,
+        )?;
         // An empty IN on a clustering column selects no row. The static row is then not written either.
         let names_rows = !rows.is_empty() || !self.writes_rows;
         let mutations = keys.into_iter().map(|key| {
@@ -160,6 +169,9 @@ impl ModifyPlan {
         if rows > 1 && self.statics.iter().any(|one| !one.change.is_pure()) {
             KeyProduct::ONE.times(std::iter::repeat_n(row.value_bytes(), rows))?;
             for _ in 1..rows {
+                scope
+                    .budget
+                    .charge_each(self.statics.len(), 2 * size_of::<Cell>())?;
                 let again = changed(&self.statics, stamp, scope, before)?;
                 row.cells.extend(again.cells);
             }
@@ -221,13 +233,21 @@ impl ModifyPlan {
             let before = found.static_row(self.table.id, key).or(Some(&empty));
             let static_row = self.changed_statics(rows.len(), stamp, scope, before)?;
             if !static_row.is_empty() && (!rows.is_empty() || !self.writes_rows) {
+                scope
+                    .budget
+                    .charge(encoded_bytes(&static_row, static_row.value_bytes()))?;
                 mutation.insert(static_suffix(), &static_row);
             }
             for clustering in rows {
                 let before = found
                     .row(self.table.id, key, &clustering.framed)
                     .or(Some(&empty));
+                let mark = scope.budget.used();
                 let row = changed(&self.regulars, stamp, scope, before)?;
+                scope.budget.keep(
+                    mark,
+                    clustering.framed.len() + encoded_bytes(&row, row.value_bytes()),
+                )?;
                 if !row.is_empty() {
                     self.insert_row(&mut mutation, clustering, &row);
                 }
@@ -266,6 +286,10 @@ impl ModifyPlan {
         KeyProduct::ONE
             .times(keys.iter().map(Bytes::len))?
             .times(slices.iter().map(|_| 0))?;
+        let slices_bytes = slices
+            .iter()
+            .map(|slice| ENTRY_BYTES + slice.start.0.len() + slice.end.0.len());
+        scope.budget.charge_each(keys.len(), slices_bytes.sum())?;
         let mutations = keys.into_iter().map(|key| {
             let mut mutation = self.mutation(key);
             for slice in &slices {
@@ -275,6 +299,11 @@ impl ModifyPlan {
         });
         Ok(mutations.filter(|m| !m.entries.is_empty()).collect())
     }
+}
+
+/// Returns the memory of an encoded row, given its [`Row::value_bytes`].
+const fn encoded_bytes(row: &Row, value_bytes: usize) -> usize {
+    ENTRY_BYTES + value_bytes + 16 * (row.cells.len() + row.column_deletions.len())
 }
 
 fn delete_slice(mutation: &mut Mutation, slice: &Slice, deletion: &Row, tombstone: Tombstone) {
@@ -331,10 +360,10 @@ fn changed(
         change.write(*column, stamp, scope, before.as_deref(), &mut row)?;
         if let Some(before) = &mut before {
             // Later operations on the same list must see this change.
-            row.cells
-                .iter()
-                .skip(written)
-                .for_each(|cell| replace(before.to_mut(), cell));
+            for cell in row.cells.iter().skip(written) {
+                scope.budget.work(before.cells.len())?;
+                replace(before.to_mut(), cell);
+            }
         }
     }
     row.column_deletions.sort_by_key(|(column, _)| *column);

@@ -300,6 +300,7 @@ fn values_may_be_given_by_name() {
             time_uuids: &mut *context.time_uuids,
             timestamps: context.timestamps,
             now_millis: context.now_millis,
+            budget: context.budget,
             result_bytes_max: context.result_bytes_max,
             page_bytes_max: context.page_bytes_max,
         };

@@ -3,6 +3,7 @@
 //! Statements take the same steps as in a node (prepare, bind, merge mutations into the store, answer reads
 //! from it), but without a network.
 
+use crate::budget::TestLimits;
 use crate::user_functions::FakeSandbox;
 use bytes::{Buf, Bytes};
 use quorate_cluster::{Level, Metadata, Node, NodeChange, NodeState, SaltedHash, Transformation};
@@ -13,8 +14,8 @@ use quorate_data::read::merge_replies;
 use quorate_data::reconcile::merge_fragments;
 use quorate_data::{DataReply, Mutation, ReadCommand, Row};
 use quorate_query::{
-    BoundValue, Conditional, Context, Found, MessageLimit, Plan, Prepared, ResultSet, RowPlan,
-    SelectPlan, TimestampLimits, Writes, prepare, refused,
+    BoundValue, Budget, Conditional, Context, Found, MessageLimit, Plan, Prepared, ResultSet,
+    RowPlan, SelectPlan, TimestampLimits, Writes, prepare_within, refused,
 };
 use quorate_types::{Endpoint, HostId, NowInSeconds, RequestError, TableId, WriteTimestamp};
 use quorate_value::text::format_text;
@@ -144,6 +145,9 @@ pub(crate) struct TestDb {
     pub(crate) result_bytes_max: usize,
     pub(crate) page_bytes_max: usize,
     pub(crate) message_limit: Option<MessageLimit>,
+    pub(crate) limits: TestLimits,
+    /// The names of the bound values.
+    pub(crate) names: Option<Vec<String>>,
     keyspace: Option<String>,
     /// The requesting role.
     pub(crate) actor: Option<&'static str>,
@@ -184,6 +188,8 @@ impl TestDb {
             page_bytes_max: usize::MAX,
             message_limit: None,
             page_size: None,
+            limits: TestLimits::NONE,
+            names: None,
             keyspace: None,
             actor: None,
             ids: Cell::new(1),
@@ -222,7 +228,10 @@ impl TestDb {
         db
     }
 
-    fn transform(&mut self, transformation: &Transformation) -> Result<(), RequestError> {
+    pub(crate) fn transform(
+        &mut self,
+        transformation: &Transformation,
+    ) -> Result<(), RequestError> {
         let (next, _) = self.metadata.apply(transformation).map_err(refused)?;
         self.metadata = next;
         Ok(())
@@ -246,9 +255,11 @@ impl TestDb {
                 (10 * self.next_id()) << 96 | 0x11e6_8000_0000_0000_0000 | self.next_id(),
             )
         };
+        let limits = self.limits;
         call(&mut Context {
             values,
-            names: None,
+            names: self.names.as_deref(),
+            budget: &Budget::new(&|| limits.open()),
             actor: self.actor,
             format_level: self.metadata.level,
             now: NowInSeconds(self.now),
@@ -263,7 +274,13 @@ impl TestDb {
     }
 
     pub(crate) fn prepare(&self, text: &str) -> Result<Prepared, RequestError> {
-        prepare(text, &self.metadata, self.keyspace.as_deref())
+        let limits = self.limits;
+        prepare_within(
+            text,
+            &self.metadata,
+            self.keyspace.as_deref(),
+            &Budget::new(&|| limits.open()),
+        )
     }
 
     pub(crate) fn run(&mut self, text: &str) -> Result<Option<ResultSet>, RequestError> {
@@ -363,9 +380,10 @@ impl TestDb {
         statements: &[(&RowPlan, &[BoundValue])],
         is_batch: bool,
     ) -> Result<ResultSet, RequestError> {
+        let names = self.names.clone();
         let given: Vec<_> = statements
             .iter()
-            .map(|(plan, v)| (*plan, *v, None))
+            .map(|(plan, v)| (*plan, *v, names.as_deref()))
             .collect();
         let bind = |context: &mut Context<'_>| Conditional::bind(&given, is_batch, context);
         let conditional = self.in_context(&[], bind)?;

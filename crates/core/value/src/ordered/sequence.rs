@@ -6,7 +6,7 @@
 
 use super::{CorruptKey, Reader, decode_part, encode_component};
 use crate::CqlType;
-use crate::composite::{Part, encode_parts, parts};
+use crate::composite::{Parts, encode_parts, iter_parts};
 use bytes::Bytes;
 
 /// Encodes a null component; sorts before every value.
@@ -14,14 +14,17 @@ const NULL: u8 = 0x3E;
 /// Follows the last component; sorts before any further component.
 const END: u8 = 0x38;
 
-pub(super) fn encode(parts: &[Part<'_>], out: &mut Vec<u8>) {
-    let filled = parts.iter().rposition(|(_, part)| part.is_some());
-    for (cql_type, part) in parts.iter().take(filled.map_or(0, |last| last + 1)) {
-        match part {
-            None => out.push(NULL),
-            Some(wire) => encode_component(cql_type, wire, false, out),
+pub(super) fn encode(parts: Parts<'_>, out: &mut Vec<u8>) {
+    let mut filled = out.len();
+    for (cql_type, part) in parts {
+        if let Some(wire) = part {
+            encode_component(cql_type, wire, false, out);
+            filled = out.len();
+        } else {
+            out.push(NULL);
         }
     }
+    out.truncate(filled);
     out.push(END);
 }
 
@@ -53,9 +56,11 @@ pub(super) fn decode(cql_type: &CqlType, reader: &mut Reader<'_>) -> Result<Byte
 }
 
 pub(super) fn may_lose_bytes(cql_type: &CqlType, wire: &[u8]) -> bool {
-    let parts = parts(cql_type, wire).unwrap_or_default();
-    matches!(parts.last(), Some((_, None)))
-        || parts.iter().any(|(part_type, part)| {
+    let Ok(mut parts) = iter_parts(cql_type, wire) else {
+        return false;
+    };
+    matches!(parts.clone().last(), Some((_, None)))
+        || parts.any(|(part_type, part)| {
             part.is_some_and(|part| super::may_lose_bytes(part_type, part))
         })
 }

@@ -2,7 +2,8 @@
 //! the Java class that it would be parsed to.
 
 use super::{invalid, parse_text};
-use crate::composite::{encode_parts, in_order};
+use crate::composite::assemble;
+use crate::meter::{Meter, Unmetered};
 use crate::{CqlType, InvalidValue, Scalar};
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -10,7 +11,13 @@ use std::collections::BTreeMap;
 
 /// Parses a JSON object into its members, whose values are left unparsed. Returns `None` for
 /// `null`.
-pub fn parse_json_object(text: &str) -> Result<Option<BTreeMap<String, &RawValue>>, String> {
+pub fn parse_json_object<'a>(
+    text: &'a str,
+    meter: &dyn Meter,
+) -> Result<Option<BTreeMap<String, &'a RawValue>>, String> {
+    meter
+        .allocate(members_bytes(text))
+        .map_err(|error| error.0)?;
     serde_json::from_str(text).map_err(|error| error.to_string())
 }
 
@@ -19,13 +26,79 @@ pub fn parse_json_object(text: &str) -> Result<Option<BTreeMap<String, &RawValue
 /// # Errors
 /// Fails if the text is not JSON or not a valid value of the type.
 pub fn parse_json(cql_type: &CqlType, text: &str) -> Result<Option<Bytes>, InvalidValue> {
-    let raw: &RawValue = serde_json::from_str(text)
-        .map_err(|error| InvalidValue(format!("Could not decode JSON string '{text}': {error}")))?;
-    read(cql_type, raw)
+    parse_json_metered(cql_type, text, &Unmetered)
 }
 
-fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValue> {
+/// Like [`parse_json`], within the limits of a meter. Only the result stays counted.
+pub fn parse_json_metered(
+    cql_type: &CqlType,
+    text: &str,
+    meter: &dyn Meter,
+) -> Result<Option<Bytes>, InvalidValue> {
+    let raw: &RawValue = serde_json::from_str(text).map_err(|error| {
+        InvalidValue(format!(
+            "Could not decode JSON string '{text:.1024}': {error}"
+        ))
+    })?;
+    read(cql_type, raw, meter)
+}
+
+/// Returns the memory that it takes to split a JSON array or object into its members.
+fn members_bytes(text: &str) -> usize {
+    /// The memory of an element, key or value, apart from its content.
+    const MEMBER_BYTES: usize = 96;
+    let mut total = MEMBER_BYTES;
+    let mut depth = 0_isize;
+    let mut member_start = 0;
+    let mut is_in_string = false;
+    let mut bytes = text.bytes().enumerate();
+    while let Some((position, byte)) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => {
+                bytes.next();
+            }
+            _ if is_in_string => {}
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            b',' if depth == 1 => {
+                total += MEMBER_BYTES;
+                member_start = position;
+            }
+            // Keys are copied.
+            b':' if depth == 1 => {
+                total += MEMBER_BYTES + position - member_start;
+                member_start = position;
+            }
+            _ => {}
+        }
+    }
+    total
+}
+
+fn read(
+    cql_type: &CqlType,
+    raw: &RawValue,
+    meter: &dyn Meter,
+) -> Result<Option<Bytes>, InvalidValue> {
     let text = raw.get();
+    let mark = meter.allocated();
+    meter.allocate(if text.starts_with(['[', '{']) {
+        members_bytes(text)
+    } else {
+        2 * text.len()
+    })?;
+    let value = read_value(cql_type, text, meter)?;
+    meter.free_to(mark);
+    meter.allocate(value.as_ref().map_or(0, Bytes::len))?;
+    Ok(value)
+}
+
+fn read_value(
+    cql_type: &CqlType,
+    text: &str,
+    meter: &dyn Meter,
+) -> Result<Option<Bytes>, InvalidValue> {
     if text == "null" {
         return Ok(None);
     }
@@ -34,7 +107,7 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
     }
     // A composite value may be given as a string that contains JSON, as map keys are.
     if text.starts_with('"') {
-        return parse_json(cql_type, &string_content(text));
+        return parse_json_metered(cql_type, &string_content(text), meter);
     }
     let expected =
         |what: &str| InvalidValue(format!("Expected {what}, but got a {}", describe(text)));
@@ -43,7 +116,7 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
         list.map_err(|_| expected(what))
     };
     let filled = |of: &CqlType, raw: &RawValue, place: &str| {
-        let value = read(of, raw)?;
+        let value = read(of, raw, meter)?;
         value.ok_or_else(|| InvalidValue(format!("Invalid null {place}")))
     };
     let mut parts = Vec::new();
@@ -86,14 +159,14 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
                 )));
             }
             for (component, raw) in components.iter().zip(values) {
-                parts.push(read(component, raw)?);
+                parts.push(read(component, raw, meter)?);
             }
         }
         CqlType::Map(key_type, value_type) => {
             let entries: BTreeMap<String, &RawValue> =
                 serde_json::from_str(text).map_err(|_| expected("a map"))?;
             for (key, raw) in entries {
-                let key = read_scalar_or_json(key_type, &key)?;
+                let key = read_scalar_or_json(key_type, &key, meter)?;
                 parts.push(Some(key));
                 parts.push(Some(filled(value_type, raw, "value in map")?));
             }
@@ -111,13 +184,13 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
                     )));
                 };
                 if let Some(slot) = parts.get_mut(index) {
-                    *slot = read(field_type, raw)?;
+                    *slot = read(field_type, raw, meter)?;
                 }
             }
         }
         CqlType::Scalar(_) | CqlType::Frozen(_) => {}
     }
-    Ok(Some(encode_parts(cql_type, &in_order(cql_type, parts))))
+    assemble(cql_type, parts, meter).map(Some)
 }
 
 /// Returns the name that a JSON key denotes: folded to lower case, unless it has inner quotes.
@@ -129,11 +202,18 @@ pub fn column_name(key: &str) -> String {
 }
 
 /// Parses a map key, which JSON represents as a string for every key type.
-fn read_scalar_or_json(cql_type: &CqlType, key: &str) -> Result<Bytes, InvalidValue> {
+fn read_scalar_or_json(
+    cql_type: &CqlType,
+    key: &str,
+    meter: &dyn Meter,
+) -> Result<Bytes, InvalidValue> {
     match cql_type.scalar() {
         Some(Scalar::Boolean) if key.is_empty() => parse_text(cql_type, "false"),
-        Some(_) => parse_text(cql_type, key),
-        None => parse_json(cql_type, key)?
+        Some(_) => {
+            meter.allocate(key.len())?;
+            parse_text(cql_type, key)
+        }
+        None => parse_json_metered(cql_type, key, meter)?
             .ok_or_else(|| InvalidValue("Invalid null key in map".to_owned())),
     }
 }
@@ -144,8 +224,9 @@ fn read_scalar(scalar: Scalar, text: &str) -> Result<Bytes, InvalidValue> {
         let text = string_content(text);
         return match scalar {
             Scalar::Boolean if text.is_empty() => of_text("false"),
+            Scalar::Text => Ok(text.into()),
             Scalar::Blob if !text.starts_with("0x") => Err(InvalidValue(format!(
-                "Value '{text}' is not a valid blob representation: String representation of blob is missing 0x prefix: {text}"
+                "Value '{text:.1024}' is not a valid blob representation: String representation of blob is missing 0x prefix: {text:.1024}"
             ))),
             Scalar::Decimal | Scalar::Varint => {
                 of_text(&text).map_err(|_| invalid_number(scalar, &text))

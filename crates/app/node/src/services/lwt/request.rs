@@ -3,7 +3,7 @@
 use crate::services::prepared::CachedStatement;
 use quorate_data::paxos_state::{Answer, LeaderRequest};
 use quorate_lwt::RequestState;
-use quorate_query::BoundValue;
+use quorate_query::{Account, BoundValue};
 use quorate_types::Monotonic;
 use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};
@@ -20,6 +20,8 @@ pub(super) struct QueuedRequest {
 struct Shared {
     state: RequestState,
     answer_tx: Option<oneshot::Sender<Answer>>,
+    /// The reservation for the values of the latest evaluation.
+    held: Option<Box<dyn Account>>,
 }
 
 impl QueuedRequest {
@@ -33,6 +35,7 @@ impl QueuedRequest {
         let shared = Mutex::new(Shared {
             state: RequestState::new(&request, now),
             answer_tx: Some(answer_tx),
+            held: None,
         });
         (
             Arc::new(Self {
@@ -42,6 +45,11 @@ impl QueuedRequest {
             }),
             answer_rx,
         )
+    }
+
+    /// Replaces the reservation for the request's values.
+    pub(super) fn hold(&self, account: Option<Box<dyn Account>>) {
+        lock(&self.shared).held = account;
     }
 
     /// Returns whether the request still needs a round.

@@ -127,6 +127,7 @@ fn mutation_of(cluster: &TestCluster, text: &str) -> Mutation {
         time_uuids: &mut uuid::Uuid::nil,
         now_millis: 0,
         page_bytes_max: 0,
+        budget: &quorate_query::Budget::default(),
         result_bytes_max: 0,
     };
     let bound = plan.bind(&mut context, &quorate_query::Found::default());

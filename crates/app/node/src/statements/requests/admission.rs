@@ -25,11 +25,17 @@ pub(super) fn hold_plans<'a>(
     statements: impl IntoIterator<Item = &'a Statement>,
 ) -> Result<Reservation, RequestError> {
     let mut all = Reservation::default();
+    let mut text_bytes = 0;
     for statement in statements {
-        let Statement::Text(text) = statement else {
+        let (Statement::Text(text), Some(share)) = (statement, share) else {
             continue;
         };
-        let held = hold_plan(share, text)?;
+        // A batch can have thousands of short texts.
+        text_bytes += text.len();
+        if text_bytes < COUNTED_TEXT_BYTES_MIN {
+            continue;
+        }
+        let held = share.hold(quorate_query::plan_bytes(text) - text.len())?;
         if all.bytes() == 0 {
             all = held;
         } else {

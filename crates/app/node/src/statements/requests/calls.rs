@@ -7,7 +7,7 @@ use quorate_cluster::Setting;
 use quorate_query::{BoundValue, Plan, ResultSet, RowPlan, SchemaPlan, SelectExecution};
 use quorate_request::Reservation;
 use quorate_types::{Deadline, RequestError};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 impl<W: World> Executor<W> {
     /// Evaluates the function calls in a statement's terms and appends the results to its values, which are
@@ -19,10 +19,11 @@ impl<W: World> Executor<W> {
         values: &mut Vec<BoundValue>,
         names: Option<Vec<String>>,
     ) -> Result<Reservation, RequestError> {
-        let timeout = match cached.prepared.plan {
-            Plan::Rows(RowPlan::Select(_)) => self.live().duration(Setting::ReadTimeout),
-            _ => self.live().duration(Setting::WriteTimeout),
+        let setting = match cached.prepared.plan {
+            Plan::Rows(RowPlan::Select(_)) => Setting::ReadTimeout,
+            _ => Setting::WriteTimeout,
         };
+        let timeout = self.live().duration(setting);
         let (service, cached, given) = (self.clone(), Arc::clone(cached), std::mem::take(values));
         let (options, metadata) = (request.options.clone(), Arc::clone(&request.metadata));
         let Request {
@@ -52,8 +53,9 @@ impl<W: World> Executor<W> {
                 sample_weight,
                 recorder,
                 session,
+                accounts: Mutex::default(),
             };
-            service.with_context(&request, &given, names.as_deref(), |context| {
+            service.with_timed_context(&request, setting, &given, names.as_deref(), |context| {
                 cached.prepared.compute_values(context, sandbox)
             })
         };

@@ -41,6 +41,15 @@ impl<W: World> Executor<W> {
         });
         let plans = plans.collect::<Result<Vec<_>, _>>()?;
         let conditional = self.with_context(request, &[], None, |context| {
+            if is_batch {
+                // The leader gets the text of each statement, although the client may have sent only its id.
+                context.budget.charge(
+                    statements
+                        .iter()
+                        .map(|(cached, ..)| 2 * cached.text.len())
+                        .sum(),
+                )?;
+            }
             Conditional::bind(&plans, is_batch, context)
         })?;
         let table = conditional.table();

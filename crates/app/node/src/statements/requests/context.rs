@@ -3,15 +3,31 @@
 use super::{Executor, Request};
 use crate::World;
 use crate::context::world::random_bytes;
-use quorate_query::{BoundValue, Context};
+use quorate_cluster::Setting;
+use quorate_query::{BoundValue, Budget, Context};
 use quorate_request::{PAGE_BYTES, RESULT_BYTES_MAX, Share};
+use quorate_types::sync::lock;
+use quorate_types::{RequestError, WriteType};
 use uuid::Uuid;
 
 impl<W: World> Executor<W> {
-    /// Calls `act` with the binding context of a request.
+    /// Calls `act` with the binding context of a write.
+    #[inline]
     pub(super) fn with_context<T>(
         &self,
         request: &Request<'_>,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+        act: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        self.with_timed_context(request, Setting::WriteTimeout, values, names, act)
+    }
+
+    /// Calls `act` with the binding context of a request to which the setting `timeout` applies.
+    pub(super) fn with_timed_context<T>(
+        &self,
+        request: &Request<'_>,
+        timeout: Setting,
         values: &[BoundValue],
         names: Option<&[String]>,
         act: impl FnOnce(&mut Context<'_>) -> T,
@@ -24,7 +40,13 @@ impl<W: World> Executor<W> {
             uuid::Builder::from_random_bytes(bytes).into_uuid()
         };
         let mut time_uuids = || name.unwrap_or_else(|| self.time_uuid());
-        act(&mut Context {
+        let open = || {
+            let deadline = request.deadline(self.live().duration(timeout));
+            self.evaluation_account(share, deadline, timeout_error(request, timeout))
+        };
+        let budget = Budget::new(&open);
+        let result = act(&mut Context {
+            budget: &budget,
             values,
             names,
             actor: request.options.login.as_ref().map(|login| &*login.role),
@@ -37,6 +59,37 @@ impl<W: World> Executor<W> {
             now_millis: request.now_millis,
             page_bytes_max: PAGE_BYTES,
             result_bytes_max: share.map_or(RESULT_BYTES_MAX, Share::result_bytes_max),
-        })
+        });
+        request.keep(budget);
+        result
+    }
+}
+
+impl Request<'_> {
+    /// Keeps the memory that is still charged to `budget` reserved until the request ends.
+    #[inline]
+    pub(super) fn keep(&self, budget: Budget<'_>) {
+        if let Some(account) = budget.finish() {
+            lock(&self.accounts).push(account);
+        }
+    }
+}
+
+/// Returns the error for an evaluation that has reached its deadline. Drivers do not retry a timeout without responses.
+fn timeout_error(request: &Request<'_>, timeout: Setting) -> RequestError {
+    if timeout == Setting::WriteTimeout {
+        RequestError::WriteTimeout {
+            level: request.level,
+            received: 0,
+            block_for: 1,
+            write_type: WriteType::Simple,
+        }
+    } else {
+        RequestError::ReadTimeout {
+            level: request.level,
+            received: 0,
+            block_for: 1,
+            data_present: false,
+        }
     }
 }

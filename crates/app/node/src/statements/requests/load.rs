@@ -157,6 +157,19 @@ impl<W: World> Executor<W> {
         let (mut accepted, mut loaded) = (Accepted::default(), Loaded::default());
         let (mut batch, nothing) = (Vec::new(), Found::default());
         for (index, row) in rows.iter().enumerate() {
+            let element_bytes = plan.element_bytes(row);
+            let _elements = match &request.options.share {
+                Some(share) if element_bytes > share.evaluation_bytes_max() => {
+                    let error = RequestError::Invalid(format!(
+                        "the collections of the row need more than {} bytes of memory",
+                        share.evaluation_bytes_max()
+                    ));
+                    loaded.rejected.push(RejectedRow::invalid(index, &error));
+                    continue;
+                }
+                Some(share) if element_bytes > 0 => share.hold(element_bytes)?,
+                _ => Reservation::default(),
+            };
             let found = counters.get(index).unwrap_or(&nothing);
             let checked = plan
                 .compile_row(index, row, clock, found)

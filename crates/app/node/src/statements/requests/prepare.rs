@@ -7,14 +7,17 @@ use crate::services::prepared::CachedStatement;
 use crate::statements::access::shown_text;
 use crate::statements::traces::TracedRequest;
 use bytes::Bytes;
-use quorate_query::{Plan, RowPlan};
-use quorate_request::{Options, PreparedStatement, Statement, StatementId};
-use quorate_types::RequestError;
+use quorate_query::{Account, Budget, Plan, RowPlan, prepare_within};
+use quorate_request::{Options, PreparedStatement, Share, Statement, StatementId};
+use quorate_types::{Deadline, Monotonic, RequestError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A shorter text is planned too quickly to matter in the slow-query log.
 const TIMED_TEXT_BYTES_MIN: usize = 4 << 10;
+/// The time limit for planning. The timeout of a request is not known until it is planned.
+const PLANNING_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<W: World> Executor<W> {
     pub(super) fn prepare_planned(
@@ -27,7 +30,13 @@ impl<W: World> Executor<W> {
         let _planned = hold_plan(share, &text)?;
         let started = self.now();
         let metadata = self.current_metadata();
-        let prepared = quorate_query::prepare(&text, &metadata, options.keyspace.as_deref())?;
+        let open = || self.planning_account(share, started);
+        let prepared = prepare_within(
+            &text,
+            &metadata,
+            options.keyspace.as_deref(),
+            &Budget::new(&open),
+        )?;
         self.access()
             .authorize_prepare(&metadata, &options, &text, &prepared)?;
         let schema_epoch = metadata.schema_epoch;
@@ -67,6 +76,13 @@ impl<W: World> Executor<W> {
         })
     }
 
+    fn planning_account(&self, share: Option<&Share>, started: Monotonic) -> Box<dyn Account> {
+        let error = RequestError::Invalid(format!(
+            "Planning the statement timed out after {PLANNING_TIMEOUT:?}"
+        ));
+        self.evaluation_account(share, Deadline(started.after(PLANNING_TIMEOUT)), error)
+    }
+
     /// Returns the plan of a statement, and takes its text.
     pub(super) fn plan_of(
         &self,
@@ -78,7 +94,10 @@ impl<W: World> Executor<W> {
             Statement::Prepared(id) => return self.known_statement(id, request),
         };
         let keyspace = request.options.keyspace.as_deref();
-        let prepared = quorate_query::prepare(&text, &request.metadata, keyspace);
+        let open = || self.planning_account(request.options.share.as_ref(), request.started);
+        let budget = Budget::new(&open);
+        let prepared = prepare_within(&text, &request.metadata, keyspace, &budget);
+        request.keep(budget);
         if text.len() >= TIMED_TEXT_BYTES_MIN {
             request
                 .recorder
@@ -107,7 +126,8 @@ impl<W: World> Executor<W> {
         let metadata = &request.metadata;
         if cached.schema_epoch != metadata.schema_epoch {
             let keyspace = cached.keyspace.as_deref();
-            let prepared = quorate_query::prepare(&cached.text, metadata, keyspace)?;
+            let open = || self.planning_account(request.options.share.as_ref(), request.started);
+            let prepared = prepare_within(&cached.text, metadata, keyspace, &Budget::new(&open))?;
             cached = statements.insert(CachedStatement {
                 have_columns_changed: cached.columns_change_with(&prepared),
                 is_outdated: cached.is_outdated_by(&prepared),

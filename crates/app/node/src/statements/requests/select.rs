@@ -31,7 +31,7 @@ impl<W: World> Executor<W> {
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
         let mut execution = self.bind_select(request, plan, values, names)?;
-        let timeout = self.select_timeout(plan);
+        let timeout = self.live().duration(timeout_setting(plan));
         let mut read = read_request(request, plan, &execution, timeout);
         let login = request.options.login.as_ref();
         let mut system_table =
@@ -121,6 +121,13 @@ impl<W: World> Executor<W> {
         } else {
             execution.finish()?
         };
+        if let [row] = rows.rows.as_slice() {
+            // The row of an aggregate is built only at the end.
+            let bytes = row.iter().flatten().map(bytes::Bytes::len).sum();
+            if bytes > held.bytes() {
+                held.resize(bytes)?;
+            }
+        }
         if request.wants_receipt && receipt.is_none() && system_table.is_none() {
             // The statement selects no partition, as with `IN ()`.
             receipt = Some(Box::new(Receipt {
@@ -184,9 +191,10 @@ impl<W: World> Executor<W> {
         // A request without a page size gets the default one.
         let page_size = request.options.page_size.or(Some(self.config().page_size));
         let paging_state = request.options.paging_state.as_deref();
-        let mut execution = self.with_context(request, values, names, |context| {
-            plan.bind(&request.metadata, context, page_size, paging_state)
-        })?;
+        let mut execution =
+            self.with_timed_context(request, timeout_setting(plan), values, names, |context| {
+                plan.bind(&request.metadata, context, page_size, paging_state)
+            })?;
         self.guard_select(request, plan, &mut execution)?;
         if let Some(limit) = request.options.message_limit {
             execution.limit_message(limit);
@@ -195,15 +203,6 @@ impl<W: World> Executor<W> {
             execution.allow_encoded_rows();
         }
         Ok(execution)
-    }
-
-    #[inline]
-    fn select_timeout(&self, plan: &SelectPlan) -> Duration {
-        if plan.names_partitions() {
-            self.live().duration(Setting::ReadTimeout)
-        } else {
-            self.live().duration(Setting::RangeTimeout)
-        }
     }
 
     /// Adds the rows of a system table that must be fetched for these commands: the traces of other nodes, or size
@@ -230,6 +229,15 @@ impl<W: World> Executor<W> {
             );
             *table = filled.unwrap_or_default();
         }
+    }
+}
+
+#[inline]
+fn timeout_setting(plan: &SelectPlan) -> Setting {
+    if plan.names_partitions() {
+        Setting::ReadTimeout
+    } else {
+        Setting::RangeTimeout
     }
 }
 

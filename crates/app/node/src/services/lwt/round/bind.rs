@@ -3,11 +3,12 @@
 use super::{Item, Rounds};
 use crate::World;
 use crate::services::lwt::request::QueuedRequest;
+use quorate_cluster::Setting;
 use quorate_data::ReadCommand;
 use quorate_data::paxos_state::{Answer, RequestKind};
 use quorate_lwt::batch::ReadSet;
-use quorate_query::{Conditional, Context, Plan, TimestampLimits};
-use quorate_types::{Epoch, NowInSeconds, RequestError, WriteTimestamp};
+use quorate_query::{Budget, Conditional, Context, Plan, TimestampLimits};
+use quorate_types::{Deadline, Epoch, NowInSeconds, RequestError, WriteTimestamp};
 use std::sync::Arc;
 
 impl<W: World> Rounds<W> {
@@ -91,7 +92,21 @@ impl<W: World> Rounds<W> {
         };
         // These order list elements, and must be later than any from the replicas that promised.
         let mut time_uuids = || self.lwt.time_uuid();
-        act(&mut Context {
+        let lwt = &self.lwt;
+        let open = || {
+            queued.hold(None);
+            let timeout = lwt.live().duration(Setting::WriteTimeout);
+            let error =
+                RequestError::Invalid(format!("Evaluating the LWT timed out after {timeout:?}"));
+            lwt.evaluation_account(
+                Some(&lwt.leader_share()),
+                Deadline(lwt.now().after(timeout)),
+                error,
+            )
+        };
+        let budget = Budget::new(&open);
+        let result = act(&mut Context {
+            budget: &budget,
             values: &[],
             names: None,
             actor: None,
@@ -104,6 +119,10 @@ impl<W: World> Rounds<W> {
             now_millis,
             page_bytes_max: usize::MAX,
             result_bytes_max: usize::MAX,
-        })
+        });
+        if let Some(account) = budget.finish() {
+            queued.hold(Some(account));
+        }
+        result
     }
 }
