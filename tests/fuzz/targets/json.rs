@@ -12,7 +12,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| check(&String::from_utf8_lossy(data)))
 
 fn check(input: &str) {
     let (name, text) = input.split_once('\n').unwrap_or(("text", input));
-    let _ = parse_json_object(text);
+    let _ = parse_json_object(text, &quorate_value::Unmetered);
     let Some(cql_type) = CqlType::from_name(name) else {
         return;
     };

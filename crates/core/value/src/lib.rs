@@ -42,7 +42,7 @@ pub use duration::Duration;
 pub use error::InvalidValue;
 pub use exponential::{Exponential, exponential};
 pub use floor::floor;
-pub use meter::Meter;
+pub use meter::{Meter, Unmetered};
 pub use name::quoted_name;
 pub use ordered::CorruptKey;
 pub use partition_key::{partition_key, partition_key_components};

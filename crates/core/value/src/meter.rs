@@ -16,7 +16,8 @@ pub trait Meter {
 }
 
 /// A meter without limits.
-pub(crate) struct Unmetered;
+#[derive(Debug)]
+pub struct Unmetered;
 
 impl Meter for Unmetered {
     fn allocate(&self, _: usize) -> Result<(), InvalidValue> {
