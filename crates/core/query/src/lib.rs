@@ -81,5 +81,5 @@ pub use term::{BoundValue, Context, TimestampLimits};
 pub use write::{
     BatchPlan, Conditional, Found, LOAD_ROWS_MAX, LoadCell, LoadClock, LoadElement, LoadMarker,
     LoadPlan, LoadRow, ModifyPlan, RejectedRow, StatementWithValues, Writes, batch, batch_reads,
-    verdict,
+    cassandra_size, verdict,
 };

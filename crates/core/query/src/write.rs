@@ -6,6 +6,7 @@
 
 mod assignment;
 mod batch;
+mod batch_size;
 mod change;
 mod condition;
 mod conditional;
@@ -20,6 +21,7 @@ mod rows;
 mod update;
 
 pub use batch::{BatchPlan, Writes, batch, batch_reads};
+pub use batch_size::cassandra_size;
 pub(crate) use conditional::applied;
 pub use conditional::{Conditional, StatementWithValues, verdict};
 pub(crate) use delete::delete;

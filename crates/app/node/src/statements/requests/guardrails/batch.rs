@@ -2,9 +2,9 @@
 
 use super::Checks;
 use crate::World;
-use quorate_cluster::{Guardrail, Violation};
+use quorate_cluster::{Guardrail, Metadata, Violation};
 use quorate_data::Mutation;
-use quorate_query::BatchKind;
+use quorate_query::{BatchKind, cassandra_size};
 use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
@@ -15,6 +15,9 @@ impl<W: World> Checks<'_, W> {
         mutations: &[Mutation],
     ) -> Result<(), RequestError> {
         let (live, request) = (self.executor.live(), self.request);
+        if has_one_key(&request.metadata, mutations) {
+            return Ok(());
+        }
         let names = || {
             let ids: BTreeSet<_> = mutations.iter().map(|mutation| mutation.table).collect();
             let tables = ids
@@ -24,7 +27,16 @@ impl<W: World> Checks<'_, W> {
             names.sort();
             names.join(", ")
         };
-        let bytes = mutations.iter().map(Mutation::encoded_len).sum::<usize>() as u64;
+        let mut bytes = mutations.iter().map(Mutation::encoded_len).sum::<usize>() as u64;
+        if live.violation(Guardrail::BatchSize, bytes).is_some() {
+            // The smaller measure counts, so that a batch passes if Cassandra or release 0.4.0 accepts it.
+            let sizes = mutations.iter().map(|mutation| {
+                cassandra_size(request.metadata.table_by_id(mutation.table)?, mutation)
+            });
+            bytes = sizes
+                .sum::<Option<usize>>()
+                .map_or(bytes, |size| bytes.min(size as u64));
+        }
         if let Some(Violation { limit, fails, .. }) = live.violation(Guardrail::BatchSize, bytes) {
             live.count_violation(Guardrail::BatchSize, fails);
             if fails {
@@ -36,11 +48,14 @@ impl<W: World> Checks<'_, W> {
                 bytes - limit
             ));
         }
-        let partitions = mutations.len() as u64;
-        if kind == BatchKind::Unlogged
-            && live
-                .violation(Guardrail::UnloggedBatch, partitions)
-                .is_some()
+        if kind != BatchKind::Unlogged {
+            return Ok(());
+        }
+        let keys: BTreeSet<_> = mutations.iter().map(|mutation| &mutation.key[..]).collect();
+        let partitions = keys.len() as u64;
+        if live
+            .violation(Guardrail::UnloggedBatch, partitions)
+            .is_some()
         {
             live.count_violation(Guardrail::UnloggedBatch, false);
             self.warnings.push(format!(
@@ -50,4 +65,17 @@ impl<W: World> Checks<'_, W> {
         }
         Ok(())
     }
+}
+
+/// Returns whether all mutations have the same keyspace and partition key, and so the same replicas.
+fn has_one_key(metadata: &Metadata, mutations: &[Mutation]) -> bool {
+    let keyspace = |mutation: &Mutation| {
+        metadata
+            .table_by_id(mutation.table)
+            .map(|table| &table.keyspace)
+    };
+    mutations
+        .iter()
+        .zip(mutations.iter().skip(1))
+        .all(|(left, right)| left.key == right.key && keyspace(left) == keyspace(right))
 }
