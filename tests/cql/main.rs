@@ -1,9 +1,11 @@
 //! CQL tests: valid statements have their CQL semantics, and invalid ones fail with a clear error.
 
 mod bad_input;
+mod batch_size;
 mod functions;
 mod indexes;
 mod model;
+mod permissions;
 mod queries;
 mod random_statements;
 mod statements;

@@ -40,14 +40,7 @@ impl Metadata {
         if !self.may_log_in(role) {
             return Err(Denied::NotLoggedIn);
         }
-        if is_readable_by_all(permission, resource) {
-            return Ok(());
-        }
-        let roles = self.roles_of(role);
-        let is_superuser = roles.iter().any(|role| role.is_superuser);
-        let is_secret = resource.keyspace() == Some("system_auth");
-        let is_granted = || roles.iter().any(|role| grants(role, permission, resource));
-        if is_superuser || (!is_secret && is_granted()) {
+        if is_readable_by_all(permission, resource) || self.is_granted(role, permission, resource) {
             return Ok(());
         }
         Err(Denied::Permission {
@@ -55,6 +48,14 @@ impl Metadata {
             permission,
             resource: resource.clone(),
         })
+    }
+
+    /// Returns whether `role` has `permission` on `resource` through a grant or as a superuser.
+    pub fn is_granted(&self, role: &str, permission: Permission, resource: &Resource) -> bool {
+        let roles = self.roles_of(role);
+        let is_secret = resource.keyspace() == Some("system_auth");
+        roles.iter().any(|role| role.is_superuser)
+            || (!is_secret && roles.iter().any(|role| grants(role, permission, resource)))
     }
 
     /// Returns the login for a client that has authenticated as `role`, or `None` if the role may not log in.
@@ -115,15 +116,23 @@ fn grants(role: &Role, permission: Permission, resource: &Resource) -> bool {
     false
 }
 
-/// Returns whether this is a read of a system table that drivers need in order to connect.
+/// Returns whether this is a read of a system table that drivers and bulk readers need. Without a grant, the node
+/// shows a role only its own traces.
 fn is_readable_by_all(permission: Permission, resource: &Resource) -> bool {
     let Resource::Table { keyspace, name } = resource else {
         return false;
     };
     permission == Permission::Select
         && match keyspace.as_str() {
-            "system_schema" | "system_virtual_schema" => true,
-            "system" => ["local", "peers", "peers_v2"].contains(&name.as_str()),
+            "system_schema" | "system_virtual_schema" | "system_traces" => true,
+            "system" => [
+                "local",
+                "peers",
+                "peers_v2",
+                "size_estimates",
+                "table_estimates",
+            ]
+            .contains(&name.as_str()),
             _ => false,
         }
 }

@@ -14,7 +14,7 @@ use crate::names::{Names, check_name, check_new_names};
 use crate::read::SelectPlan;
 use crate::schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 use crate::spec::{ColumnSpec, Markers};
-use crate::write::{BatchPlan, ModifyPlan, applied};
+use crate::write::{BatchPlan, LoadElement, LoadRow, ModifyPlan, applied};
 use crate::{explanation, schema, write};
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_cql::ast::{QualifiedName, RowStatement, Statement};
@@ -110,6 +110,8 @@ pub enum Plan {
     Load {
         /// The table that is written.
         table: Arc<TableSchema>,
+        /// Whether a row is written only if a counter has an expected value.
+        is_conditional: bool,
     },
     /// EXPLAIN: describes the inner plan without executing it.
     Explain(Box<ExplainPlan>),
@@ -177,6 +179,7 @@ pub fn prepare_load(
     metadata: &Metadata,
     keyspace: &str,
     table: &str,
+    rows: &[LoadRow],
 ) -> Result<(Prepared, Arc<TableSchema>), RequestError> {
     let budget = Budget::default();
     let names = Names::new(metadata, None, &budget);
@@ -188,6 +191,11 @@ pub fn prepare_load(
     let prepared = Prepared {
         plan: Plan::Load {
             table: Arc::clone(&table),
+            is_conditional: table.is_counter()
+                && rows
+                    .iter()
+                    .flat_map(|row| &row.cells)
+                    .any(|cell| matches!(cell.element, LoadElement::CounterIf(_))),
         },
         markers: Arc::new([]),
         result_columns: Arc::new([]),
@@ -406,7 +414,7 @@ impl Summary {
                 is_idempotent: true,
                 ..Self::default()
             },
-            Plan::Truncate { table } | Plan::Load { table } => Self {
+            Plan::Truncate { table } | Plan::Load { table, .. } => Self {
                 epoch: table.epoch,
                 ..Self::default()
             },

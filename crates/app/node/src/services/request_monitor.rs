@@ -192,7 +192,7 @@ pub(crate) fn redacted_text(statement: &CachedStatement, is_batch: bool) -> Arc<
 /// Returns the first table that a statement reads or writes.
 #[inline]
 pub(crate) fn first_table(statement: &CachedStatement) -> Option<&Arc<TableSchema>> {
-    if let Plan::Load { table } = &statement.prepared.plan {
+    if let Plan::Load { table, .. } = &statement.prepared.plan {
         return Some(table);
     }
     match statement.prepared.plan.rows()? {

@@ -86,7 +86,8 @@ impl<W: World> AccessControl<W> {
         audit.begin(log, statement)
     }
 
-    /// Checks that the request's role may prepare a statement.
+    /// Checks that the request has a valid login. Permissions are checked at each execution, because applications
+    /// prepare all of their statements at startup, including those that their role never runs.
     pub(crate) fn authorize_prepare(
         &self,
         metadata: &Metadata,
@@ -94,6 +95,12 @@ impl<W: World> AccessControl<W> {
         text: &str,
         prepared: &Prepared,
     ) -> Result<(), RequestError> {
+        if let Some(login) = &options.login
+            && metadata.has_role_of(login)
+            && metadata.may_log_in(&login.role)
+        {
+            return Ok(());
+        }
         let Some(log) = self.world().audit_log() else {
             return self.authorize_login(metadata, options.login.as_ref(), prepared);
         };

@@ -164,7 +164,7 @@ impl<W: World> SystemTables<W> {
                 || self.indexes(metadata),
             ),
             traces: only_if(keyspace == traces::KEYSPACE, || {
-                self.tracer().traces().all()
+                self.tracer().traces().visible(table, metadata, login)
             }),
             superseded: only_if(name == "superseded_writes", || {
                 self.superseded_writes(metadata, login)

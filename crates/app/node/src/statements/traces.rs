@@ -3,21 +3,25 @@
 //! The coordinator of a request keeps its trace in memory, up to a limit. A trace id ends in the last bytes of that
 //! node's host id, so any node knows which one to ask when a client reads `system_traces`.
 
+mod owner;
+
 use crate::World;
 use crate::context::NodeContext;
 use crate::statements::native_of;
 use futures_util::future::join_all;
-use quorate_cluster::{Metadata, TableSchema};
+use owner::Owner;
+use quorate_cluster::{Login, Metadata, TableSchema};
 use quorate_coordinator::{Answer, Receipt, ReplicaReceipt};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{
-    DataReply, Limits, Mutation, ReadCommand, ReadTarget, ReplyTrailer, ScanCounts, Slice,
+    DataReply, Limits, Mutation, PartitionData, ReadCommand, ReadTarget, ReplyTrailer, ScanCounts,
+    Slice,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_system::{TraceEvent, TraceView};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, HostId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
@@ -40,10 +44,19 @@ pub(crate) struct Traces {
 }
 
 impl Traces {
-    pub(crate) fn all(&self) -> Vec<Arc<TraceView>> {
-        // Nothing panics while the lock is held.
-        let kept = lock(&self.kept);
-        kept.iter().cloned().collect()
+    /// Returns the traces that `login` may read from `table`.
+    pub(crate) fn visible(
+        &self,
+        table: &TableSchema,
+        metadata: &Metadata,
+        login: Option<&Login>,
+    ) -> Vec<Arc<TraceView>> {
+        let owner = Owner::required(table, metadata, login);
+        lock(&self.kept)
+            .iter()
+            .filter(|trace| owner.as_ref().is_none_or(|owner| owner.owns(trace)))
+            .cloned()
+            .collect()
     }
 
     fn keep(&self, trace: TraceView) {
@@ -60,6 +73,7 @@ impl Traces {
 pub(crate) struct TracedRequest {
     pub(crate) request: &'static str,
     pub(crate) parameters: BTreeMap<String, String>,
+    pub(crate) login: Option<Login>,
     pub(crate) client: Option<IpAddr>,
     pub(crate) duration: Duration,
 }
@@ -106,6 +120,11 @@ impl<W: World> Tracer<W> {
                 text.push_str("...");
                 text.shrink_to_fit();
             }
+        }
+        if let Some(login) = &traced.login {
+            traced
+                .parameters
+                .insert(owner::PARAMETER.to_owned(), Owner::of(login).0);
         }
         let (me, metadata) = (self.identity(), self.current_metadata());
         let coordinator = me.internode.shown_address(me.native.as_ref());
@@ -171,12 +190,13 @@ impl<W: World> Tracer<W> {
         id
     }
 
-    /// Adds the traces of other nodes that these commands may select to `gathered`.
+    /// Adds the traces of other nodes that these commands may select, and `login` may read, to `gathered`.
     pub(crate) async fn gather_traces(
         &self,
         table: &TableSchema,
         commands: &[ReadCommand],
         metadata: &Metadata,
+        login: Option<&Login>,
         gathered: &mut MemoryTable,
     ) {
         let peers = metadata
@@ -188,23 +208,59 @@ impl<W: World> Tracer<W> {
             .filter(|(host, command)| may_keep(*host, &command.target))
             .collect();
         let deadline = Deadline(self.now().after(self.config().read_timeout));
+        let owner = Owner::required(table, metadata, login);
         let replies = asked.into_iter().map(|(host, command)| {
-            let everything = PeerRequest::Read(without_limits(command).encode());
-            self.ask_peer(host, everything, deadline)
+            self.read_visible(host, without_limits(command), owner.as_ref(), deadline)
         });
-        for reply in join_all(replies).await {
-            // The traces of a node that does not reply are omitted.
-            let Ok(PeerReply::Data(bytes)) = reply else {
-                continue;
-            };
-            let Ok(reply) = DataReply::decode(bytes) else {
-                continue;
-            };
-            for partition in reply.partitions {
-                let mut mutation = Mutation::new(table.id, table.epoch, partition.key);
-                mutation.entries = partition.entries;
-                gathered.apply(&mutation);
-            }
+        // The traces of a node that does not reply are omitted.
+        for partition in join_all(replies).await.into_iter().flatten().flatten() {
+            let mut mutation = Mutation::new(table.id, table.epoch, partition.key);
+            mutation.entries = partition.entries;
+            gathered.apply(&mutation);
+        }
+    }
+
+    /// Reads traces from another node. If `owner` is set, only those of that owner are returned.
+    async fn read_visible(
+        &self,
+        host: HostId,
+        command: ReadCommand,
+        owner: Option<&Owner>,
+        deadline: Deadline,
+    ) -> Option<Vec<PartitionData>> {
+        let mut partitions = self.read_peer(host, &command, deadline).await?;
+        let Some(owner) = owner else {
+            return Some(partitions);
+        };
+        // Only `sessions` has the owners, and the reply to a filtered read may omit them.
+        let table = quorate_system::table(KEYSPACE, "sessions")?;
+        let of_sessions = ReadCommand {
+            table: table.id,
+            choice: None,
+            ..command
+        };
+        let sessions = self.read_peer(host, &of_sessions, deadline).await?;
+        let ids: BTreeSet<_> = sessions
+            .iter()
+            .filter(|session| owner.owns_session(table, session))
+            .map(|session| &session.key[..])
+            .collect();
+        partitions.retain(|partition| ids.contains(&partition.key[..]));
+        Some(partitions)
+    }
+
+    async fn read_peer(
+        &self,
+        host: HostId,
+        command: &ReadCommand,
+        deadline: Deadline,
+    ) -> Option<Vec<PartitionData>> {
+        match self
+            .ask_peer(host, PeerRequest::Read(command.encode()), deadline)
+            .await
+        {
+            Ok(PeerReply::Data(bytes)) => Some(DataReply::decode(bytes).ok()?.partitions),
+            _ => None,
         }
     }
 }

@@ -341,7 +341,8 @@ impl Metadata {
         Ok(())
     }
 
-    pub(crate) fn exists(&self, resource: &Resource) -> bool {
+    /// Returns whether the object that a resource names exists.
+    pub fn exists(&self, resource: &Resource) -> bool {
         match resource {
             Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
             Resource::Function(name) => self.routines.contains_key(name),

@@ -2,8 +2,9 @@
 
 use super::{Plan, RowPlan};
 use crate::authorize::{of_table, require};
-use quorate_cluster::{Metadata, Resource};
+use quorate_cluster::{Metadata, Resource, TableSchema};
 use quorate_types::{Permission, RequestError};
+use quorate_value::quoted_name;
 
 impl Plan {
     /// Checks that the logged-in role `actor` may execute the plan. Permissions for user-defined functions are
@@ -13,8 +14,10 @@ impl Plan {
             let message = "You have not logged in".to_owned();
             return Err(RequestError::Unauthorized(message));
         }
-        if let Self::Roles(plan) = self {
-            return plan.authorize(metadata, actor);
+        match self {
+            Self::Roles(plan) => return plan.authorize(metadata, actor),
+            Self::Schema(plan) if plan.is_dry_run(metadata, actor) => return Ok(()),
+            _ => {}
         }
         let needed = self.required_permissions();
         let mut needed = needed.iter();
@@ -23,28 +26,54 @@ impl Plan {
         })?;
         let rows = match self {
             Self::Explain(explain) => Some(explain.rows()),
+            Self::Load {
+                table,
+                is_conditional: true,
+            } => return authorize_condition(metadata, actor, table),
             _ => self.rows(),
         };
         match rows {
             Some(RowPlan::Select(select)) => select.authorize_masked(metadata, actor),
+            Some(RowPlan::Modify(modify)) if modify.is_conditional() => {
+                authorize_condition(metadata, actor, modify.table())
+            }
+            Some(plan @ RowPlan::Batch(batch)) if plan.is_conditional() => batch
+                .tables()
+                .try_for_each(|table| authorize_condition(metadata, actor, table)),
             _ => Ok(()),
         }
     }
 
-    /// Returns the permissions required to execute the plan. Role changes have their own rules, which
-    /// [`Self::authorize`] applies.
+    /// Returns the permissions required to execute the plan. Role changes, conditions and masks have their own
+    /// rules, which [`Self::authorize`] applies.
     pub fn required_permissions(&self) -> Vec<(Permission, Resource)> {
         match self {
             Self::Rows(rows) | Self::ExplainConsistency(rows) => rows.required_permissions(),
             Self::Explain(explain) => explain.rows().required_permissions(),
             Self::Schema(schema) => schema.required_permissions(),
-            Self::Truncate { table } | Self::Load { table } | Self::Settle { table, .. } => {
+            Self::Truncate { table } | Self::Load { table, .. } | Self::Settle { table, .. } => {
                 vec![(Permission::Modify, of_table(table))]
             }
             // Role statements do their own checks, LIST filters by role, and the schema is public.
             Self::Roles(_) | Self::MetadataQuery(_) | Self::Use(_) => Vec::new(),
         }
     }
+}
+
+/// Checks that `actor` may read the table of a conditional write, whose result reveals stored values.
+fn authorize_condition(
+    metadata: &Metadata,
+    actor: &str,
+    table: &TableSchema,
+) -> Result<(), RequestError> {
+    metadata.authorize(actor, Permission::Select, &of_table(table)).map_err(|denied| {
+        RequestError::Unauthorized(format!(
+            "{denied}. A conditional write also reads the row. To allow it, run: GRANT SELECT ON {}.{} TO {}",
+            quoted_name(&table.keyspace),
+            quoted_name(&table.name),
+            quoted_name(actor)
+        ))
+    })
 }
 
 impl RowPlan {

@@ -10,8 +10,9 @@ use crate::error::{invalid, refused, unsupported};
 use crate::function::{Runner, Sandbox};
 use crate::names::Names;
 use quorate_cluster::{
-    Column, ColumnDefinition, Property, Resource, Routine, RoutineKind, SchemaChange, TableChange,
-    TableDefinition, TableSchema, Transformation, TypeChange, ViewChange, keyspace_properties,
+    Column, ColumnDefinition, Metadata, Property, Resource, Routine, RoutineKind, SchemaChange,
+    TableChange, TableDefinition, TableSchema, Transformation, TypeChange, ViewChange,
+    keyspace_properties,
 };
 use quorate_cql::ast;
 use quorate_cql::ast::{
@@ -67,6 +68,22 @@ impl SchemaPlan {
             needed.extend(called.map(|name| (Permission::Execute, Resource::Function(name))));
         }
         needed
+    }
+
+    /// Returns whether the plan names a missing index, view or routine that `actor` might not be allowed to change.
+    ///
+    /// Such a plan needs no permission, but it must be answered from `metadata` and never proposed: another role
+    /// could create the object before the proposal is committed.
+    pub fn is_dry_run(&self, metadata: &Metadata, actor: &str) -> bool {
+        let (permission, resource) = &self.needed;
+        let is_missing = match &self.template {
+            Transformation::View(_) | Transformation::Schema(SchemaChange::DropIndex { .. }) => {
+                matches!(resource, Resource::AllTables(_))
+            }
+            Transformation::Schema(SchemaChange::DropRoutine { .. }) => !metadata.exists(resource),
+            _ => false,
+        };
+        is_missing && !metadata.is_granted(actor, *permission, resource)
     }
 
     /// Returns whether the plan creates a function or aggregate. Such a plan must pass [`Self::check_module`]

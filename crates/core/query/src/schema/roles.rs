@@ -264,11 +264,21 @@ pub(crate) fn resource(
     }
 }
 
-/// Returns the listed permissions or, for ALL, those that apply to the resource.
+/// Returns the named permissions that apply to the resource. If none does, it returns them all, for the error.
 fn permissions_on(written: &ast::Permissions, resource: &Resource) -> BTreeSet<Permission> {
     match written {
         ast::Permissions::All => resource.applicable().iter().copied().collect(),
-        ast::Permissions::Listed(listed) => listed.iter().copied().collect(),
+        ast::Permissions::Listed(listed) => {
+            let (applicable, others): (BTreeSet<Permission>, _) = listed
+                .iter()
+                .copied()
+                .partition(|permission| resource.applicable().contains(permission));
+            if applicable.is_empty() {
+                others
+            } else {
+                applicable
+            }
+        }
     }
 }
 

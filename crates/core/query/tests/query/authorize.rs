@@ -151,7 +151,6 @@ const MATRIX: &[(&str, &str, &str, &str)] = &[
     ("GRANT SELECT ON ALL KEYSPACES TO nobody", "AUTHORIZE", "all keyspaces", "root admin everywhere"),
     // System keyspaces.
     ("ALTER KEYSPACE system_auth WITH durable_writes = true", "ALTER", "keyspace system_auth", "root admin"),
-    ("SELECT * FROM system_traces.sessions",   "SELECT", "table system_traces.sessions", "root admin"),
     ("SELECT * FROM system.prepared_statements", "SELECT", "table system.prepared_statements", "root admin"),
     ("SELECT * FROM system_auth.roles",        "SELECT", "table system_auth.roles", "root admin"),
     ("SELECT * FROM system_auth.role_permissions", "SELECT", "table system_auth.role_permissions", "root admin"),
@@ -188,6 +187,8 @@ fn driver_system_tables_are_readable_by_any_logged_in_role() {
         "SELECT * FROM system.local",
         "SELECT * FROM system.peers",
         "SELECT * FROM system.peers_v2",
+        "SELECT * FROM system.size_estimates",
+        "SELECT * FROM system_traces.sessions",
         "SELECT * FROM system_schema.tables",
         "SELECT * FROM system_virtual_schema.columns",
         "USE a",
@@ -250,12 +251,12 @@ fn system_tables_reject_writes() {
         run_as(
             &mut db,
             "root",
-            "GRANT SELECT ON system_traces.events TO nobody"
+            "GRANT SELECT ON system_views.settings TO nobody"
         ),
         "yes"
     );
     assert_eq!(
-        run_as(&mut db, "nobody", "SELECT * FROM system_traces.events"),
+        run_as(&mut db, "nobody", "SELECT * FROM system_views.settings"),
         "yes"
     );
 }

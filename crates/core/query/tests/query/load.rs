@@ -41,7 +41,7 @@ fn row(key: &[i32], cells: &[LoadCell]) -> LoadRow {
 }
 
 fn plan(db: &TestDb) -> LoadPlan {
-    let (_, table) = prepare_load(&db.metadata, "ks", "t").unwrap();
+    let (_, table) = prepare_load(&db.metadata, "ks", "t", &[]).unwrap();
     let columns: Vec<String> = COLUMNS
         .into_iter()
         .take_while(|name| table.column(name).is_some())

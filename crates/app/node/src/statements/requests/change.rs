@@ -25,6 +25,15 @@ impl<W: World> Executor<W> {
         self.check_routine(request, plan).await?;
         let id = uuid::Builder::from_random_bytes(random_bytes(self.world())).into_uuid();
         let transformation = plan.transformation(id, self.world().unix_micros());
+        if let Some(login) = &request.options.login
+            && plan.is_dry_run(&request.metadata, &login.role)
+        {
+            request
+                .metadata
+                .apply(&transformation)
+                .map_err(quorate_query::refused)?;
+            return Ok(Outcome::Void.into());
+        }
         let mut warnings = self.guard_schema(request, &transformation)?;
         let consistency_of = match &transformation {
             Transformation::Schema(AlterTable {

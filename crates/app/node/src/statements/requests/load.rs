@@ -100,7 +100,8 @@ impl<W: World> Executor<W> {
         load: &Load,
         summary: &mut RequestSummary<'_>,
     ) -> Result<Arc<TableSchema>, RequestError> {
-        let (prepared, table) = prepare_load(&request.metadata, &load.keyspace, &load.table)?;
+        let (prepared, table) =
+            prepare_load(&request.metadata, &load.keyspace, &load.table, &load.rows)?;
         let cached = Arc::new(CachedStatement {
             prepared,
             text: String::new(),

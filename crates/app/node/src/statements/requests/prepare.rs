@@ -58,6 +58,7 @@ impl<W: World> Executor<W> {
             let traced = TracedRequest {
                 request: "Preparing CQL3 query",
                 parameters: BTreeMap::from([("query".to_owned(), query)]),
+                login: options.login,
                 client: options.client,
                 duration: self.now().since(started),
             };

@@ -310,6 +310,7 @@ impl<W: World> Executor<W> {
         let traced = TracedRequest {
             request,
             parameters,
+            login: options.login.clone(),
             client: options.client,
             duration: self.now().since(summary.started),
         };
@@ -369,7 +370,7 @@ fn table_of(plan: &Plan) -> Option<TableId> {
         Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
         Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
         Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
-        Plan::Load { table } => Some(table.id),
+        Plan::Load { table, .. } => Some(table.id),
         _ => None,
     }
 }

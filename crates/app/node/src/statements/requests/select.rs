@@ -216,7 +216,13 @@ impl<W: World> Executor<W> {
     ) {
         if plan.table().keyspace == traces::KEYSPACE {
             self.tracer()
-                .gather_traces(plan.table(), commands, &request.metadata, table)
+                .gather_traces(
+                    plan.table(),
+                    commands,
+                    &request.metadata,
+                    request.options.login.as_ref(),
+                    table,
+                )
                 .await;
         }
         if quorate_system::shows_size_estimates(plan.table()) {
