@@ -9,6 +9,7 @@
 use crate::clients::{
     check_no_passwords, host, pass_credentials, run_client, wait_for_native_port,
 };
+use crate::ordinary_role::{LOGIN, with_ordinary_role};
 use anyhow::{Context, bail, ensure};
 use quorate_tests::{Cluster, Setup, integer, proto, with_cluster};
 use std::process::Command;
@@ -18,9 +19,9 @@ const NODES: u8 = 3;
 
 /// Runs a program with the first node as its contact point, and checks its token-aware routing.
 pub(crate) fn check_program(mut command: Command) -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(NODES), async |cluster| {
+    with_ordinary_role(Setup::nodes(NODES), async |cluster| {
         wait_for_native_port(cluster, NODES).await?;
-        command.arg(host(cluster, 1)?);
+        command.arg(host(cluster, 1)?).envs(LOGIN);
         let output = run_client(cluster, command).await?;
         let mut keys = 0;
         for line in output.lines() {

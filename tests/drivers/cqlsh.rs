@@ -2,9 +2,10 @@
 //! and error messages.
 
 use crate::clients::{check_no_passwords, host, wait_for_native_port};
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::{Context, ensure};
 use quorate_harness::tools::cassandra_python;
-use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program, with_cluster};
+use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -70,7 +71,18 @@ impl Shell {
 
     /// Runs statements from a file with `cqlsh -f`.
     async fn run(&self, host: &str, statements: &str) -> anyhow::Result<ShellOutput> {
-        self.run_with(host, &[], statements).await
+        self.run_with(
+            host,
+            &[
+                "-u",
+                ROLE,
+                "-p",
+                PASSWORD,
+                "--insecure-password-without-warning",
+            ],
+            statements,
+        )
+        .await
     }
 
     async fn run_with(
@@ -144,7 +156,7 @@ fn with_shell_on(
     test: impl AsyncFnOnce(&Shell, &mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let shell = Shell::find()?;
-    with_cluster(setup, async |cluster| {
+    with_ordinary_role(setup, async |cluster| {
         wait_for_native_port(cluster, nodes).await?;
         test(&shell, cluster).await
     })
@@ -329,6 +341,7 @@ fn counters_are_copied_by_cqlsh_and_by_the_shell() -> anyhow::Result<()> {
         );
         let output = program()?
             .args(["shell", "--format", "csv", "-e", &copy])
+            .envs([("QUORATE_USERNAME", ROLE), ("QUORATE_PASSWORD", PASSWORD)])
             .args(["--host", &cluster.client_address(1)?])
             .output()?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();

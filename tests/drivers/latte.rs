@@ -1,9 +1,10 @@
 //! Tests that latte, a load generator for Cassandra, runs write, read and mixed workloads without errors.
 
 use crate::clients::{host, wait_for_native_port};
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::ensure;
 use quorate_harness::tools::{run, with_cache_lock};
-use quorate_tests::{Setup, with_cluster};
+use quorate_tests::Setup;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -22,7 +23,7 @@ fn program() -> anyhow::Result<PathBuf> {
 /// Runs the workloads against `nodes` nodes, each of which is a replica of every row.
 fn run_workloads(nodes: u8) -> anyhow::Result<()> {
     let latte = program()?;
-    with_cluster(Setup::nodes(nodes), async |cluster| {
+    with_ordinary_role(Setup::nodes(nodes), async |cluster| {
         wait_for_native_port(cluster, nodes).await?;
         let host = host(cluster, 1)?;
         let folder = tempfile::TempDir::new()?;
@@ -40,6 +41,7 @@ fn run_workloads(nodes: u8) -> anyhow::Result<()> {
         ] {
             let mut command = Command::new(&latte);
             command.args(&arguments).arg(&script).arg(&host);
+            command.args(["--user", ROLE, "--password", PASSWORD]);
             command.args(["-P", ROWS]).current_dir(folder.path());
             let ran = tokio::task::spawn_blocking(move || run(&mut command)).await?;
             ran?;

@@ -15,6 +15,7 @@ mod latte;
 mod manual;
 mod native_python;
 mod node;
+mod ordinary_role;
 mod python;
 mod restarts;
 mod scylla;

@@ -4,6 +4,7 @@
 use crate::clients::{
     check_no_passwords, host, pass_credentials, run_client, wait_for_native_port,
 };
+use crate::ordinary_role::{LOGIN, with_ordinary_role};
 use quorate_harness::tools::cassandra_python;
 use quorate_tests::{SUPERUSER_PASSWORD, Setup, with_cluster};
 use std::path::Path;
@@ -27,7 +28,7 @@ fn check(script: &str, arguments: &[&str]) -> anyhow::Result<()> {
 
 fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let mut command = program(script)?;
-    with_cluster(setup, async |cluster| {
+    with_ordinary_role(setup, async |cluster| {
         wait_for_native_port(cluster, 3).await?;
         for number in 1..=3 {
             command.arg(host(cluster, number)?);
@@ -35,6 +36,8 @@ fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<
         command.args(arguments);
         if cluster.security().is_ok() {
             pass_credentials(&mut command, cluster)?;
+        } else {
+            command.envs(LOGIN);
         }
         let output = run_client(cluster, command).await?;
         check_no_passwords(cluster, 3, &output)

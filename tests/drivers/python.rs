@@ -1,9 +1,10 @@
 //! Tests a Python client that uses only grpcio and the proto files.
 
 use crate::clients::run_client;
+use crate::ordinary_role::{LOGIN, ROLE, with_ordinary_role};
 use anyhow::Context;
 use quorate_harness::tools::{python, run};
-use quorate_tests::{Setup, with_cluster};
+use quorate_tests::Setup;
 use std::path::Path;
 use std::process::Command;
 
@@ -26,10 +27,13 @@ fn python_client_needs_only_grpcio_and_the_proto_files() -> anyhow::Result<()> {
         .args(["quorate/v1/quorate.proto", "quorate/v1/admin.proto"].map(|name| proto.join(name))));
     generated.context("the stubs cannot be generated")?;
 
-    with_cluster(Setup::nodes(3), async |cluster| {
+    // The script also calls `Status`.
+    let setup = Setup::nodes(3).set(&format!("monitor_role={ROLE}"));
+    with_ordinary_role(setup, async |cluster| {
         let mut command = Command::new(&python);
         command
             .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/python/driver.py"))
+            .envs(LOGIN)
             .env("PYTHONPATH", stubs.path())
             .env("PYTHONDONTWRITEBYTECODE", "1");
         for number in 1..=3 {

@@ -4,10 +4,11 @@
 //! themselves never retry.
 
 use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use crate::steady::{SCHEMA, SteadyWorkload, until_used};
 use crate::{go, java, native_python, node};
 use anyhow::{Context, ensure};
-use quorate_tests::{Cluster, Setup, with_cluster};
+use quorate_tests::{Cluster, Setup};
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use std::sync::Arc;
@@ -20,7 +21,9 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(1);
 
 /// Runs the same workload as the external programs, with ScyllaDB's driver and its default policies.
 async fn steady_in_rust(contact: String, ends: Arc<AtomicBool>) -> anyhow::Result<()> {
-    let builder = SessionBuilder::new().known_node(format!("{contact}:{NATIVE_PORT}"));
+    let builder = SessionBuilder::new()
+        .user(ROLE, PASSWORD)
+        .known_node(format!("{contact}:{NATIVE_PORT}"));
     let session = Box::pin(builder.build()).await?;
     let insert = "INSERT INTO shop.steady (who, n, v) VALUES ('rust', ?, ?)";
     let select = "SELECT v FROM shop.steady WHERE who = 'rust' AND n = ?";
@@ -122,7 +125,7 @@ mod real_time {
         let setup = Setup::nodes(3)
             .set("stop_delay_ms=5000")
             .production_timing();
-        with_cluster(setup, async |cluster| {
+        with_ordinary_role(setup, async |cluster| {
             wait_for_native_port(cluster, 3).await?;
             let client = cluster.client().await?;
             for statement in SCHEMA {

@@ -1,9 +1,10 @@
 //! Tests ScyllaDB's unmodified Rust driver against three nodes, with one contact point.
 
 use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::{Context, bail, ensure};
 use futures_util::TryStreamExt;
-use quorate_tests::{Cluster, Setup, integer, proto, until, with_cluster};
+use quorate_tests::{Cluster, Setup, integer, proto, until};
 use scylla::client::Compression;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
@@ -41,6 +42,7 @@ async fn session(host: &str, compression: Option<Compression>) -> anyhow::Result
         .consistency(Consistency::Quorum)
         .build();
     SessionBuilder::new()
+        .user(ROLE, PASSWORD)
         .known_node(format!("{host}:{NATIVE_PORT}"))
         .default_execution_profile_handle(profile.into_handle())
         .compression(compression)
@@ -56,7 +58,7 @@ fn with_session(
     compression: Option<Compression>,
     test: impl AsyncFnOnce(Arc<Session>, &mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(NODES), async |cluster| {
+    with_ordinary_role(Setup::nodes(NODES), async |cluster| {
         wait_for_native_port(cluster, NODES).await?;
         let session = session(&host(cluster, 2)?, compression).await?;
         create_schema(&session).await?;
@@ -548,7 +550,7 @@ async fn connected(session: &Session) -> anyhow::Result<()> {
 #[test]
 fn evicted_prepared_statements_are_reprepared_transparently() -> anyhow::Result<()> {
     let setup = Setup::nodes(1).set("prepared_statements_max=16");
-    with_cluster(setup, async |cluster| {
+    with_ordinary_role(setup, async |cluster| {
         wait_for_native_port(cluster, 1).await?;
         let session = session(&host(cluster, 1)?, None).await?;
         for statement in [
@@ -568,8 +570,11 @@ fn evicted_prepared_statements_are_reprepared_transparently() -> anyhow::Result<
             }
         }
         let kept = "SELECT prepared_id FROM system.prepared_statements";
-        let kept = session.query_unpaged(kept, ()).await?.into_rows_result()?;
-        ensure!(kept.rows_num() <= 16, "{} are kept", kept.rows_num());
+        let kept = cluster
+            .direct(1)?
+            .read_all_pages(kept, proto::Consistency::One, 100)
+            .await?;
+        ensure!(kept.len() <= 16, "{} are kept", kept.len());
         let counted = "SELECT count(*) FROM few.rows WHERE v = 9 ALLOW FILTERING";
         let counted = session.query_unpaged(counted, ()).await?;
         let counted = counted.into_rows_result()?.single_row::<(i64,)>()?;

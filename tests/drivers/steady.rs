@@ -1,6 +1,7 @@
 //! Controls programs that write and read back at QUORUM, each with its own driver, until they are stopped or
 //! a request fails.
 
+use crate::ordinary_role::LOGIN;
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
 use quorate_tests::{Cluster, until};
@@ -26,6 +27,7 @@ pub(crate) struct SteadyWorkload {
 impl SteadyWorkload {
     pub(crate) async fn begin(command: Command) -> anyhow::Result<Self> {
         let mut child = tokio::process::Command::from(command)
+            .envs(LOGIN)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

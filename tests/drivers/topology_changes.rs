@@ -1,13 +1,14 @@
 //! Tests that drivers in three languages see no error at QUORUM while nodes join and leave.
 
 use crate::clients::{host, wait_for_native_port};
+use crate::ordinary_role::with_ordinary_role;
 use crate::steady::{SCHEMA, SteadyWorkload, until_used};
 use crate::{go, native_python, node};
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::RequestOptions;
-use quorate_tests::{Cluster, Setup, until, with_cluster};
+use quorate_tests::{Cluster, Setup, until};
 use std::time::{Duration, Instant};
 
 /// Megabytes of 1 KB rows to load before a node joins. `QUORATE_MOVED_MB` overrides this for measurements. It
@@ -55,7 +56,7 @@ fn drivers_of_three_languages_see_no_errors_while_nodes_join_and_leave() -> anyh
     let measured = std::env::var("QUORATE_MOVED_MB").ok();
     let megabytes = measured.as_deref().map_or(Ok(MOVED_MB), str::parse)?;
     let quiet = QUIET_PER_MB * u32::try_from(megabytes)?;
-    with_cluster(Setup::nodes(3).with_default_sizes(), async |cluster| {
+    with_ordinary_role(Setup::nodes(3).with_default_sizes(), async |cluster| {
         wait_for_native_port(cluster, 3).await?;
         fill(cluster, megabytes).await?;
         let mut all = Vec::new();

@@ -1,9 +1,10 @@
 //! Zipkin, unmodified, creates its schema, stores spans and finds them by tag through a tokenizing index.
 
 use crate::clients::wait_for_native_port;
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::ensure;
 use quorate_harness::tools::{run, with_cache_lock};
-use quorate_tests::{Setup, until, with_cluster};
+use quorate_tests::{Setup, until};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::path::PathBuf;
@@ -47,7 +48,7 @@ fn curl(url: &str, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
 #[ignore = "release tier: drivers"]
 fn zipkin_finds_traces_by_tag() -> anyhow::Result<()> {
     let jar = jar()?;
-    with_cluster(Setup::nodes(3), async |cluster| {
+    with_ordinary_role(Setup::nodes(3), async |cluster| {
         wait_for_native_port(cluster, 3).await?;
         let host = cluster.host(1);
         let log = tempfile::NamedTempFile::new()?;
@@ -62,6 +63,8 @@ fn zipkin_finds_traces_by_tag() -> anyhow::Result<()> {
             .envs([
                 ("STORAGE_TYPE", "cassandra3"),
                 ("CASSANDRA_LOCAL_DC", "dc1"),
+                ("CASSANDRA_USERNAME", ROLE),
+                ("CASSANDRA_PASSWORD", PASSWORD),
             ])
             .env("CASSANDRA_CONTACT_POINTS", &host)
             .stdout(File::create(log.path())?)

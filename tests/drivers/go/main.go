@@ -60,6 +60,9 @@ func cluster(host string) *gocql.ClusterConfig {
 	config := gocql.NewCluster(host)
 	config.PoolConfig.HostSelectionPolicy = gocql.TokenAwareHostPolicy(gocql.RoundRobinHostPolicy())
 	config.RetryPolicy = &gocql.SimpleRetryPolicy{NumRetries: 3}
+	if role := os.Getenv("QTEST_ROLE"); role != "" {
+		config.Authenticator = gocql.PasswordAuthenticator{Username: role, Password: os.Getenv("QTEST_ROLE_PASSWORD")}
+	}
 	return config
 }
 

@@ -36,7 +36,9 @@ final class Common {
     }
 
     static CqlSession connect(String host, ProgrammaticDriverConfigLoaderBuilder settings) {
-        return builder(host, settings).build();
+        return builder(host, settings)
+                .withAuthCredentials(System.getenv("QTEST_ROLE"), System.getenv("QTEST_ROLE_PASSWORD"))
+                .build();
     }
 
     static CqlSessionBuilder builder(String host, ProgrammaticDriverConfigLoaderBuilder settings) {

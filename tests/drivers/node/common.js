@@ -15,6 +15,7 @@ async function connect(host) {
   const client = new cassandra.Client({
     contactPoints: [host],
     localDataCenter: 'dc1',
+    credentials: { username: process.env.QTEST_ROLE, password: process.env.QTEST_ROLE_PASSWORD },
     queryOptions: { consistency: cassandra.types.consistencies.quorum },
     encoding: { useBigIntAsLong: true, useBigIntAsVarint: true },
   });

@@ -3,6 +3,9 @@
 Usage: driver.py HOST:PORT HOST:PORT HOST:PORT
 """
 
+import base64
+import functools
+import os
 import struct
 import sys
 
@@ -14,6 +17,8 @@ from quorate.v1 import quorate_pb2_grpc
 QUORUM = quorate.CONSISTENCY_QUORUM
 ROWS = 250
 PAGE = 40
+CREDENTIALS = f"{os.environ['QTEST_ROLE']}:{os.environ['QTEST_ROLE_PASSWORD']}"
+LOGIN = [("authorization", f"Basic {base64.b64encode(CREDENTIALS.encode()).decode()}")]
 
 
 class Refused(Exception):
@@ -54,11 +59,18 @@ def thing(value):
     return None if kind is None else getattr(value, kind)
 
 
+def logged_in(stub):
+    """Makes every call of a stub send the login."""
+    for name, call in vars(stub).items():
+        setattr(stub, name, functools.partial(call, metadata=LOGIN))
+    return stub
+
+
 class Node:
     def __init__(self, address):
         channel = grpc.insecure_channel(address)
-        self.service = quorate_pb2_grpc.QuorateStub(channel)
-        self.admin = admin_pb2_grpc.AdminStub(channel)
+        self.service = logged_in(quorate_pb2_grpc.QuorateStub(channel))
+        self.admin = logged_in(admin_pb2_grpc.AdminStub(channel))
 
     def request(self, statement, values=(), names=(), **options):
         options.setdefault("consistency", QUORUM)
@@ -138,7 +150,7 @@ def prepared(nodes):
     for item in range(ROWS):
         values = ("ada", item, item / 4, item % 2 == 0, struct.pack(">I", item), item, bytes(16))
         node = nodes[item % 3]
-        calls.append(node.service.Execute.future(node.request(insert, values), timeout=20))
+        calls.append(node.service.Execute.func.future(node.request(insert, values), timeout=20, metadata=LOGIN))
     for call in calls:
         call.result()
     row = nodes[1].rows("SELECT * FROM shop.carts WHERE user = 'ada' AND item = 7")

@@ -18,6 +18,8 @@ def connected(host, keyspace=None, consistency=ConsistencyLevel.QUORUM, **option
     """A session that knows one contact point; the retry policy is the driver's own."""
     policy = TokenAwarePolicy(DCAwareRoundRobinPolicy(local_dc="dc1"), shuffle_replicas=False)
     profile = ExecutionProfile(load_balancing_policy=policy, consistency_level=consistency)
+    if role := os.environ.get("QTEST_ROLE"):
+        options["auth_provider"] = PlainTextAuthProvider(role, os.environ["QTEST_ROLE_PASSWORD"])
     cluster = Cluster(
         [host],
         execution_profiles={EXEC_PROFILE_DEFAULT: profile},

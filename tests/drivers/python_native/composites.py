@@ -125,7 +125,8 @@ def mapped(session):
     os.environ["CQLENG_ALLOW_SCHEMA_MANAGEMENT"] = "1"
     # It wants a session that is set up in the older way.
     policy = DCAwareRoundRobinPolicy(local_dc="dc1")
-    cluster = Cluster(session.cluster.contact_points, load_balancing_policy=policy)
+    login = session.cluster.auth_provider
+    cluster = Cluster(session.cluster.contact_points, load_balancing_policy=policy, auth_provider=login)
     session = cluster.connect()
     # It reads what it wrote, through another node.
     session.default_consistency_level = ConsistencyLevel.QUORUM
