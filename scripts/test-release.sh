@@ -69,7 +69,7 @@ run_part() {
         storage) shipped_storage ;;
         processor) scripts/setup.sh processor && use_release_binary && rust_tests --part processor ;;
         latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
-        differential) scripts/setup.sh build java && scripts/env.sh tests/differential/run.sh --at-least 50000 ;;
+        differential) scripts/setup.sh build java && scripts/env.sh tests/differential/run.sh --at-least 50000 --others-at-least 20000 ;;
         seeds) fresh_seeds ;;
         driver-api) scripts/setup.sh test && scripts/env.sh scripts/driver-api.sh ;;
         fuzz | budget) make "$1" ;;

@@ -110,6 +110,10 @@ class Client:
         if login:
             self.request(AUTH_RESPONSE, pack("\0".join(["", *login]).encode()))
 
+    def close(self):
+        self.file.close()
+        self.socket.close()
+
     def request(self, opcode, body):
         self.socket.sendall(struct.pack(">BBhBi", 4, 0, 0, opcode, len(body)) + body)
         _, flags, _, opcode, length = struct.unpack(">BBhBi", self.file.read(9))

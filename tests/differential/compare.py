@@ -8,85 +8,81 @@ import json
 import sys
 from collections import Counter
 from pathlib import Path
+from random import Random
 
+import batches
+import functions
+import groups
 import intended
-from client import Client, ServerError
-from statements import TTL_STEP, episode, searched_rows
-from tables import schema
+import json_rows
+import roles
+import schema_changes
+import statements
+import views
+from server import Server
 
-KEYSPACE = "differential"
-UNPREPARED = 0x2500
-
-
-def normalized(column, value):
-    """Returns a value as hexadecimal digits, without what depends on the clock."""
-    if value is not None and column.startswith("ttl("):
-        return f"{-(int.from_bytes(value) // -TTL_STEP)} steps"
-    if value is not None and column.startswith("writetime(") and int.from_bytes(value) > 10**12:
-        return "now"
-    return None if value is None else value.hex()
-
-
-def answer(client, request):
-    """Like a driver, it prepares a statement again if the server has evicted it."""
-    for _ in range(100):
-        result = attempt(client, request)
-        if result.get("error") != UNPREPARED:
-            break
-    return result
-
-
-def attempt(client, request):
-    try:
-        text, values = request.statements[0]
-        markers = None
-        if values is None:
-            columns, rows = client.query(text, request.page_size)
-        else:
-            identifiers, markers = zip(*(client.prepare(text) for text, _ in request.statements), strict=True)
-            data = [[data for _, data in values] for _, values in request.statements]
-            if request.batch_kind is None:
-                columns, rows = client.execute(identifiers[0], data[0], request.page_size)
-            else:
-                columns, rows = client.batch(request.batch_kind, list(zip(identifiers, data, strict=True)))
-    except ServerError as error:
-        return {"error": error.code, "message": str(error)}
-    rows = [[normalized(name, value) for (name, _), value in zip(columns, row, strict=True)] for row in rows]
-    return {"markers": markers and list(markers), "columns": columns, "rows": rows}
-
-
-def answers(host, episodes):
-    client = Client(host)
-    replication = "{'class': 'SimpleStrategy', 'replication_factor': 1}"
-    client.query(f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
-    client.query(f"CREATE KEYSPACE {KEYSPACE} WITH replication = {replication} AND durable_writes = false")
-    client.query(f"USE {KEYSPACE}")
-    for text in [*schema(), *searched_rows()]:
-        client.query(text)
-    return [[answer(client, request) for request in requests] for requests in episodes]
+# The generator of each area, and its number of episodes. A generator has the functions `setup` and `episode`.
+AREAS = {
+    "rows": (statements, 2200),
+    "roles": (roles, 110),
+    "schema": (schema_changes, 50),
+    "views": (views, 120),
+    "json": (json_rows, 160),
+    "groups": (groups, 60),
+    "functions": (functions, 120),
+    "batches": (batches, 50),
+}
 
 
 def agree(cassandra, quorate):
-    return cassandra["error"] == quorate.get("error") if "error" in cassandra else cassandra == quorate
+    if "error" in cassandra:
+        return cassandra["error"] == quorate.get("error") and denied_prepare(cassandra) == denied_prepare(quorate)
+    return cassandra == quorate
 
 
-def compare(number, requests, expected, actual, counts):
+def denied_prepare(answer):
+    return answer["error"] == intended.UNAUTHORIZED and answer["markers"] is None
+
+
+def changes_state(request):
+    return not request.is_isolated and not str(request).startswith(("SELECT", "LIST", "DESCRIBE"))
+
+
+def compare(area, number, requests, expected, actual):
     """Prints the unintended differences of an episode. It stops where the two servers' data may have diverged."""
+    counts = Counter()
     for index, (request, cassandra, quorate) in enumerate(zip(requests, expected, actual, strict=True)):
-        counts["compared"] += 1
+        counts[f"compared: {area}"] += 1
         if agree(cassandra, quorate):
+            counts[f"rejected by both: {area}"] += "error" in cassandra
             continue
         control = expected[index - 1] if request.has_control else None
         reason = intended.reason(request, cassandra, quorate, control, requests[index - 1] if index else "")
         counts[f"intended: {reason}" if reason else "different"] += 1
         if not reason:
-            history = [str(earlier) for earlier in requests[:index] if not str(earlier).startswith("SELECT")]
-            report = {"episode": number, "request": str(request), "page size": request.page_size}
-            print(json.dumps(report | {"cassandra": cassandra, "quorate": quorate, "after": history}))
-        is_write = not str(request).startswith("SELECT")
-        follows_write = index > 0 and not str(requests[index - 1]).startswith("SELECT")
-        if is_write or follows_write:
-            return
+            report = {"area": area, "episode": number, "role": request.role, "request": str(request)}
+            report |= {"page size": request.page_size, "cassandra": cassandra, "quorate": quorate}
+            print(json.dumps(report | {"after": list(map(str, filter(changes_state, requests[:index])))}))
+        both_failed = "error" in cassandra and "error" in quorate
+        is_harmless = both_failed or cassandra.get("rows") == quorate.get("rows")
+        if not is_harmless and any(map(changes_state, requests[max(index - 1, 0) : index + 1])):
+            break
+    return counts
+
+
+def compare_area(area, arguments):
+    generator, count = AREAS[area]
+    numbers = range(round(count * arguments.scale))
+    episodes = [generator.episode(Random(f"{arguments.seed} {number}"), number) for number in numbers]
+    kept = arguments.answers and arguments.answers / f"{area}-{arguments.seed}-{len(episodes)}.json"
+    if kept and kept.exists():
+        expected = json.loads(kept.read_text())
+    else:
+        expected = Server(arguments.cassandra, roles.JAVA_BODY).answers(generator.setup(), episodes)
+        if kept:
+            kept.write_text(json.dumps(expected))
+    actual = Server(arguments.quorate, roles.WASM_BODY).answers(generator.setup(), episodes)
+    return sum((compare(area, *each) for each in zip(numbers, episodes, expected, actual, strict=True)), Counter())
 
 
 def main():
@@ -94,25 +90,22 @@ def main():
     parser.add_argument("cassandra", help="Cassandra's address")
     parser.add_argument("quorate", help="Quorate's address")
     parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--episodes", type=int, default=2200, help="each has about 24 statements")
-    parser.add_argument("--at-least", type=int, default=0, help="fail if fewer statements were compared")
-    parser.add_argument("--answers", type=Path, help="keep Cassandra's answers in this file, and reuse them")
+    parser.add_argument("--areas", nargs="+", choices=AREAS, default=list(AREAS))
+    parser.add_argument("--scale", type=float, default=1, help="multiplies the number of episodes")
+    parser.add_argument("--at-least", type=int, default=0, help="fail if fewer statements of `rows` were compared")
+    parser.add_argument("--others-at-least", type=int, default=0, help="the same for the other areas together")
+    parser.add_argument("--answers", type=Path, help="keep Cassandra's answers in this directory, and reuse them")
     arguments = parser.parse_args()
 
-    episodes = [episode(arguments.seed, number) for number in range(arguments.episodes)]
-    if arguments.answers and arguments.answers.exists():
-        expected = json.loads(arguments.answers.read_text())
-    else:
-        expected = answers(arguments.cassandra, episodes)
-        if arguments.answers:
-            arguments.answers.write_text(json.dumps(expected))
-    actual = answers(arguments.quorate, episodes)
     counts = Counter(different=0)
-    for number, requests in enumerate(episodes):
-        compare(number, requests, expected[number], actual[number], counts)
+    for area in arguments.areas:
+        counts.update(compare_area(area, arguments))
     for name, count in sorted(counts.items()):
         print(f"{count:7} {name}", file=sys.stderr)
-    return 1 if counts["different"] or counts["compared"] < arguments.at_least else 0
+    others = sum(counts[f"compared: {area}"] for area in AREAS if area != "rows")
+    if counts["compared: rows"] < arguments.at_least or others < arguments.others_at_least:
+        return "too few statements were compared"
+    return 1 if counts["different"] else 0
 
 
 if __name__ == "__main__":

@@ -4,14 +4,15 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 readonly host=127.0.249.2
-cargo server --quiet --example cassandra
+cargo server --quiet --example differential_cassandra
 
 work=$(mktemp -d)
+export QUORATE_INITIAL_SUPERUSER_PASSWORD=cassandra
 "$CARGO_TARGET_DIR/debug/quorate" serve --set "data_directory=$work/data" --set "listen_address=$host" \
-    --set "seeds=$host" --set authentication=false --set commit_log_sync=periodic \
+    --set "seeds=$host" --set initial_superuser=cassandra --set user_functions=true --set commit_log_sync=periodic \
     --set "internode_secret=a secret for this test" 2>"$work/log" &
 node=$!
-coproc CASSANDRA { "$CARGO_TARGET_DIR/debug/examples/cassandra"; }
+coproc CASSANDRA { "$CARGO_TARGET_DIR/debug/examples/differential_cassandra"; }
 # shellcheck disable=SC2034 # The trap closes this descriptor, which stops Cassandra.
 input=${CASSANDRA[1]}
 trap 'exec {input}>&-; kill "$node"; wait; rm -rf "$work"' EXIT
@@ -21,4 +22,4 @@ until grep -q ' serving' "$work/log"; do
     kill -0 "$node" || { cat "$work/log" && exit 1; }
     sleep 0.1
 done
-python3 -B tests/differential/compare.py "${address%:*}" "$host" "$@"
+python3 -B tests/differential/compare.py "$address" "$host" "$@"

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from client import UNSET
-from tables import COUNTERS, SEARCHED, TYPED, WRITTEN
+from tables import COUNTERS, SEARCHED, TYPED, WRITTEN, schema
 from values import FIELDS, INT, SCALARS, SET, Type
 
 ORDERINGS = ["<", "<=", ">", ">="]
@@ -23,9 +23,20 @@ class Request:
     page_size: int = 5000
     # Whether the previous request is the same query on the table without indexes.
     has_control: bool = False
+    # The role that sends the request, if not the superuser.
+    role: str | None = None
+    # Whether the request is repeated until it returns a row.
+    awaits_row: bool = False
+    # Whether the rest of the episode is independent of the request's effects.
+    is_isolated: bool = False
 
     def __str__(self):
         return "; ".join(shown(text, values or []) for text, values in self.statements)
+
+
+def plain(text, **options):
+    """Returns a request that is not prepared."""
+    return Request([(text, None)], **options)
 
 
 def shown(text, values):
@@ -259,7 +270,7 @@ class Generator:
             relations += [self.relation(name) if self.chance(0.3) else f"{name} = 1" for name in table.partition]
         elif self.chance(0.3):
             relations.append(self.pick(["token(k, j) > 0", "token(k, j) <= token(1, 1)", "j = 1", "k = 2"]))
-        if len(table.clustering) == 2 and self.chance(0.12):
+        if list(table.clustering) == ["c", "d"] and self.chance(0.12):
             bound = Type("tuple", tuple(table.clustering.values()))
             terms = ", ".join(map(self.term, bound.parts))
             operator = self.pick(["=", "IN", *ORDERINGS])
@@ -306,8 +317,11 @@ def with_control(request, table):
     return replace(request, statements=[(control, values)]), replace(request, has_control=True)
 
 
-def episode(seed, number):
-    random = Random(f"{seed} {number}")
+def setup():
+    return [*schema(), *searched_rows()]
+
+
+def episode(random, number):
     table = random.choice(random.choice([WRITTEN] * 5 + [TYPED] * 2 + [SEARCHED] * 3 + [[COUNTERS]]))
     generator = Generator(random, table, (2 * number, 2 * number + 1))
     if table in SEARCHED:

@@ -4,6 +4,9 @@ from dataclasses import dataclass, replace
 
 from values import COUNTER, INT, LIST, MAP, PAIR, SCALARS, SET, TEXT, TUPLE, Type, frozen
 
+KEYSPACE = "differential"
+REPLICATION = "replication = {'class': 'SimpleStrategy', 'replication_factor': 1}"
+
 
 @dataclass(frozen=True)
 class Table:

@@ -39,7 +39,7 @@ SCALARS = {
     "varint": [(str(number), varint(number)) for number in (-(10**20), -129, 0, 128, 10**20)],
     "decimal": [
         (text, struct.pack(">i", scale) + varint(unscaled))
-        for text, unscaled, scale in [("-2.5", -25, 1), ("0", 0, 0), ("1.25", 125, 2), ("301", 301, 0)]
+        for text, unscaled, scale in [("-2.5", -25, 1), ("0", 0, 0), ("1.25", 125, 2), ("20.00", 2000, 2)]
     ],
     "float": numbers("f", -1.5, 0.0, 0.25, 3e5) + [("Infinity", struct.pack(">f", float("inf")))],
     "double": numbers("d", -1.5, -0.0, 0.0, 1e100) + [("NaN", bytes.fromhex("7ff8000000000000"))],
