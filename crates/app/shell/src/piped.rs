@@ -3,8 +3,9 @@
 
 use crate::copy::needs_decoding;
 use crate::errors::ShellError;
-use crate::script::{is_complete, normalize, units, utf8};
+use crate::script::{UnitKind, normalize, units, utf8};
 use crate::session::{Flow, Session};
+use quorate_cql::abbreviate;
 use std::io;
 use std::io::{BufRead, Read};
 
@@ -13,6 +14,10 @@ pub(crate) const STDIN_NAME: &str = "<stdin>";
 
 /// The maximum size of the lines that wait to be run.
 const PENDING_BYTES_MAX: usize = 64 << 20;
+/// A longer command is parsed again only after a line that can complete it.
+const SHORT_COMMAND_BYTES: usize = 1 << 10;
+/// The maximum size of the text that is parsed again in the search for the end of one command.
+const REPARSED_BYTES_MAX: usize = 8 << 20;
 
 /// Runs the script on standard input.
 pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
@@ -35,6 +40,12 @@ pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
                 "{STDIN_NAME}:{}:the line or statement is longer than {} MiB",
                 script.pending.line + 1,
                 PENDING_BYTES_MAX >> 20
+            )));
+        }
+        if script.reparsed_bytes > REPARSED_BYTES_MAX {
+            return Err(ShellError::command(format!(
+                "{STDIN_NAME}:{}:the command has too many lines; check for an unclosed quote or comment",
+                script.pending.line + 1
             )));
         }
         let line = utf8(line, STDIN_NAME, script.lines)?;
@@ -75,6 +86,10 @@ struct Script {
     /// Whether `pending` is complete, unless the next line continues it.
     is_ready: bool,
     lines: usize,
+    /// The end of `pending` that the next line may continue: a command, or an abbreviated statement.
+    tail: String,
+    /// The sum of the sizes that `tail` had when it was parsed, since the last unit other than a command.
+    reparsed_bytes: usize,
 }
 
 impl Script {
@@ -84,28 +99,39 @@ impl Script {
         if self.is_ready && !is_continuation(line) {
             ready.push(self.take());
         }
-        let is_first = self.pending.text.is_empty();
-        self.pending.text.push_str(line);
         self.lines += 1;
-        // The line may continue a string, so the whole pending text is normalized.
-        if line
-            .trim_end_matches("\r\n")
-            .contains(['\r', '\u{feff}', '\u{a0}'])
-        {
-            self.pending.text = normalize(std::mem::take(&mut self.pending.text));
+        let start = self.tail.len();
+        self.tail.push_str(line);
+        if start > SHORT_COMMAND_BYTES && is_plain(line) {
+            self.pending.text.push_str(line);
+            self.is_ready = false;
+            return ready;
         }
-        // Only shell commands end without a semicolon, and they are short. Skip the check otherwise.
-        if is_first || self.is_ready || line.contains(';') || starts_command(&self.pending.text) {
-            self.is_ready = is_complete(&self.pending.text);
-        }
-        if self.is_ready && !may_continue(&self.pending.text) {
-            ready.push(self.take());
+        // The line may continue a string, so it is normalized together with the tail.
+        let mut tail = normalize(std::mem::take(&mut self.tail));
+        self.pending
+            .text
+            .push_str(tail.get(start..).unwrap_or_default());
+        let last = units(&tail).last();
+        self.is_ready = last.as_ref().is_none_or(|last| last.is_complete);
+        match last {
+            Some(last) if !last.is_complete || may_continue(&tail) => {
+                self.tail = tail.split_off(last.range.start);
+                self.reparsed_bytes += start;
+                if last.kind == UnitKind::Statement {
+                    self.tail = abbreviate(&self.tail);
+                    self.reparsed_bytes = 0;
+                }
+            }
+            _ => ready.push(self.take()),
         }
         ready
     }
 
     fn take(&mut self) -> Text {
         self.is_ready = false;
+        self.tail.clear();
+        self.reparsed_bytes = 0;
         let line = self.lines;
         let next = Text {
             text: String::new(),
@@ -119,9 +145,12 @@ impl Script {
     }
 }
 
-fn starts_command(text: &str) -> bool {
-    let word = text.split_whitespace().next();
-    word.is_some_and(crate::command::is_command_word)
+/// Returns whether a line needs no normalization, and has neither a semicolon nor the source or target of a COPY.
+fn is_plain(line: &str) -> bool {
+    let line = line.trim_end_matches("\r\n").to_ascii_uppercase();
+    !(line.contains([';', '\'', '\r', '\u{feff}', '\u{a0}'])
+        || line.contains("STDIN")
+        || line.contains("STDOUT"))
 }
 
 /// Returns whether a line begins with WITH or AND, and so continues a preceding COPY.
@@ -194,5 +223,25 @@ mod tests {
             ]
         );
         assert_eq!(run(&["COPY t\n", "FROM 'x';\n", "AND"]).len(), 2);
+    }
+
+    #[test]
+    fn long_statement_or_command_is_not_parsed_again_for_each_line() {
+        for (first, middle, last) in [
+            ("BEGIN BATCH\n", "DELETE;\n", "APPLY BATCH;\n"),
+            ("SELECT '\n", ";\u{a0}''\n", "';\n"),
+            ("SELECT $$\n", "';\n", "$$;\n"),
+            ("/*\n", ";\n", "*/ HELP\n"),
+            ("COPY t (\n", "a_long_column_name,\n", "z) FROM STDIN\n"),
+        ] {
+            let mut script = Script::default();
+            assert!(script.add(first).is_empty());
+            for _ in 0..10_000 {
+                assert!(script.add(middle).is_empty(), "{first}");
+            }
+            assert!(script.reparsed_bytes < 100_000, "{first}");
+            let text = [first, &middle.repeat(10_000), last].concat();
+            assert_eq!(script.add(last), [Text { text, line: 0 }]);
+        }
     }
 }

@@ -116,32 +116,44 @@ fn command(text: &str, first: &Token) -> Unit {
     let is_copy = slice(text, first).eq_ignore_ascii_case("COPY");
     let mut range = start..start;
     let mut open = false;
+    let mut semicolon_end = None;
+    let is_complete_at = |end: usize| {
+        !is_copy || copy::is_complete_command(text.get(start..end).unwrap_or_default())
+    };
+    // The line ends at which the command may end. Once it is complete at one, it is complete at all later ones, so
+    // the first can be found without parsing the command again for each line.
+    let mut line_ends = Vec::new();
     for token in tokens_from(text, start) {
         let word = slice(text, &token);
         if word == ";" {
-            return whole(range, token.range.end);
+            semicolon_end = Some(token.range.end);
+            break;
         }
         let gap = text.get(range.end..token.range.start).unwrap_or_default();
-        if range.end > start && gap.contains('\n') {
-            let so_far = text.get(range.clone()).unwrap_or_default();
-            let is_continuation = is_copy
-                && (!copy::is_complete_command(so_far)
-                    || word.eq_ignore_ascii_case("WITH")
-                    || word.eq_ignore_ascii_case("AND"));
-            if !is_continuation {
-                let end = range.end;
-                return whole(range, end);
+        let is_option =
+            is_copy && (word.eq_ignore_ascii_case("WITH") || word.eq_ignore_ascii_case("AND"));
+        if gap.contains('\n') && !is_option {
+            line_ends.push(range.end);
+            if line_ends.len().is_power_of_two() && is_complete_at(range.end) {
+                break;
             }
         }
         range.end = token.range.end;
         open = matches!(token.kind, TokenKind::Unterminated(_));
     }
-    let so_far = text.get(range.clone()).unwrap_or_default();
+    if line_ends.last().is_some_and(|end| is_complete_at(*end))
+        && let Some(&end) = line_ends.get(line_ends.partition_point(|end| !is_complete_at(*end)))
+    {
+        return whole(start..end, end);
+    }
+    if let Some(end) = semicolon_end {
+        return whole(range, end);
+    }
     Unit {
+        is_complete: !open && is_complete_at(range.end),
         range,
         end: text.len(),
         kind: UnitKind::Command,
-        is_complete: !open && (!is_copy || copy::is_complete_command(so_far)),
     }
 }
 

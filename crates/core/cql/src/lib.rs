@@ -44,4 +44,4 @@ pub use parser::{
 };
 pub use quote::{quote_identifier, quote_string};
 pub use redact::{REDACTED_BYTES_MAX, redact};
-pub use script::{Ending, ScriptStatement, next_statement, split_statements};
+pub use script::{Ending, ScriptStatement, abbreviate, next_statement, split_statements};

@@ -62,6 +62,31 @@ pub fn next_statement(text: &str, start: usize) -> Option<ScriptStatement> {
     })
 }
 
+/// Returns a few words that can replace the first lines of a statement in the search for its end.
+pub fn abbreviate(lines: &str) -> String {
+    let mut scanner = StatementScanner::default();
+    for token in tokens(lines) {
+        scanner.take(&token, lines.get(token.range.clone()).unwrap_or(""));
+    }
+    let words = match scanner.batch {
+        BatchState::Start if scanner.range.is_none() => "",
+        BatchState::Start => "EXPLAIN",
+        BatchState::Begin => "BEGIN",
+        BatchState::Kind => "BEGIN UNLOGGED",
+        BatchState::Inside => "BEGIN BATCH",
+        BatchState::Apply => "BEGIN BATCH APPLY",
+        BatchState::Done => "SELECT",
+    };
+    let opening = match scanner.open {
+        None => "",
+        Some(Unterminated::String) => "'",
+        Some(Unterminated::DollarString) => "$$",
+        Some(Unterminated::QuotedIdentifier) => "\"",
+        Some(Unterminated::Comment) => "/*",
+    };
+    format!("{words} {opening}\n")
+}
+
 /// The statement that is being read.
 #[derive(Default)]
 struct StatementScanner {
