@@ -9,6 +9,7 @@
 //!
 //! * **SPL1** A spelling never keeps a row live or stored.
 //! * **SPL2** An element spelling applies only to an owner with the same timestamp.
+//! * **SPL3** Reads and tombstone GC keep at most [`KEY_FORMS_MAX`] key spellings of statements.
 
 use crate::fragment::reader::{ByteReader, put_sized, put_varint};
 use crate::{Cell, CellRef, CellState, CellStateRef, ColumnId, Row, Tombstone};
@@ -16,6 +17,10 @@ use bytes::Bytes;
 
 /// The column of spelling cells. No table has a column with this ID, and it sorts last in a row.
 pub const COLUMN: ColumnId = ColumnId(u16::MAX);
+
+/// The number of key spellings that a row keeps from statements. They never expire, so a row would otherwise grow with
+/// each new form.
+pub const KEY_FORMS_MAX: usize = 16;
 
 /// Begins the path of a key spelling. Column 0 is part of the partition key, so it never owns an element spelling.
 const KEY_PREFIX: [u8; 2] = [0, 0];
@@ -80,6 +85,13 @@ pub fn of_key<'a>(spellings: impl Iterator<Item = CellRef<'a>>) -> Option<&'a [u
         }
     });
     ranked.min().map(|(_, _, form)| form)
+}
+
+/// Returns the rank of a statement's key spelling, or `None` for any other cell. The highest ranks are kept. No merge
+/// or deletion can bring a lower one back among them, so replicas agree whether or not they have dropped it (**SPL3**).
+pub(crate) fn rank<'a>(cell: &CellRef<'a>) -> Option<(i64, &'a [u8])> {
+    let form = cell.path?.strip_prefix(&KEY_PREFIX)?;
+    (cell.column == COLUMN).then_some((cell.timestamp, form))
 }
 
 /// Returns the written value of a key column, given the result of [`of_key`].
@@ -170,6 +182,33 @@ mod tests {
         let mut merger = Merger::new();
         rows.for_each(|row| merger.push(&row.encode()).unwrap());
         merger.take()
+    }
+
+    #[test]
+    fn row_keeps_only_its_newest_key_spellings() {
+        let writes: Vec<Row> = (0..200_u8)
+            .map(|number| {
+                let mut row = update([live(1, i64::from(number / 3), b"v")]);
+                KeySpelling(vec![number % 70]).add_to(&mut row, Origin::Insert);
+                row
+            })
+            .collect();
+        let read = |row: Bytes| {
+            let mut out = Vec::new();
+            normalize(&row, None, NowInSeconds(1), 0, &mut out).unwrap();
+            Row::decode(&out).unwrap()
+        };
+        let stored = merged(writes.iter());
+        let shown = read(stored.clone());
+        assert_eq!(shown.cells.len(), 1 + KEY_FORMS_MAX);
+        assert_eq!(
+            sweep(&stored, None, NowInSeconds(1), 0).unwrap(),
+            SweepVerdict::Rewrite(shown.encode())
+        );
+        let swept_often = writes.iter().rev().fold(Row::default(), |row, write| {
+            read(merge_rows(&row, write).encode())
+        });
+        assert_eq!(swept_often, shown, "SPL3");
     }
 
     proptest! {

@@ -9,6 +9,7 @@ use crate::fragment::{CellRef, CellStateRef, Expiring, codec};
 use crate::{CorruptFragment, Tombstone, spelling};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
+use smallvec::SmallVec;
 
 /// The properties of a row after [`normalize`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -214,6 +215,7 @@ impl PurgeRules {
         keep: &mut dyn FnMut(&ItemRef<'_>),
     ) -> Result<bool, CorruptFragment> {
         let (_, mut items) = codec::open(fragment)?;
+        let lowest_rank = lowest_kept_rank(items.clone())?;
         // Element spellings are in the order of their owners.
         let mut owners = items.clone();
         let mut candidate = owners.next()?;
@@ -223,7 +225,9 @@ impl PurgeRules {
                 ItemRef::Cell(cell) if cell.column == spelling::COLUMN => cell,
                 _ => continue,
             };
-            let mut is_needed = !is_row_empty && active.survives(&item);
+            let mut is_needed = !is_row_empty
+                && active.survives(&item)
+                && spelling::rank(&cell).is_none_or(|rank| Some(rank) >= lowest_rank);
             if let Some((column, path)) = spelling::owner(&cell) {
                 let position = (column, InColumn::Cell(Some(path)));
                 while candidate.is_some_and(|candidate| candidate.key() < position) {
@@ -320,6 +324,20 @@ impl PurgeRules {
             ItemStatus::Dead
         }
     }
+}
+
+/// Returns the lowest [`spelling::rank`] that a row keeps, or `None` if it has too few key spellings to drop any.
+fn lowest_kept_rank(mut items: Items<'_>) -> Result<Option<(i64, &[u8])>, CorruptFragment> {
+    let mut ranks = SmallVec::<[_; 4]>::new();
+    while let Some(item) = items.next()? {
+        if let ItemRef::Cell(cell) = item {
+            ranks.extend(spelling::rank(&cell));
+        }
+    }
+    Ok(ranks
+        .len()
+        .checked_sub(spelling::KEY_FORMS_MAX)
+        .map(|excess| *ranks.select_nth_unstable(excess).1))
 }
 
 impl Analysis<'_> {
