@@ -40,6 +40,8 @@ pub enum RoundReply {
     Rows(Bytes),
     /// The request is invalid for the current rows.
     Invalid(String),
+    /// Nothing is written, because the evaluation failed.
+    Failed(Box<RequestError>),
     /// No reply yet: the request is retried in the next round.
     Deferred,
 }
@@ -246,7 +248,7 @@ impl<'r> Evaluation<'r> {
         let reply = match written {
             Ok(Some(mutation)) => return self.on_conditions_hold(check, mutation),
             Ok(None) => RoundReply::Rows(check.tested.encode()),
-            Err(error) => RoundReply::Invalid(error.to_string()),
+            Err(error) => RoundReply::Failed(Box::new(error)),
         };
         if check.was_sent {
             // Another leader may still hold a copy of the request, which must find the rejection.

@@ -167,6 +167,7 @@ impl RequestState {
             RoundReply::Applied => Some(self.finish(Answer::Applied)),
             RoundReply::Rows(rows) => Some(self.finish(|report| Answer::Rows(rows, report))),
             RoundReply::Invalid(message) => Some(self.finish(|_| Answer::Invalid(message))),
+            RoundReply::Failed(error) => Some(self.finish(|report| answer_to(&error, report))),
             RoundReply::Deferred => None,
         }
     }
@@ -212,6 +213,15 @@ impl RequestState {
         (!self.was_proposed()).then(|| self.finish(|_| answer))
     }
 
+    /// Handles a request whose statements cannot be bound.
+    pub fn on_bind_failed(&mut self, error: &RequestError) -> Answer {
+        if self.was_sent {
+            // Another leader may have accepted the request.
+            return self.finish(Answer::Unknown);
+        }
+        self.refuse(answer_to(error, RoundReport::default()))
+    }
+
     /// Handles a write whose commit cannot be planned at its consistency level.
     pub fn on_commit_impossible(&mut self, error: &RequestError) -> Option<Answer> {
         match *error {
@@ -253,6 +263,15 @@ impl RequestState {
     }
 }
 
+/// Returns the answer to a failed evaluation. A timeout or an overload must stay one, because a retry may succeed.
+fn answer_to(error: &RequestError, report: RoundReport) -> Answer {
+    match error {
+        RequestError::WriteTimeout { .. } => Answer::NotApplied(report),
+        RequestError::Overloaded(_) => Answer::Overloaded,
+        _ => Answer::Invalid(error.to_string()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -286,6 +305,20 @@ mod tests {
         assert!(!state.is_open(end, false));
         state.on_chosen(&RoundReply::Applied);
         assert!(matches!(state.on_timeout(), Some(Answer::AppliedLate(_))));
+    }
+
+    #[test]
+    fn overloaded_evaluation_is_not_reported_as_invalid() {
+        let error = RequestError::Overloaded("no memory".to_owned());
+        assert_eq!(queued().on_bind_failed(&error), Answer::Overloaded);
+        assert!(
+            matches!(proposed().on_bind_failed(&error), Answer::Unknown(_)),
+            "CD2"
+        );
+        assert_eq!(
+            queued().on_round_done(RoundReply::Failed(Box::new(error))),
+            Some(Answer::Overloaded)
+        );
     }
 
     #[test]

@@ -290,7 +290,7 @@ impl<W: World> LwtCall<'_, W> {
                 datacenter: None,
             }),
             Answer::Overloaded => Err(RequestError::Overloaded(
-                "too many LWTs are queued for this partition; retry later".to_owned(),
+                "too many LWTs are queued for this partition, or its leader lacks the memory to evaluate them; retry later".to_owned(),
             )),
             Answer::Invalid(message) => Err(RequestError::Invalid(message)),
             Answer::Forgotten => Err(RequestError::Invalid(

@@ -5,10 +5,12 @@ use crate::World;
 use crate::services::lwt::request::QueuedRequest;
 use quorate_cluster::Setting;
 use quorate_data::ReadCommand;
-use quorate_data::paxos_state::{Answer, RequestKind};
+use quorate_data::paxos_state::RequestKind;
 use quorate_lwt::batch::ReadSet;
 use quorate_query::{Budget, Conditional, Context, Plan, TimestampLimits};
-use quorate_types::{Deadline, Epoch, NowInSeconds, RequestError, WriteTimestamp};
+use quorate_types::{
+    ConsistencyLevel, Deadline, Epoch, NowInSeconds, RequestError, WriteTimestamp, WriteType,
+};
 use std::sync::Arc;
 
 impl<W: World> Rounds<W> {
@@ -40,7 +42,7 @@ impl<W: World> Rounds<W> {
                     conditional,
                     reads,
                 }),
-                Err(error) => queued.refuse(Answer::Invalid(error.to_string())),
+                Err(error) => queued.answer(|state| state.on_bind_failed(&error)),
             }
         }
         (items, read_set.into_commands(epoch))
@@ -96,8 +98,13 @@ impl<W: World> Rounds<W> {
         let open = || {
             queued.hold(None);
             let timeout = lwt.live().duration(Setting::WriteTimeout);
-            let error =
-                RequestError::Invalid(format!("Evaluating the LWT timed out after {timeout:?}"));
+            // Only the kind of this error reaches the coordinator.
+            let error = RequestError::WriteTimeout {
+                level: ConsistencyLevel::Serial,
+                received: 0,
+                block_for: 1,
+                write_type: WriteType::Simple,
+            };
             lwt.evaluation_account(
                 Some(&lwt.leader_share()),
                 Deadline(lwt.now().after(timeout)),
