@@ -4,9 +4,10 @@ use crate::native::{Native, RESULT, query};
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use quorate_client::proto::{self, Consistency};
-use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, wire, with_cluster};
+use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, wire, with_cluster};
 
 const MEMORY_BYTES: u64 = 512 << 20;
+const WRITE_TIMEOUT: u32 = 0x1100;
 const TOO_LARGE: &str = "The values of the request need more than";
 
 /// Runs a test on a node with one large row, and checks the peak of the node's memory.
@@ -63,14 +64,16 @@ async fn fails_with(cluster: &Cluster, statement: &str, expected: &str) -> anyho
     Ok(())
 }
 
+fn integer_list(count: u32) -> Vec<u8> {
+    [
+        count.to_be_bytes().to_vec(),
+        [0, 0, 0, 4, 0, 0, 0, 1].repeat(count as usize),
+    ]
+    .concat()
+}
+
 fn integers(count: u32) -> proto::Value {
-    wire(
-        [
-            count.to_be_bytes().to_vec(),
-            [0, 0, 0, 4, 0, 0, 0, 1].repeat(count as usize),
-        ]
-        .concat(),
-    )
+    wire(integer_list(count))
 }
 
 #[test]
@@ -149,4 +152,169 @@ fn slow_arithmetic_ends_at_the_timeout() -> anyhow::Result<()> {
             .await
         },
     )
+}
+
+/// Returns a decimal of 60 kB.
+fn long_decimal(number: u8) -> Vec<u8> {
+    [vec![0, 0, 0, 0, 1, number], vec![7; 60_000]].concat()
+}
+
+fn collection(elements: impl ExactSizeIterator<Item = Vec<u8>>) -> Vec<u8> {
+    let mut bytes = (elements.len() as u32).to_be_bytes().to_vec();
+    for element in elements {
+        bytes.extend((element.len() as u32).to_be_bytes());
+        bytes.extend(element);
+    }
+    bytes
+}
+
+/// Returns a request that loads one row for each value of the column `l`.
+fn load(table: &str, values: Vec<Vec<u8>>) -> proto::LoadRequest {
+    let rows = values
+        .into_iter()
+        .zip(0_i32..)
+        .map(|(value, key)| proto::LoadRow {
+            key: vec![key.to_be_bytes().to_vec().into()],
+            cells: vec![proto::LoadCell {
+                value: Some(value.into()),
+                ..Default::default()
+            }],
+            ..Default::default()
+        });
+    proto::LoadRequest {
+        keyspace: "k".to_owned(),
+        table: table.to_owned(),
+        columns: vec!["l".to_owned()],
+        rows: rows.collect(),
+        consistency: Consistency::One.into(),
+        timeout_micros: 0,
+    }
+}
+
+#[test]
+fn load_rejects_only_the_row_that_outgrows_memory() -> anyhow::Result<()> {
+    with_node(Setup::nodes(1), async |cluster| {
+        let request = load("t", [1, 1_000_000, 1_000].map(integer_list).to_vec());
+        let rejected = cluster
+            .direct(1)?
+            .service
+            .load(request)
+            .await?
+            .into_inner()
+            .rejected;
+        ensure!(
+            matches!(&rejected[..], [only] if only.row == 1 && only.reason.contains(TOO_LARGE)),
+            "{rejected:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn grpc_result_with_too_many_parts_is_refused() -> anyhow::Result<()> {
+    with_node(Setup::nodes(1), async |cluster| {
+        let node = cluster.direct(1)?;
+        node.execute(
+            "INSERT INTO k.t (k, f) VALUES (3, ?)",
+            vec![integers(1_900_000)],
+            Consistency::One,
+        )
+        .await?;
+        let select = "SELECT f FROM k.t WHERE k = 3";
+        let error = node
+            .execute(select, Vec::new(), Consistency::One)
+            .await
+            .err()
+            .context("the read succeeded")?;
+        ensure!(error.to_string().contains("bytes of memory"), "{error}");
+        // The native protocol does not split the value.
+        let response = log_in(cluster).await?.ask(&query(1, select)).await?;
+        ensure!(response.opcode == RESULT, "{:?}", response.error());
+        Ok(())
+    })
+}
+
+#[test]
+fn load_of_long_decimals_ends_at_the_timeout() -> anyhow::Result<()> {
+    with_node(Setup::nodes(1), async |cluster| {
+        let mut node = cluster.direct(1)?;
+        node.execute(
+            "CREATE TABLE k.d (k int PRIMARY KEY, l set<frozen<list<decimal>>>)",
+            Vec::new(),
+            Consistency::One,
+        )
+        .await?;
+        let list = collection((0..150).map(long_decimal));
+        let mut request = load("d", vec![collection([list].into_iter())]);
+        request.timeout_micros = 100_000;
+        let status = node
+            .service
+            .load(request)
+            .await
+            .err()
+            .context("the load ran to its end")?;
+        ensure!(status.message().contains("timed out"), "{status}");
+        Ok(())
+    })
+}
+
+#[test]
+fn slow_comparisons_end_at_the_timeout() -> anyhow::Result<()> {
+    with_node(
+        Setup::nodes(1).set("read_timeout_ms=300"),
+        async |cluster| {
+            let node = cluster.direct(1)?;
+            let ones = format!("{}1", "1,".repeat(20_000));
+            for statement in [
+                "CREATE TABLE k.d (k decimal PRIMARY KEY, l list<decimal>)",
+                &format!("INSERT INTO k.d (k, l) VALUES (1, [{ones}])"),
+            ] {
+                node.execute(statement, Vec::new(), Consistency::One)
+                    .await?;
+            }
+            // Comparing this number with 1 takes milliseconds.
+            let close = format!("1.{}1", "0".repeat(100_000));
+            for statement in [
+                format!("SELECT k FROM k.d WHERE l CONTAINS {close} ALLOW FILTERING"),
+                format!("SELECT k FROM k.d WHERE k IN ({close}, {ones})"),
+            ] {
+                fails_with(cluster, &statement, "Operation timed out").await?;
+            }
+            let update = format!("DELETE FROM k.d WHERE k = 1 IF l CONTAINS {close}");
+            let response = log_in(cluster).await?.ask(&query(1, &update)).await?;
+            ensure!(
+                matches!(response.error(), Some((WRITE_TIMEOUT, _))),
+                "{:?}",
+                response.error()
+            );
+            Ok(())
+        },
+    )
+}
+
+#[test]
+fn scan_of_long_decimals_loses_no_rows_between_replies() -> anyhow::Result<()> {
+    with_node(Setup::nodes(1), async |cluster| {
+        let mut node = cluster.direct(1)?;
+        for (table, columns) in [
+            ("d", "l decimal, PRIMARY KEY (k)"),
+            ("s", "c int, l decimal static, PRIMARY KEY (k, c)"),
+        ] {
+            node.execute(
+                &format!("CREATE TABLE k.{table} (k int, {columns})"),
+                Vec::new(),
+                Consistency::One,
+            )
+            .await?;
+            node.service
+                .load(load(table, (0..80).map(long_decimal).collect()))
+                .await?;
+            let count = format!(
+                "SELECT count(*) FROM k.{table} WHERE l > 0.5 AND l < 1e999999 ALLOW FILTERING"
+            );
+            let rows = node.read_all_pages(&count, Consistency::One, 100).await?;
+            ensure!(rows == [[integer(80)]], "{table}: {rows:?}");
+        }
+        Ok(())
+    })
 }

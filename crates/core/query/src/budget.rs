@@ -11,6 +11,7 @@ use crate::error::{invalid, of_value};
 use quorate_types::RequestError;
 use quorate_value::{CqlType, InvalidValue, Meter, Scalar};
 use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
 use std::fmt;
 
 /// The largest limit for the values of one step, however much memory a node has.
@@ -51,7 +52,7 @@ struct Opened {
     account: Option<Box<dyn Account>>,
     reserved: usize,
     is_late: bool,
-    /// The error behind the last failure of [`Meter::allocate`].
+    /// The error behind the last failure of the [`Meter`].
     failure: Option<RequestError>,
 }
 
@@ -166,6 +167,46 @@ impl<'a> Budget<'a> {
         Ok(())
     }
 
+    /// Sorts stably, and can be interrupted between comparisons. `bytes_of` returns the size of an item's sort key.
+    pub(crate) fn sorted<T>(
+        &self,
+        mut items: Vec<T>,
+        bytes_of: &impl Fn(&T) -> usize,
+        compare: &impl Fn(&T, &T) -> Ordering,
+    ) -> Result<Vec<T>, RequestError> {
+        let bytes = items
+            .iter()
+            .map(|item| OPERATION_WORK + bytes_of(item))
+            .max()
+            .unwrap_or(0)
+            * items.len();
+        if items.len() < 2 || bytes <= 8 * WORK_PER_CHECK {
+            self.work(bytes)?;
+            items.sort_by(compare);
+            return Ok(items);
+        }
+        let second_half = items.split_off(items.len() / 2);
+        let mut left = self
+            .sorted(items, bytes_of, compare)?
+            .into_iter()
+            .peekable();
+        let mut right = self
+            .sorted(second_half, bytes_of, compare)?
+            .into_iter()
+            .peekable();
+        let mut merged = Vec::with_capacity(left.len() + right.len());
+        while let (Some(a), Some(b)) = (left.peek(), right.peek()) {
+            self.work(bytes_of(a) + bytes_of(b))?;
+            merged.extend(if compare(a, b).is_le() {
+                left.next()
+            } else {
+                right.next()
+            });
+        }
+        merged.extend(left.chain(right));
+        Ok(merged)
+    }
+
     /// Counts one arithmetic operation. Even a short decimal, such as `1e150000`, can take long.
     #[inline]
     pub(crate) fn arithmetic(&self, operand: &CqlType) -> Result<(), RequestError> {
@@ -227,6 +268,10 @@ impl<'a> Budget<'a> {
         })
     }
 
+    fn record_failure(&self, error: RequestError) -> InvalidValue {
+        self.with_opened(|opened| InvalidValue(opened.failure.insert(error).to_string()))
+    }
+
     fn with_opened<T>(&self, act: impl FnOnce(&mut Opened) -> T) -> T {
         act(self
             .opened
@@ -244,9 +289,12 @@ impl<'a> Budget<'a> {
 
 impl Meter for Budget<'_> {
     fn allocate(&self, bytes: usize) -> Result<(), InvalidValue> {
-        self.charge(bytes).map_err(|error| {
-            self.with_opened(|opened| InvalidValue(opened.failure.insert(error).to_string()))
-        })
+        self.charge(bytes)
+            .map_err(|error| self.record_failure(error))
+    }
+
+    fn read(&self, bytes: usize) -> Result<(), InvalidValue> {
+        self.work(bytes).map_err(|error| self.record_failure(error))
     }
 
     fn allocated(&self) -> usize {

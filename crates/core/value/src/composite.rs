@@ -11,7 +11,7 @@ mod reader;
 pub use reader::{Parts, iter_parts, nested_part_count, part_count};
 
 use crate::meter::{Meter, Unmetered};
-use crate::ordered::encode_component;
+use crate::ordered::try_encode_component;
 use crate::{CqlType, InvalidValue, Scalar, vint};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::cmp::Ordering;
@@ -123,19 +123,21 @@ fn in_order_metered(
         _ => return Ok(values),
     };
     meter.allocate(values.len() * SORT_BYTES)?;
-    let has_long_numbers = by.is_numeric()
-        && values
-            .iter()
-            .step_by(width)
-            .flatten()
-            .any(|key| key.len() > SHORT_NUMBER_BYTES);
+    // Decimals allocate in each comparison, so even short ones are too slow for a sort that cannot be interrupted.
+    let has_slow_numbers = **by == Scalar::Decimal
+        || by.is_numeric()
+            && values
+                .iter()
+                .step_by(width)
+                .flatten()
+                .any(|key| key.len() > SHORT_NUMBER_BYTES);
     let compare = |a: &[Option<Bytes>], b: &[Option<Bytes>]| match (a, b) {
         ([Some(a), ..], [Some(b), ..]) => by.compare(a, b),
         _ => Ordering::Equal,
     };
     let mut entries: Vec<&[Option<Bytes>]> = values.chunks(width).collect();
     entries.reverse();
-    if by.scalar().is_some() && !has_long_numbers {
+    if by.scalar().is_some() && !has_slow_numbers {
         entries.sort_by(|a, b| compare(a, b));
         entries.dedup_by(|a, b| compare(a, b).is_eq());
         return Ok(entries.concat());
@@ -147,7 +149,7 @@ fn in_order_metered(
         let mut key = Vec::new();
         if let [Some(wire), ..] = entry {
             meter.allocate(SORT_BYTES + 3 * wire.len())?;
-            encode_component(by, wire, false, &mut key);
+            try_encode_component(by, wire, false, &mut key, &|bytes| meter.read(bytes))?;
         }
         keyed.push((key, entry));
     }

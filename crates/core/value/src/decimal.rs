@@ -1,7 +1,7 @@
 //! Decimals: `unscaled` times ten to the power of `-scale`.
 //!
 //! Scales come from clients and can reach 2^31, so this module never expands the zeros that a scale
-//! implies. Comparison, printing and the ordered encoding work on the digits alone, and arithmetic
+//! implies. Printing and the ordered encoding work on the digits alone, and arithmetic
 //! rejects operands whose scales are too far apart ([`TooLarge`]).
 
 use bytes::Bytes;
@@ -42,14 +42,6 @@ pub(crate) struct Decimal {
 pub(crate) struct Magnitude {
     pub(crate) exponent: i64,
     pub(crate) digits: Vec<u8>,
-}
-
-impl Magnitude {
-    fn compare(&self, other: &Self) -> Ordering {
-        self.exponent
-            .cmp(&other.exponent)
-            .then_with(|| self.digits.cmp(&other.digits))
-    }
 }
 
 fn ten_to(power: u32) -> BigInt {
@@ -208,12 +200,26 @@ impl Decimal {
                 by_sign => by_sign,
             };
         }
-        let (Some(a), Some(b)) = (self.magnitude(), other.magnitude()) else {
+        if is_zero(&self.unscaled) {
             return Ordering::Equal;
-        };
-        match self.sign() {
-            Sign::Minus => b.compare(&a),
-            Sign::NoSign | Sign::Plus => a.compare(&b),
+        }
+        // The binary logarithm of the numbers' ratio, within 1. Only close numbers are rescaled, so the power of ten
+        // is hardly longer than they are.
+        let gap = self.unscaled.bits() as f64
+            - other.unscaled.bits() as f64
+            - (f64::from(self.scale) - f64::from(other.scale)) * std::f64::consts::LOG2_10;
+        if gap.abs() > 2.0 {
+            return if (gap > 0.0) == (self.sign() == Sign::Plus) {
+                Ordering::Greater
+            } else {
+                Ordering::Less
+            };
+        }
+        let factor = ten_to(self.scale.abs_diff(other.scale));
+        if self.scale < other.scale {
+            (&self.unscaled * factor).cmp(&other.unscaled)
+        } else {
+            self.unscaled.cmp(&(&other.unscaled * factor))
         }
     }
 

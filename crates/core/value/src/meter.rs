@@ -8,6 +8,11 @@ pub trait Meter {
     /// Counts `bytes` that are about to be allocated.
     fn allocate(&self, bytes: usize) -> Result<(), InvalidValue>;
 
+    /// Counts the work of reading `bytes`.
+    fn read(&self, _bytes: usize) -> Result<(), InvalidValue> {
+        Ok(())
+    }
+
     /// Returns the bytes that are counted now.
     fn allocated(&self) -> usize;
 

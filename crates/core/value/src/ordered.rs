@@ -31,6 +31,7 @@ use crate::uuid_order::{
 };
 use crate::{CqlType, Scalar};
 use bytes::Bytes;
+use std::convert::Infallible;
 
 const SEPARATOR: u8 = 0x40;
 const SEPARATOR_EMPTY: u8 = 0x3F;
@@ -61,10 +62,32 @@ pub struct CorruptKey {
 /// `wire` must have passed [`CqlType::validate`]. Durations have no CQL order and sort by their
 /// bytes.
 pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: &mut Vec<u8>) {
+    let Ok(()) = try_encode_component(
+        cql_type,
+        wire,
+        descending,
+        out,
+        &|_| Ok::<_, Infallible>(()),
+    );
+}
+
+/// Like [`encode_component`], but first passes the length of each decimal to `on_decimal`, which can end the encoding.
+/// A long decimal takes milliseconds, and one value can contain hundreds.
+#[inline]
+pub fn try_encode_component<E>(
+    cql_type: &CqlType,
+    wire: &[u8],
+    descending: bool,
+    out: &mut Vec<u8>,
+    on_decimal: &impl Fn(usize) -> Result<(), E>,
+) -> Result<(), E> {
     let start = out.len();
     match cql_type {
         CqlType::Scalar(scalar) => match shape_of(*scalar, wire) {
             Shape::Value => {
+                if *scalar == Scalar::Decimal {
+                    on_decimal(wire.len())?;
+                }
                 out.push(SEPARATOR);
                 encode_value(*scalar, wire, out);
             }
@@ -75,7 +98,7 @@ pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: 
         composite => match iter_parts(composite, wire) {
             Ok(parts) => {
                 out.push(SEPARATOR);
-                sequence::encode(parts, out);
+                sequence::encode(parts, out, on_decimal)?;
             }
             Err(_) => encode_invalid(wire, out),
         },
@@ -85,6 +108,7 @@ pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: 
             *byte = !*byte;
         }
     }
+    Ok(())
 }
 
 /// Returns whether encoding and decoding may change the bytes of a value. The encoding drops the scale of a decimal,

@@ -4,12 +4,15 @@ use crate::fragment::codec;
 use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
 use crate::read::digest::murmur3;
-use crate::read::{Chosen, NearestRows, ReadOutput, ReplicaFilter, put_content};
-use crate::{CorruptFragment, PartitionData, Position, RowDigest};
+use crate::read::{Chosen, NearestRows, ReadOutput, ReplicaFilter, Test, put_content};
+use crate::{CorruptFragment, FragmentView, PartitionData, Position, RowDigest};
 use quorate_types::{NowInSeconds, Token};
+use quorate_value::Scalar;
 
 /// The maximum size of the keys in a reply to a nearest-neighbour search.
 const NEAREST_BYTES_MAX: usize = 4 << 20;
+/// The bytes of long decimals that a scan compares for one reply. The coordinator checks its deadline between replies.
+const SLOW_BYTES_MAX: usize = 2 << 20;
 
 /// The filtering state of a read in progress.
 #[derive(Debug)]
@@ -18,6 +21,10 @@ pub(super) struct FilterState<'c> {
     now: NowInSeconds,
     /// The number of predicates on key columns.
     key_tests: usize,
+    /// Whether this is a scan with a predicate on decimals.
+    compares_decimals: bool,
+    /// The sum of [`Self::slow_bytes_of`] so far.
+    slow_bytes: usize,
     digest: u128,
     count: u64,
     /// The number of live rows that were candidates.
@@ -58,6 +65,13 @@ impl<'c> FilterState<'c> {
                 .iter()
                 .filter(|test| test.source.column().is_none())
                 .count(),
+            compares_decimals: choice.indexed == 0
+                && choice.nearest().is_none()
+                && choice
+                    .tests
+                    .iter()
+                    .any(|test| test.cql_type == Scalar::Decimal),
+            slow_bytes: 0,
             digest: 0,
             count: 0,
             candidates: 0,
@@ -87,9 +101,42 @@ impl<'c> FilterState<'c> {
         self.is_done || self.rows_read() >= self.choice.rows_read_max
     }
 
+    /// Returns the bytes of long decimals that evaluating a row compares.
+    #[inline]
+    fn slow_bytes_of(&self, fragment: &[u8]) -> usize {
+        if !self.compares_decimals || fragment.len() <= Test::LONG_NUMBER_BYTES {
+            return 0;
+        }
+        let mut bytes = 0;
+        for cell in FragmentView::parse(fragment)
+            .into_iter()
+            .flat_map(|view| view.cells())
+        {
+            let length = cell.state.live_value(self.now).map_or(0, <[u8]>::len);
+            for test in &self.choice.tests {
+                if length > Test::LONG_NUMBER_BYTES
+                    && test.cql_type == Scalar::Decimal
+                    && test.source.column() == Some(cell.column)
+                {
+                    bytes += length * test.comparison.operands().count();
+                }
+            }
+        }
+        bytes
+    }
+
+    #[inline]
+    fn count_slow_bytes(&mut self, fragment: &[u8]) {
+        if self.compares_decimals {
+            self.slow_bytes += self.slow_bytes_of(fragment);
+            self.is_done |= self.slow_bytes > SLOW_BYTES_MAX;
+        }
+    }
+
     /// Enters a partition. `statics` is its live static row, or empty. Returns whether its rows must be read.
     pub(super) fn enter(&mut self, key: &[u8], statics: &[u8]) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
+        self.count_slow_bytes(statics);
         self.partition_matches = choice.match_mask(statics, self.now, true)?;
         if self.key_tests > 0 {
             self.partition_matches |= choice.key_match_mask(key, None);
@@ -121,7 +168,7 @@ impl<'c> FilterState<'c> {
     /// it does not match. Its partition must have no tombstones and no static row.
     pub(super) fn can_ignore_cells(&self, fragment: &[u8]) -> bool {
         let choice = self.choice;
-        if choice.is_compared || self.key_tests > 0 {
+        if choice.is_compared || self.key_tests > 0 || self.slow_bytes_of(fragment) > 0 {
             return false;
         }
         let are_unused = if choice.tests.is_empty() {
@@ -139,6 +186,7 @@ impl<'c> FilterState<'c> {
     /// separately and returns `false`.
     pub(super) fn selects(&mut self, row: Candidate<'_>) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
+        self.count_slow_bytes(row.fragment);
         let mut match_mask =
             self.partition_matches | choice.match_mask(row.fragment, self.now, false)?;
         if self.key_tests > 0 {

@@ -105,6 +105,18 @@ impl Source {
 }
 
 impl Comparison {
+    /// Returns the values with which a stored value is compared.
+    pub fn operands(&self) -> impl Iterator<Item = &Bytes> {
+        let (listed, ends): (&[Bytes], _) = match self {
+            Self::OneOf(listed) => (listed, [None, None]),
+            Self::Between(from, to) => (&[], [from.as_ref(), to.as_ref()]),
+            Self::Anything | Self::Like(_) | Self::Tokens(_) => (&[], [None, None]),
+        };
+        listed
+            .iter()
+            .chain(ends.into_iter().flatten().map(|(end, _)| end))
+    }
+
     /// Returns whether a value of this type satisfies the comparison.
     pub fn holds(&self, cql_type: &CqlType, value: &[u8]) -> bool {
         let compare = |other: &Bytes| cql_type.compare(value, other);
@@ -156,6 +168,9 @@ const FROZEN: u16 = 0x41;
 const TYPE_DEPTH_MAX: usize = 128;
 
 impl Test {
+    /// The length above which a `decimal` or `varint` is slow to compare.
+    pub const LONG_NUMBER_BYTES: usize = 256;
+
     /// Returns whether a cell, or the value of a key column, matches the predicate.
     pub(crate) fn fits(&self, path: Option<&[u8]>, value: &[u8]) -> bool {
         let holds = |wire: &[u8]| {

@@ -205,8 +205,15 @@ impl SelectExecution {
         let is_fully_pushed_down = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
         let choice = choice.map(|(choice, _)| choice);
         let wanted = choice.as_ref().and_then(ReplicaFilter::nearest);
-        let nearest_rows =
-            wanted.map(|it| NearestCollector::new(&shape, it, std::mem::take(&mut filters), now));
+        let nearest_rows = wanted.map(|it| {
+            NearestCollector::new(
+                &shape,
+                it,
+                std::mem::take(&mut filters),
+                now,
+                scope.budget.fork(),
+            )
+        });
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
         let ResumedQuery {
             current,
@@ -628,7 +635,8 @@ impl SelectExecution {
             current.has_static = true;
             self.shape.add_cells(&row, self.now, &mut current.base)?;
         }
-        current.is_accepted = accept_partition(&self.filters, &current.base);
+        current.is_accepted =
+            accept_partition(&self.filters, &current.base, &self.collector.budget)?;
         for entry in entries_of(data, EntryKind::Row) {
             if self.shape.load_visible(entry, self.now, &mut row)? {
                 if self.encodes_rows && !row.spellings().is_empty() {
@@ -703,10 +711,7 @@ impl SelectExecution {
         values: &RowValues,
     ) -> Result<(), RequestError> {
         let is_accepted = self.current.as_ref().is_some_and(|it| it.is_accepted);
-        for filter in &self.filters {
-            self.collector.budget.work(filter.work(values))?;
-        }
-        let is_wanted = is_accepted && accept_row(&self.filters, values);
+        let is_wanted = is_accepted && accept_row(&self.filters, values, &self.collector.budget)?;
         if is_wanted && !self.can_add_row(prefix)? {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 //! always evaluates them, row by row. A null cell matches nothing.
 
 use super::Shape;
+use crate::budget::Budget;
 use crate::error::invalid;
 use crate::expr::{Expr, RowValues, Scope};
 use crate::restrict::{ConditionTest, End, Restriction, listed};
@@ -154,17 +155,33 @@ const fn is_of_partition(column: &Column) -> bool {
 
 /// Returns whether the filters on partition key and static columns pass. They are evaluated once per
 /// partition, because the values may be large and the rows many.
-pub(super) fn accept_partition(filters: &[BoundFilter], values: &RowValues) -> bool {
-    filters
-        .iter()
-        .all(|filter| !filter.is_of_partition || filter.accepts(values))
+#[inline]
+pub(super) fn accept_partition(
+    filters: &[BoundFilter],
+    values: &RowValues,
+    budget: &Budget<'_>,
+) -> Result<bool, RequestError> {
+    for filter in filters {
+        if filter.is_of_partition && !filter.accepts(values, budget)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Returns whether the filters on clustering and regular columns pass.
-pub(super) fn accept_row(filters: &[BoundFilter], values: &RowValues) -> bool {
-    filters
-        .iter()
-        .all(|filter| filter.is_of_partition || filter.accepts(values))
+#[inline]
+pub(super) fn accept_row(
+    filters: &[BoundFilter],
+    values: &RowValues,
+    budget: &Budget<'_>,
+) -> Result<bool, RequestError> {
+    for filter in filters {
+        if !filter.is_of_partition && !filter.accepts(values, budget)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn folded(value: Bytes, folding: Folding) -> Bytes {
@@ -220,50 +237,77 @@ pub(super) fn value_of(
 }
 
 impl BoundFilter {
-    /// Returns an estimate of the bytes that testing a row reads.
-    pub(super) fn work(&self, row: &RowValues) -> usize {
-        let operands = match &self.test {
-            Test::Value(Comparison::OneOf(operands)) => operands.len(),
-            _ => 1,
-        };
-        operands * row.value(self.slot).map_or(0, |value| 1 + value.len())
-    }
-
-    fn accepts(&self, row: &RowValues) -> bool {
-        match row.value(self.slot) {
-            Some(value) => self.holds(value) != self.is_negated,
+    fn accepts(&self, row: &RowValues, budget: &Budget<'_>) -> Result<bool, RequestError> {
+        Ok(match row.value(self.slot) {
+            Some(value) => self.holds(value, budget)? != self.is_negated,
             // A null non-frozen collection is empty, so a negated test passes. Any other test of null fails.
             None => self.is_negated && self.cql_type.is_multi_cell(),
-        }
+        })
     }
 
-    fn holds(&self, value: &Bytes) -> bool {
+    fn holds(&self, value: &Bytes, budget: &Budget<'_>) -> Result<bool, RequestError> {
         match &self.test {
-            Test::Value(whole) => whole.holds(&self.cql_type, &self.folding.apply(value)),
-            elements => elements.accepts(&self.cql_type, self.folding, value),
+            Test::Value(Comparison::OneOf(operands)) => {
+                let value = self.folding.apply(value);
+                for operand in operands {
+                    budget.work(value.len() + operand.len())?;
+                    if self.cql_type.compare(&value, operand).is_eq() {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
+            }
+            Test::Value(whole) => {
+                budget.work(value.len() + self.test.operand_bytes())?;
+                Ok(whole.holds(&self.cql_type, &self.folding.apply(value)))
+            }
+            elements => elements.accepts(&self.cql_type, self.folding, value, budget),
         }
     }
 }
 
 impl Test {
+    fn operand_bytes(&self) -> usize {
+        match self {
+            Self::Value(comparison) => comparison.operands().map(Bytes::len).sum(),
+            Self::Contains(operand) | Self::ContainsKey(operand) => operand.len(),
+            Self::Entry(key, value) => key.len() + value.len(),
+        }
+    }
+
     /// Returns whether any element matches. A value that is not a valid collection has no elements.
-    fn accepts(&self, cql_type: &CqlType, folding: Folding, value: &[u8]) -> bool {
+    fn accepts(
+        &self,
+        cql_type: &CqlType,
+        folding: Folding,
+        value: &[u8],
+        budget: &Budget<'_>,
+    ) -> Result<bool, RequestError> {
+        budget.work(value.len())?;
         let Ok(mut parts) = iter_parts(cql_type, value) else {
-            return false;
+            return Ok(false);
         };
         let is = |(part_type, part): &Part<'_>, wanted: &Bytes| {
             part.is_some_and(|part| part_type.compare(&folding.apply(part), wanted).is_eq())
         };
         let is_map = matches!(cql_type.unfrozen(), CqlType::Map(..));
-        let mut entries = std::iter::from_fn(|| {
+        let entries = std::iter::from_fn(|| {
             let key = if is_map { parts.next() } else { None };
             Some((key, parts.next()?))
         });
-        entries.any(|(key, value)| match (self, key) {
-            (Self::Contains(wanted), _) => is(&value, wanted),
-            (Self::ContainsKey(wanted), Some(key)) => is(&key, wanted),
-            (Self::Entry(at, wanted), Some(key)) => is(&key, at) && is(&value, wanted),
-            _ => false,
-        })
+        for (key, value) in entries {
+            let bytes_of = |(_, part): Part<'_>| part.map_or(0, <[u8]>::len);
+            budget.work(self.operand_bytes() + key.map_or(0, bytes_of) + bytes_of(value))?;
+            let matches = match (self, key) {
+                (Self::Contains(wanted), _) => is(&value, wanted),
+                (Self::ContainsKey(wanted), Some(key)) => is(&key, wanted),
+                (Self::Entry(at, wanted), Some(key)) => is(&key, at) && is(&value, wanted),
+                _ => false,
+            };
+            if matches {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

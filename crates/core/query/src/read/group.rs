@@ -222,7 +222,7 @@ impl Collector {
         }
         self.output(values, aggregates, Some(Box::new(sort_key)))?;
         if self.rows.len() > self.page.rows_max.saturating_mul(2).saturating_add(64) {
-            self.sort_and_truncate();
+            self.sort_and_truncate()?;
         }
         Ok(true)
     }
@@ -239,15 +239,23 @@ impl Collector {
     }
 
     /// Sorts the rows and drops those beyond the page.
-    fn sort_and_truncate(&mut self) {
-        let mut rows = std::mem::take(&mut self.rows);
-        rows.sort_by(|a, b| match (&a.sort_key, &b.sort_key) {
-            (Some(a), Some(b)) => self.compare(a, b),
-            _ => Ordering::Equal,
-        });
+    fn sort_and_truncate(&mut self) -> Result<(), RequestError> {
+        let rows = std::mem::take(&mut self.rows);
+        let bytes_of = |row: &Collected| {
+            row.sort_key.as_ref().map_or(0, |key| {
+                key.suffix.len() + key.values.iter().flatten().map(Bytes::len).sum::<usize>()
+            })
+        };
+        let mut rows =
+            self.budget
+                .sorted(rows, &bytes_of, &|a, b| match (&a.sort_key, &b.sort_key) {
+                    (Some(a), Some(b)) => self.compare(a, b),
+                    _ => Ordering::Equal,
+                })?;
         rows.truncate(self.page.rows_max);
         self.bytes = rows.iter().map(|row| row.bytes).sum();
         self.rows = rows;
+        Ok(())
     }
 
     /// Counts rows that a replica has counted.
@@ -419,7 +427,7 @@ impl Collector {
             self.close_group()?;
         }
         if !self.shape.sort.is_empty() {
-            self.sort_and_truncate();
+            self.sort_and_truncate()?;
         }
         let (mut rows, mut sort_keys) = (Vec::with_capacity(self.rows.len()), Vec::new());
         for row in self.rows {

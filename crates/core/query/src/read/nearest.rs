@@ -4,6 +4,7 @@
 use super::Shape;
 use super::filter::{BoundFilter, accept_partition, accept_row, value_of};
 use super::rows::entries_of;
+use crate::budget::Budget;
 use crate::error::invalid;
 use crate::expr::{Expr, RowValues, Scope};
 use crate::typing::{Compiler, Receiver, undefined_column};
@@ -15,10 +16,11 @@ use quorate_data::key::row_suffix;
 use quorate_data::read::{LiveCells, Nearest, NearestRows};
 use quorate_data::vector::Similarity;
 use quorate_data::{DataReply, EntryKind, PartitionData};
+use quorate_types::sync::lock;
 use quorate_types::{NowInSeconds, RequestError};
 use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// The maximum LIMIT of a vector search. All rows are returned in one page.
 const LIMIT_MAX: u64 = 1_000;
@@ -142,6 +144,7 @@ pub struct Filters {
     shape: Arc<Shape>,
     filters: Vec<BoundFilter>,
     now: NowInSeconds,
+    budget: Mutex<Budget<'static>>,
 }
 
 impl Filters {
@@ -164,7 +167,8 @@ impl Filters {
         {
             shape.add_cells(&row, now, &mut shared)?;
         }
-        let is_accepted = accept_partition(filters, &shared);
+        let budget = lock(&self.budget);
+        let is_accepted = accept_partition(filters, &shared, &budget)?;
         let mut values = RowValues::default();
         for entry in entries_of(partition, EntryKind::Row) {
             if !shape.load_visible(entry, now, &mut row)? {
@@ -174,7 +178,7 @@ impl Filters {
             values.cells.clone_from(&shared.cells);
             shape.add_clustering(framed, 0, &mut values)?;
             shape.add_cells(&row, now, &mut values)?;
-            if !(is_accepted && accept_row(filters, &values)) {
+            if !(is_accepted && accept_row(filters, &values, &budget)?) {
                 failing.insert(row_suffix(framed));
             }
         }
@@ -196,6 +200,7 @@ impl NearestCollector {
         wanted: &Nearest,
         filters: Vec<BoundFilter>,
         now: NowInSeconds,
+        budget: Budget<'static>,
     ) -> Box<Self> {
         let shape = Arc::clone(shape);
         Box::new(Self {
@@ -203,6 +208,7 @@ impl NearestCollector {
                 shape,
                 filters,
                 now,
+                budget: Mutex::new(budget),
             }),
             rows: NearestRows::new(wanted),
         })

@@ -7,12 +7,14 @@ use bytes::Bytes;
 use quorate_data::read::{Comparison, Nearest, PredicateTarget, ReadOutput, ReplicaFilter, Test};
 use quorate_data::text::Folding;
 use quorate_value::ordered::encode_component;
-use quorate_value::{CqlType, Scalar};
+use quorate_value::{CqlType, Scalar, iter_parts};
 
 /// The maximum number of live rows that a replica examines for one reply.
 pub(super) const ROWS_READ_MAX: u32 = 100_000;
 /// The same limit for the first reply of a scan. A page can end early only once that reply has arrived.
 const ROWS_READ_FIRST: u32 = 10_000;
+/// The longest IN list that replicas compare with every row.
+const OPERANDS_MAX: usize = 1_024;
 
 /// Returns the work to push down to replicas, and whether it includes all filters. Returns `None` if replicas
 /// should return unfiltered rows.
@@ -82,6 +84,12 @@ pub(super) fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
     let blob = Scalar::Blob.into();
     let (part, cql_type, comparison) = match (&filter.test, &column.cql_type) {
         (FilterTest::Value(comparison), whole) => (PredicateTarget::Any, whole, comparison.clone()),
+        (FilterTest::Contains(key), CqlType::Set(of))
+        | (FilterTest::ContainsKey(key) | FilterTest::Entry(key, _), CqlType::Map(of, _))
+            if has_long_number(of, key) =>
+        {
+            return None;
+        }
         (FilterTest::Contains(element), CqlType::Set(of))
         | (FilterTest::ContainsKey(element), CqlType::Map(of, _)) => {
             if filter.folding == Folding::NONE {
@@ -98,6 +106,14 @@ pub(super) fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
         }
         _ => return None,
     };
+    // Replicas do not watch the deadline, so the coordinator evaluates costly tests.
+    if (!filter.is_indexed && comparison.operands().count() > OPERANDS_MAX)
+        || comparison
+            .operands()
+            .any(|operand| has_long_number(cql_type, operand))
+    {
+        return None;
+    }
     // If the table has no index, replicas may run an older build that supports only plain tests.
     let is_plain = cql_type.scalar().is_some()
         && !column.is_primary_key()
@@ -109,6 +125,16 @@ pub(super) fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
         folding: filter.folding,
         comparison,
     })
+}
+
+fn has_long_number(cql_type: &CqlType, wire: &[u8]) -> bool {
+    wire.len() > Test::LONG_NUMBER_BYTES
+        && match cql_type.scalar() {
+            Some(scalar) => scalar.is_numeric(),
+            None => iter_parts(cql_type, wire).is_ok_and(|mut parts| {
+                parts.any(|(part_type, part)| has_long_number(part_type, part.unwrap_or_default()))
+            }),
+        }
 }
 
 fn one(value: &Bytes) -> Comparison {

@@ -6,6 +6,7 @@
 use super::keys::{listed_values, value_of};
 use super::product::KeyProduct;
 use super::{ClusteringRestriction, End, Restriction, Where, as_ref};
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope};
 use crate::sizes::ENTRY_BYTES;
@@ -15,7 +16,7 @@ use quorate_cluster::{Column, TableSchema};
 use quorate_data::spelling::KeySpelling;
 use quorate_data::{Bound, Slice};
 use quorate_types::RequestError;
-use quorate_value::ordered::{encode_component, may_lose_bytes};
+use quorate_value::ordered::{may_lose_bytes, try_encode_component};
 use quorate_value::{CqlType, parts};
 
 /// The maximum size of a clustering key, and of each component.
@@ -49,7 +50,11 @@ impl Prefix {
     }
 
     /// Returns the prefix of a written row, from validated values of the first clustering columns.
-    pub(crate) fn of_values(columns: &[Column], values: &[Bytes]) -> Result<Self, RequestError> {
+    pub(crate) fn of_values(
+        columns: &[Column],
+        values: &[Bytes],
+        budget: &Budget<'_>,
+    ) -> Result<Self, RequestError> {
         let empty = Self {
             framed: Vec::new(),
             spelling: None,
@@ -59,11 +64,18 @@ impl Prefix {
         columns
             .iter()
             .zip(values)
-            .try_fold(empty, |prefix, (column, value)| prefix.with(column, value))
+            .try_fold(empty, |prefix, (column, value)| {
+                prefix.with(column, value, budget)
+            })
     }
 
     /// Returns this prefix extended by one component.
-    fn with(&self, column: &Column, value: &[u8]) -> Result<Self, RequestError> {
+    fn with(
+        &self,
+        column: &Column,
+        value: &[u8],
+        budget: &Budget<'_>,
+    ) -> Result<Self, RequestError> {
         let value_bytes = self.value_bytes + value.len();
         if value_bytes > self.value_bytes_max {
             return Err(invalid(format!(
@@ -71,7 +83,13 @@ impl Prefix {
             )));
         }
         let mut framed = self.framed.clone();
-        encode_component(&column.cql_type, value, column.is_descending(), &mut framed);
+        try_encode_component(
+            &column.cql_type,
+            value,
+            column.is_descending(),
+            &mut framed,
+            &|bytes| budget.work(bytes),
+        )?;
         let mut spelling = self.spelling.clone();
         let is_write = self.value_bytes_max != usize::MAX;
         if is_write && may_lose_bytes(&column.cql_type, value) {
@@ -124,7 +142,7 @@ pub(crate) fn clustering_prefixes(
             for values in &tuples {
                 let mut next = prefix.clone();
                 for (column, value) in columns.iter().zip(values) {
-                    next = next.with(column, value)?;
+                    next = next.with(column, value, scope.budget)?;
                 }
                 longer.push(next);
             }
@@ -182,7 +200,13 @@ impl Where {
                 columns.len(),
                 ENTRY_BYTES + 2 * (prefix.framed.len() + edge_bytes),
             )?;
-            slices.extend(between(columns, prefix, start.as_ref(), end.as_ref())?);
+            slices.extend(between(
+                columns,
+                prefix,
+                start.as_ref(),
+                end.as_ref(),
+                scope.budget,
+            )?);
         }
         slices.retain(|slice| !slice.is_empty());
         slices.sort();
@@ -286,14 +310,15 @@ fn between(
     prefix: &Prefix,
     start: Option<&Edge>,
     end: Option<&Edge>,
+    budget: &Budget<'_>,
 ) -> Result<Vec<Slice>, RequestError> {
     let above = match start {
         None => vec![within(prefix)],
-        Some(edge) => beyond(columns, prefix, edge, Side::Above)?,
+        Some(edge) => beyond(columns, prefix, edge, Side::Above, budget)?,
     };
     let below = match end {
         None => vec![within(prefix)],
-        Some(edge) => beyond(columns, prefix, edge, Side::Below)?,
+        Some(edge) => beyond(columns, prefix, edge, Side::Below, budget)?,
     };
     let mut slices = Vec::new();
     for a in &above {
@@ -323,13 +348,14 @@ fn beyond(
     prefix: &Prefix,
     (values, inclusive): &Edge,
     side: Side,
+    budget: &Budget<'_>,
 ) -> Result<Vec<Slice>, RequestError> {
     let compared = columns.get(..values.len()).unwrap_or(columns);
     let descending = compared.first().is_some_and(Column::is_descending);
     if compared.iter().all(|c| c.is_descending() == descending) {
         let mut edge = prefix.clone();
         for (column, value) in compared.iter().zip(values) {
-            edge = edge.with(column, value)?;
+            edge = edge.with(column, value, budget)?;
         }
         return Ok(vec![one_side(prefix, &edge, *inclusive, side, descending)]);
     }
@@ -337,7 +363,7 @@ fn beyond(
     let mut equal = prefix.clone();
     let last = values.len().saturating_sub(1);
     for (index, (column, value)) in compared.iter().zip(values).enumerate() {
-        let edge = equal.with(column, value)?;
+        let edge = equal.with(column, value, budget)?;
         let inclusive = *inclusive && index == last;
         slices.push(one_side(
             &equal,

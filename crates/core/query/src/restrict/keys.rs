@@ -97,7 +97,11 @@ impl Partitions {
             };
         }
         if tuples.len() > 1 {
-            tuples.sort_by(|a, b| compare_keys(columns, a, b));
+            tuples = scope.budget.sorted(
+                tuples,
+                &|tuple| tuple.iter().map(Bytes::len).sum(),
+                &|a, b| compare_keys(columns, a, b),
+            )?;
             tuples.dedup();
         }
         let allowed = token_range(token.as_ref(), scope)?;

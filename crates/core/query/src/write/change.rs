@@ -14,7 +14,7 @@ use crate::term::Bound;
 use bytes::Bytes;
 use quorate_data::{CellState, ColumnId, Row, spelling};
 use quorate_types::RequestError;
-use quorate_value::ordered::{encode_component, may_lose_bytes, normal_form};
+use quorate_value::ordered::{encode_component, may_lose_bytes, normal_form, try_encode_component};
 use quorate_value::{CqlType, Scalar, iter_parts, parts};
 use uuid::{Timestamp, Uuid};
 
@@ -154,14 +154,14 @@ impl Change {
                         .push((column, stamp.tombstone_of_older()));
                 }
                 if let Bound::Value(value) = value {
-                    scope.budget.charge(cells_bytes(cql_type, &value))?;
+                    let budget = scope.budget;
                     let paths = |count| match stamp.list_order {
                         ListOrder::Statement(index) if is_whole => {
                             first_paths(count, stamp.timestamp, index)
                         }
                         _ => next_paths(count, false, scope),
                     };
-                    stamp.write_collection(column, cql_type, &value, paths, row)?;
+                    stamp.write_collection(column, cql_type, &value, paths, budget, row)?;
                 }
             }
             Self::Prepended(cql_type, value) => {
@@ -179,7 +179,8 @@ impl Change {
                 if let Bound::Value(value) = value.term(scope)? {
                     scope.budget.charge(cells_bytes(set, &value))?;
                     for (element_type, element) in parts(set, &value).map_err(of_value)? {
-                        let path = path_of(element_type, element.unwrap_or_default());
+                        let path =
+                            path_of_key(element_type, element.unwrap_or_default(), scope.budget)?;
                         row.cells.push(stamp.cell(column, Some(path), None));
                     }
                 }
@@ -200,7 +201,7 @@ impl Change {
                     Bound::Null => None,
                     Bound::Value(value) => Some(value),
                 };
-                stamp.write_map_entry(column, key_type, &key, value, row);
+                stamp.write_map_entry(column, key_type, &key, value, scope.budget, row)?;
             }
             Self::Counted { delta, is_less } => {
                 if let Some(delta) = counter_delta(delta.term(scope)?, *is_less)? {
@@ -348,8 +349,10 @@ impl Stamp {
         cql_type: &CqlType,
         wire: &Bytes,
         new_paths: impl FnOnce(usize) -> Vec<Bytes>,
+        budget: &Budget<'_>,
         row: &mut Row,
     ) -> Result<(), RequestError> {
+        budget.charge(cells_bytes(cql_type, wire))?;
         let parts = parts(cql_type, wire).map_err(of_value)?;
         let mut present = parts
             .iter()
@@ -360,12 +363,17 @@ impl Stamp {
             CqlType::UserType(_) => row
                 .cells
                 .extend(present.map(|(index, field)| cell(path_of_field(index), field))),
-            CqlType::Set(of) => row.cells.extend(present.map(|(_, element)| {
-                cell(path_of(of, &element), self.set_cell_value(of, &element))
-            })),
+            CqlType::Set(of) => {
+                for (_, element) in present {
+                    row.cells.push(cell(
+                        path_of_key(of, &element, budget)?,
+                        self.set_cell_value(of, &element),
+                    ));
+                }
+            }
             CqlType::Map(key_type, _) => {
                 while let (Some((_, key)), Some((_, value))) = (present.next(), present.next()) {
-                    self.write_map_entry(column, key_type, &key, Some(value), row);
+                    self.write_map_entry(column, key_type, &key, Some(value), budget, row)?;
                 }
             }
             _ => {
@@ -384,17 +392,22 @@ impl Stamp {
         key_type: &CqlType,
         key: &Bytes,
         value: Option<Bytes>,
+        budget: &Budget<'_>,
         row: &mut Row,
-    ) {
+    ) -> Result<(), RequestError> {
+        /// Longer keys can be slow to decode. With a spelling, neither this write nor a read has to.
+        const DECODED_BYTES_MAX: usize = 4 << 10;
         let needs_spelling = self.keeps_spelling
             && value.is_some()
             && may_lose_bytes(key_type, key)
-            && normal_form(key_type, key) != *key;
-        let cell = self.cell(column, Some(path_of(key_type, key)), value);
+            && (key.len() > DECODED_BYTES_MAX || normal_form(key_type, key) != *key);
+        let cell = self.cell(column, Some(path_of_key(key_type, key, budget)?), value);
         if needs_spelling {
+            budget.charge(ELEMENT_BYTES + 2 * key.len())?;
             row.cells.push(spelling::element_cell(&cell, key.clone()));
         }
         row.cells.push(cell);
+        Ok(())
     }
 
     /// Returns the cell value of a set element: the element as written if the path may not preserve it, or else nothing.
@@ -411,9 +424,22 @@ impl Stamp {
 }
 
 /// Encodes an element or key as a cell path. Paths sort in element order.
-pub(super) fn path_of(cql_type: &CqlType, wire: &[u8]) -> Bytes {
+pub(super) fn path_of_key(
+    cql_type: &CqlType,
+    wire: &[u8],
+    budget: &Budget<'_>,
+) -> Result<Bytes, RequestError> {
     let mut path = Vec::new();
-    encode_component(cql_type, wire, false, &mut path);
+    try_encode_component(cql_type, wire, false, &mut path, &|bytes| {
+        budget.work(bytes)
+    })?;
+    Ok(path.into())
+}
+
+/// Encodes the time UUID of a list element as a cell path.
+fn path_of_id(id: Uuid) -> Bytes {
+    let mut path = Vec::new();
+    encode_component(&Scalar::Timeuuid.into(), id.as_bytes(), false, &mut path);
     path.into()
 }
 
@@ -437,7 +463,7 @@ pub(super) fn first_paths(count: usize, timestamp: i64, statement: usize) -> Vec
 pub(super) fn path_of_position(position: usize) -> Bytes {
     let first = Uuid::new_v1(Timestamp::from_gregorian_time(MIRROR_TICKS, 0), &[0; 6]);
     let id = numbered(first, position / SEQUENCES, position % SEQUENCES);
-    path_of(&Scalar::Timeuuid.into(), id.as_bytes())
+    path_of_id(id)
 }
 
 /// Returns the paths for consecutive list elements that are appended or, if `is_in_front` is set, prepended.
@@ -463,9 +489,7 @@ fn list_paths(ids: Vec<Uuid>, count: usize) -> Vec<Bytes> {
         each.map(move |(tick, sequence)| numbered(id, tick, sequence))
     });
     let paths = numbered.take(count);
-    paths
-        .map(|id| path_of(&Scalar::Timeuuid.into(), id.as_bytes()))
-        .collect()
+    paths.map(path_of_id).collect()
 }
 
 /// UUID ticks per microsecond.

@@ -12,9 +12,9 @@ pub use row::{LoadCell, LoadElement, LoadMarker, LoadRow, RejectedRow};
 
 use super::change::ListOrder;
 use super::{EXPIRY_SECS_MAX, Found, Stamp, TTL_SECS_MAX, check_timestamp};
+use crate::budget::Budget;
 use crate::error::invalid;
 use crate::restrict::{Prefix, key_bytes};
-use crate::sizes::{ELEMENT_BYTES, cells_bytes};
 use bytes::Bytes;
 use cells::{validated, write_cell};
 use quorate_cluster::{Column, Level, TableSchema};
@@ -22,7 +22,7 @@ use quorate_data::key::{header_suffix, row_suffix, static_suffix};
 use quorate_data::spelling::{KeySpelling, Origin};
 use quorate_data::{Expiring, Liveness, Mutation, PartitionData, Row};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
-use quorate_value::{CqlType, nested_part_count};
+use quorate_value::Meter;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -106,7 +106,10 @@ impl LoadPlan {
         };
         let (mut mutations, mut rejected) = (Vec::with_capacity(rows.len()), Vec::new());
         for (index, row) in rows.iter().enumerate() {
-            match self.compile_row(index, row, clock, &Found::default()) {
+            match self
+                .compile_row(index, row, clock, &Found::default(), &Budget::default())
+                .unwrap_or_else(|error| Err(RejectedRow::invalid(index, &error)))
+            {
                 Ok(mutation) => mutations.push(mutation),
                 Err(rejection) => rejected.push(rejection),
             }
@@ -115,69 +118,40 @@ impl LoadPlan {
     }
 
     /// Compiles the row at `index` of a request. `found` must hold the reply to [`Self::counter_read`].
+    ///
+    /// # Errors
+    /// The outer error is a timeout or an overload. It fails the request, because a retry may write the row.
     pub fn compile_row(
         &self,
         index: usize,
         row: &LoadRow,
         clock: LoadClock,
         found: &Found,
-    ) -> Result<Mutation, RejectedRow> {
-        let reject = |error: RequestError| RejectedRow::invalid(index, &error);
-        let mut key = self.key(row).map_err(reject)?;
-        if clock.format_level < Level::SPELLINGS {
-            key.spelling = None;
-        }
-        if !self.table.is_counter() {
-            return self.plain_mutation(&key, row, clock).map_err(reject);
-        }
-        self.counter_mutation(&key, row, clock, found)
-            .map_err(reject)?
-            .ok_or_else(|| RejectedRow {
+        budget: &Budget<'_>,
+    ) -> Result<Result<Mutation, RejectedRow>, RequestError> {
+        let mark = budget.used();
+        let compiled = self.key(row, budget).and_then(|mut key| {
+            if clock.format_level < Level::SPELLINGS {
+                key.spelling = None;
+            }
+            if self.table.is_counter() {
+                self.counter_mutation(&key, row, clock, found)
+            } else {
+                self.plain_mutation(&key, row, clock, budget).map(Some)
+            }
+        });
+        // The caller reserves the mutation.
+        budget.free_to(mark);
+        budget.trim();
+        match compiled {
+            Ok(mutation) => Ok(mutation.ok_or_else(|| RejectedRow {
                 row: index,
                 reason: "a counter does not have the expected value".to_owned(),
                 counter_changed: true,
-            })
-    }
-
-    /// Returns the memory that [`Self::compile_row`] needs for the elements of the row's collections.
-    pub fn element_bytes(&self, row: &LoadRow) -> usize {
-        let of_value = |cql_type: Option<&CqlType>, wire: Option<&Bytes>| {
-            let (Some(cql_type), Some(wire)) = (cql_type, wire) else {
-                return 0;
-            };
-            let is_sorted =
-                cql_type.any(&|part| matches!(part, CqlType::Set(_) | CqlType::Map(..)));
-            let sorting = if is_sorted {
-                ELEMENT_BYTES * nested_part_count(cql_type, wire)
-            } else {
-                0
-            };
-            if cql_type.is_multi_cell() {
-                sorting.max(cells_bytes(cql_type, wire))
-            } else {
-                sorting
-            }
-        };
-        let key_columns = self
-            .table
-            .partition_key()
-            .iter()
-            .chain(self.table.clustering());
-        let keys = key_columns
-            .zip(&row.key)
-            .map(|(column, value)| of_value(Some(&column.cql_type), Some(value)));
-        let cells = row.cells.iter().filter_map(|cell| {
-            let whole = &self.column(cell).ok()?.cql_type;
-            let value = cell.value.as_ref();
-            Some(match &cell.element {
-                LoadElement::Whole | LoadElement::CounterIf(_) => of_value(Some(whole), value),
-                LoadElement::Key(key) => {
-                    of_value(whole.part_type(0), Some(key)) + of_value(whole.part_type(1), value)
-                }
-                LoadElement::Index(index) => of_value(whole.part_type(*index as usize), value),
-            })
-        });
-        keys.chain(cells).sum()
+            })),
+            Err(error @ RequestError::Invalid(_)) => Ok(Err(RejectedRow::invalid(index, &error))),
+            Err(error) => Err(error),
+        }
     }
 
     /// Merges consecutive mutations of the same partition, and drops empty ones.
@@ -188,7 +162,7 @@ impl LoadPlan {
         Mutation::of_pages(self.table.id, self.table.epoch, partitions.collect()).collect()
     }
 
-    fn key(&self, row: &LoadRow) -> Result<Key, RequestError> {
+    fn key(&self, row: &LoadRow, budget: &Budget<'_>) -> Result<Key, RequestError> {
         let table = &self.table;
         let (given, least) = (row.key.len(), table.partition_key().len());
         let most = least + table.clustering().len();
@@ -202,11 +176,16 @@ impl LoadPlan {
         let values = columns
             .zip(&row.key)
             .map(|(column, value)| {
-                validated(&column.cql_type, value).map_err(|error| in_column(column, &error))
+                if value.len() > usize::from(u16::MAX) {
+                    // Its length is rejected below, which is cheaper than sorting it first.
+                    return Ok(value.clone());
+                }
+                validated(&column.cql_type, value, budget)
+                    .map_err(|error| in_column(column, &error))
             })
             .collect::<Result<Vec<_>, _>>()?;
         let (partition, clustering) = values.split_at(least);
-        let mut prefix = Prefix::of_values(table.clustering(), clustering)?;
+        let mut prefix = Prefix::of_values(table.clustering(), clustering, budget)?;
         if table.is_compact && given == most && clustering.len() == 1 && prefix.is_empty() {
             return Err(invalid(
                 "the clustering column of a COMPACT STORAGE table cannot be empty",
@@ -240,6 +219,7 @@ impl LoadPlan {
         key: &Key,
         row: &LoadRow,
         clock: LoadClock,
+        budget: &Budget<'_>,
     ) -> Result<Mutation, RequestError> {
         let mut fragments = Fragments::default();
         fragments.regulars.cells.reserve(row.cells.len());
@@ -247,7 +227,7 @@ impl LoadPlan {
             let column = self.column(cell)?;
             clock
                 .stamp(cell.timestamp, cell.expires_at)
-                .and_then(|stamp| write_cell(column, cell, stamp, fragments.of(column)))
+                .and_then(|stamp| write_cell(column, cell, stamp, budget, fragments.of(column)))
                 .map_err(|error| in_column(column, &error))?;
         }
         // As with INSERT, rows of a compact table have no marker unless the table has no regular columns.
@@ -346,5 +326,8 @@ fn sorted(mut row: Row) -> Row {
 }
 
 fn in_column(column: &Column, error: &RequestError) -> RequestError {
-    invalid(format!("column {:.256}: {error}", column.name))
+    match error {
+        RequestError::Invalid(_) => invalid(format!("column {:.256}: {error}", column.name)),
+        other => other.clone(),
+    }
 }

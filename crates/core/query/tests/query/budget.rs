@@ -301,3 +301,18 @@ fn late_pages_end_early_and_lose_no_rows() {
         assert_eq!(db.rows(statement), expected);
     }
 }
+
+#[test]
+fn interruptible_sort_keeps_the_order_of_many_keys() {
+    let mut db = TestDb::with(&["CREATE TABLE t (k int PRIMARY KEY)"]);
+    for key in [9_000, 7, 4_000, 5_000] {
+        db.ok(&format!("INSERT INTO t (k) VALUES ({key})"));
+    }
+    let keys: Vec<_> = (0..20_000)
+        .map(|key| (key * 7_919 % 10_000).to_string())
+        .collect();
+    assert_eq!(
+        db.rows(&format!("SELECT k FROM t WHERE k IN ({})", keys.join(","))),
+        "7 / 4000 / 5000 / 9000"
+    );
+}

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_data::{CellState, Row};
 use quorate_query::{
-    LoadCell, LoadClock, LoadElement, LoadMarker, LoadPlan, LoadRow, RejectedRow, prepare_load,
+    Budget, LoadCell, LoadClock, LoadElement, LoadMarker, LoadPlan, LoadRow, RejectedRow,
+    prepare_load,
 };
 use quorate_types::{NowInSeconds, WriteTimestamp};
 
@@ -60,7 +61,9 @@ fn load(db: &mut TestDb, row: &LoadRow) -> Result<(), RejectedRow> {
         timestamp_max: timestamp,
     };
     let found = db.find(plan.counter_read(row, clock.now).as_slice());
-    db.apply(&[plan.compile_row(0, row, clock, &found)?]);
+    db.apply(&[plan
+        .compile_row(0, row, clock, &found, &Budget::default())
+        .unwrap()?]);
     Ok(())
 }
 

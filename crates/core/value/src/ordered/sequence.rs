@@ -4,7 +4,7 @@
 //! Nulls at the end of a tuple or user type are left out, so that a value sorts as before when its type
 //! gets another field.
 
-use super::{CorruptKey, Reader, decode_part, encode_component};
+use super::{CorruptKey, Reader, decode_part};
 use crate::CqlType;
 use crate::composite::{Parts, encode_parts, iter_parts};
 use bytes::Bytes;
@@ -14,11 +14,15 @@ const NULL: u8 = 0x3E;
 /// Follows the last component; sorts before any further component.
 const END: u8 = 0x38;
 
-pub(super) fn encode(parts: Parts<'_>, out: &mut Vec<u8>) {
+pub(super) fn encode<E>(
+    parts: Parts<'_>,
+    out: &mut Vec<u8>,
+    on_decimal: &impl Fn(usize) -> Result<(), E>,
+) -> Result<(), E> {
     let mut filled = out.len();
     for (cql_type, part) in parts {
         if let Some(wire) = part {
-            encode_component(cql_type, wire, false, out);
+            super::try_encode_component(cql_type, wire, false, out, on_decimal)?;
             filled = out.len();
         } else {
             out.push(NULL);
@@ -26,6 +30,7 @@ pub(super) fn encode(parts: Parts<'_>, out: &mut Vec<u8>) {
     }
     out.truncate(filled);
     out.push(END);
+    Ok(())
 }
 
 pub(super) fn decode(cql_type: &CqlType, reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {

@@ -13,7 +13,7 @@ use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
 use quorate_data::counter::may_delete;
 use quorate_query::{
-    Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow, prepare_load,
+    Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow, prepare_load,
 };
 use quorate_request::{Load, Loaded, Reservation, Share};
 use quorate_types::{RequestError, WriteType};
@@ -73,8 +73,18 @@ impl<W: World> Executor<W> {
         } else {
             Vec::new()
         };
-        let (accepted, mut loaded) =
-            self.compile_rows(&request, &plan, &load.rows, &counters, &mut held)?;
+        // Reading, compiling and writing each have a timeout of their own.
+        request.started = self.now();
+        let (accepted, mut loaded) = self.with_context(&request, &[], None, |context| {
+            self.compile_rows(
+                &request,
+                &plan,
+                &load.rows,
+                &counters,
+                context.budget,
+                &mut held,
+            )
+        })?;
         if self.live().has_guardrails() {
             self.guard_load(
                 &request,
@@ -86,7 +96,6 @@ impl<W: World> Executor<W> {
         if let Some(share) = share {
             share.check_writable()?;
         }
-        // The write timeout does not include the time that reading and compiling took.
         request.started = self.now();
         self.write_accepted(&request, accepted, table.is_counter())
             .await?;
@@ -147,6 +156,7 @@ impl<W: World> Executor<W> {
         plan: &LoadPlan,
         rows: &[LoadRow],
         counters: &[Found],
+        budget: &Budget<'_>,
         held: &mut Reservation,
     ) -> Result<(Accepted, Loaded), RequestError> {
         let clock = LoadClock {
@@ -158,22 +168,9 @@ impl<W: World> Executor<W> {
         let (mut accepted, mut loaded) = (Accepted::default(), Loaded::default());
         let (mut batch, nothing) = (Vec::new(), Found::default());
         for (index, row) in rows.iter().enumerate() {
-            let element_bytes = plan.element_bytes(row);
-            let _elements = match &request.options.share {
-                Some(share) if element_bytes > share.evaluation_bytes_max() => {
-                    let error = RequestError::Invalid(format!(
-                        "the collections of the row need more than {} bytes of memory",
-                        share.evaluation_bytes_max()
-                    ));
-                    loaded.rejected.push(RejectedRow::invalid(index, &error));
-                    continue;
-                }
-                Some(share) if element_bytes > 0 => share.hold(element_bytes)?,
-                _ => Reservation::default(),
-            };
             let found = counters.get(index).unwrap_or(&nothing);
             let checked = plan
-                .compile_row(index, row, clock, found)
+                .compile_row(index, row, clock, found, budget)?
                 .and_then(|mutation| {
                     batch.clear();
                     batch.push(mutation);

@@ -99,7 +99,8 @@ impl Scan<'_> {
             && self.live_rows.saturating_add(1) < command.limits.rows
             && self.tombstones <= command.limits.tombstones
             && self.filter_state.as_ref().is_none_or(|filter| {
-                filter.rows_read().saturating_add(1) < filter.choice.rows_read_max
+                !filter.is_done
+                    && filter.rows_read().saturating_add(1) < filter.choice.rows_read_max
             })
         {
             return Some(Span {

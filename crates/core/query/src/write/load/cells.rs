@@ -1,9 +1,10 @@
 //! Validates a loaded cell and converts it to stored cells, with the same paths that statements use.
 
 use super::{LoadCell, LoadElement};
+use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::write::Stamp;
-use crate::write::change::{first_paths, path_of, path_of_field, path_of_position};
+use crate::write::change::{first_paths, path_of_field, path_of_key, path_of_position};
 use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_data::Row;
@@ -11,9 +12,15 @@ use quorate_types::RequestError;
 use quorate_value::CqlType;
 
 /// Validates a value, and returns its canonical form.
-pub(super) fn validated(cql_type: &CqlType, wire: &Bytes) -> Result<Bytes, RequestError> {
+pub(super) fn validated(
+    cql_type: &CqlType,
+    wire: &Bytes,
+    budget: &Budget<'_>,
+) -> Result<Bytes, RequestError> {
     cql_type.validate(wire).map_err(of_value)?;
-    cql_type.canonical(wire).map_err(of_value)
+    cql_type
+        .canonical_metered(wire, budget)
+        .map_err(|error| budget.error(error))
 }
 
 /// Writes a change to a column other than a counter into `row`.
@@ -21,31 +28,38 @@ pub(super) fn write_cell(
     column: &Column,
     cell: &LoadCell,
     stamp: Stamp,
+    budget: &Budget<'_>,
     row: &mut Row,
 ) -> Result<(), RequestError> {
     let value_as = |cql_type: &CqlType| {
         cell.value
             .as_ref()
-            .map(|wire| validated(cql_type, wire))
+            .map(|wire| validated(cql_type, wire, budget))
             .transpose()
     };
     let (path, value) = match (&cell.element, &column.cql_type) {
         (LoadElement::Whole, whole) if whole.is_multi_cell() => {
-            return replace_elements(column, value_as(whole)?, stamp, row);
+            return replace_elements(column, value_as(whole)?, stamp, budget, row);
         }
         (LoadElement::Whole, whole) => (None, value_as(whole)?),
         (LoadElement::Key(key), CqlType::Set(element)) => {
-            let key = validated(element, key)?;
+            let key = validated(element, key, budget)?;
             let value = cell
                 .value
                 .is_some()
                 .then(|| stamp.set_cell_value(element, &key));
-            (Some(path_of(element, &key)), value)
+            (Some(path_of_key(element, &key, budget)?), value)
         }
         (LoadElement::Key(key), CqlType::Map(key_type, value_type)) => {
-            let key = validated(key_type, key)?;
-            stamp.write_map_entry(column.id, key_type, &key, value_as(value_type)?, row);
-            return Ok(());
+            let key = validated(key_type, key, budget)?;
+            return stamp.write_map_entry(
+                column.id,
+                key_type,
+                &key,
+                value_as(value_type)?,
+                budget,
+                row,
+            );
         }
         (LoadElement::Index(index), CqlType::List(element)) => {
             (Some(path_of_position(*index as usize)), value_as(element)?)
@@ -80,6 +94,7 @@ fn replace_elements(
     column: &Column,
     value: Option<Bytes>,
     stamp: Stamp,
+    budget: &Budget<'_>,
     row: &mut Row,
 ) -> Result<(), RequestError> {
     let Some(value) = value else {
@@ -89,5 +104,5 @@ fn replace_elements(
     row.column_deletions
         .push((column.id, stamp.tombstone_of_older()));
     let paths = |count| first_paths(count, stamp.timestamp, 0);
-    stamp.write_collection(column.id, &column.cql_type, &value, paths, row)
+    stamp.write_collection(column.id, &column.cql_type, &value, paths, budget, row)
 }

@@ -4,6 +4,7 @@
 //! repeating the load changes nothing. An increment that is concurrent with the load goes to another shard and is kept.
 
 use super::{Fragments, Key, LoadCell, LoadClock, LoadElement, LoadPlan, LoadRow, in_column};
+use crate::budget::Budget;
 use crate::error::invalid;
 use crate::write::Found;
 use crate::write::prefetch::row_read;
@@ -19,7 +20,7 @@ const SHARD_ID: &[u8] = &[0; 16];
 impl LoadPlan {
     /// Returns the read that must precede compiling a row of a counter table. An invalid row needs none.
     pub fn counter_read(&self, row: &LoadRow, now: NowInSeconds) -> Option<ReadCommand> {
-        let key = self.key(row).ok()?;
+        let key = self.key(row, &Budget::default()).ok()?;
         let slice = key.clustering.as_deref().map(Slice::point);
         Some(row_read(&self.table, &key.partition, slice.as_slice(), now))
     }
