@@ -191,7 +191,8 @@ impl JsonWriter {
             (Value::Double(number), _) if is_integer => {
                 let is_exact = number.fract() == 0.0 && number.abs() < EXACT_INTEGER_LIMIT;
                 if !is_exact {
-                    self.mismatch = Some("the floating-point number is not an exact integer");
+                    self.mismatch =
+                        Some("the floating-point number is not an exact integer below 2^53");
                 }
                 is_exact.then_some(Value::Bigint(*number as i64))
             }

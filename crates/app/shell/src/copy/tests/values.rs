@@ -248,6 +248,10 @@ fn literals_of_python_and_duckdb_are_exact_or_rejected() {
         ("list<text>", "[b'x']", "as JSON"),
         ("list<text>", "[np.str_('a')]", "as JSON"),
         ("list<text>", "[['a'], ['b']]", "as JSON"),
+        ("list<text>", "[np.int64(1)]", "as JSON"),
+        ("list<text>", "[datetime.date(2024, 1, 2)]", "as JSON"),
+        ("set<text>", "{Fraction(1, 2)}", "as JSON"),
+        ("list<text>", "[1 2 3]", "with commas"),
         ("list<text>", "[a][b]", "as JSON"),
         ("list<text>", "['a', None]", "None stands for a missing"),
         ("set<text>", "[nan]", "nan stands for a missing"),
@@ -260,6 +264,8 @@ fn literals_of_python_and_duckdb_are_exact_or_rejected() {
     }
     let list = |text| column("list<text>", &[text], "");
     list(r"['x\ny', 'C:\\d']").warns(&[r"['x\ny', 'C:\\d']"], "backslashes");
+    list("{f(x),b}").gives(&["['f(x)', 'b']"]);
+    list("[Route 66, 7]").gives(&["['Route 66', '7']"]);
     list("{a,None}").warns(&["['a', 'None']"], "missing value");
     list(r#"["it's", 'None', 'C:\d', b]"#).gives(&[r"['it''s', 'None', 'C:\d', 'b']"]);
     list(r#"[{"a": [1, 2]}]"#).gives(&[r#"['{"a": [1, 2]}']"#]);

@@ -55,9 +55,28 @@ pub(super) fn is_placeholder(word: &str) -> bool {
 pub(super) fn is_bare_element(text: &str, brackets: [char; 2]) -> bool {
     let has_string =
         text.matches('\'').count() > 1 && text.trim_end_matches([')', ']', '}']).ends_with('\'');
-    let has_syntax =
-        has_string || text.contains(brackets) || text.contains(['"', ',']) || text.contains("\\'");
+    let has_syntax = has_string
+        || is_python_value(text, brackets)
+        || text.contains(brackets)
+        || text.contains(['"', ','])
+        || text.contains("\\'");
     !has_syntax || serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok()
+}
+
+/// Returns whether unquoted text is a Python constructor, the start of one, or the numbers of a NumPy array.
+fn is_python_value(text: &str, brackets: [char; 2]) -> bool {
+    let is_list = brackets == ['[', ']'];
+    let is_call = text.split_once('(').is_some_and(|(name, arguments)| {
+        name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._".contains(&byte))
+            // PostgreSQL does not quote `f(x)` between its braces.
+            && (is_list || name.contains('.') || !arguments.contains(')'))
+    });
+    let is_scalar = |word: &str| {
+        word.parse::<f64>().is_ok() || matches!(word, "True" | "False") || is_placeholder(word)
+    };
+    let mut words = text.split_whitespace();
+    is_call || (is_list && words.clone().nth(1).is_some() && words.all(is_scalar))
 }
 
 /// Splits `key: value`.
