@@ -73,8 +73,8 @@ run_steps() {
     check_count "rows counted at QUORUM:" 1 QUORUM
 
     say "Nodes 1 and 2 stop, so only node 3 can answer"
-    "$quorate" dev stop 1 >/dev/null
-    "$quorate" dev stop 2 >/dev/null
+    "$quorate" dev stop 1 2>stopped || fail "$(<stopped)"
+    "$quorate" dev stop 2 2>stopped || fail "$(<stopped)"
     check_count "rows counted on node 3 alone:" 3 ONE
 }
 
