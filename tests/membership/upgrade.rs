@@ -48,7 +48,7 @@ fn rolling_upgrade_from_the_latest_release_fails_no_request() -> anyhow::Result<
 
 #[test]
 #[ignore = "release tier: upgrade"]
-fn rolling_upgrade_from_the_previous_level_fails_no_request() -> anyhow::Result<()> {
+fn rolling_upgrade_from_level_3_fails_no_request() -> anyhow::Result<()> {
     upgrade_roll_back_and_upgrade("0.3.0", 3)
 }
 
