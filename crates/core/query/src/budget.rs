@@ -82,7 +82,7 @@ impl<'a> Budget<'a> {
     /// Returns a budget for a later step of the same request.
     pub(crate) fn fork(&self) -> Budget<'static> {
         Budget {
-            opened: RefCell::new(Some(self.open_account())),
+            opened: RefCell::new(Some(Box::new(self.open_account()))),
             ..Budget::default()
         }
     }
@@ -276,14 +276,14 @@ impl<'a> Budget<'a> {
         act(self
             .opened
             .borrow_mut()
-            .get_or_insert_with(|| self.open_account()))
+            .get_or_insert_with(|| Box::new(self.open_account())))
     }
 
-    fn open_account(&self) -> Box<Opened> {
-        Box::new(Opened {
+    fn open_account(&self) -> Opened {
+        Opened {
             account: self.open.map(|open| open()),
             ..Opened::default()
-        })
+        }
     }
 }
 

@@ -160,7 +160,7 @@ impl Pages {
             }
             match (header.kind, header.details) {
                 (INDEX_PAGE, _) | (DATA_PAGE | DATA_PAGE_V2, [0, ..]) => {
-                    self.unread.start += header.stored_bytes as u64
+                    self.unread.start += header.stored_bytes as u64;
                 }
                 _ => self.peeked = Some(header),
             }

@@ -352,7 +352,7 @@ impl Analysis<'_> {
         while let Some(item) = items.next()? {
             if item.key().0 == spelling::COLUMN {
                 rules.keep_spellings(fragment, self.active, self.verdict.empty, &mut |kept| {
-                    writer.item(kept)
+                    writer.item(kept);
                 })?;
                 break;
             }

@@ -236,7 +236,7 @@ fn unreadable_fragments_are_quarantined() {
     let row = insert(10, [live(1, 10, b"v")]).encode();
     let future = [2, 7, 7];
     let bytes = merge_or_quarantine(Some(&row), [&future[..], &[]].into_iter());
-    let error = crate::FragmentView::parse(&bytes).unwrap_err();
+    let error = FragmentView::parse(&bytes).unwrap_err();
     assert_eq!(error.what, QUARANTINED);
     let parts = Quarantined::parse(&bytes).unwrap();
     assert_eq!(parts.readable, &row[..]);
