@@ -13,7 +13,7 @@ IN_ENV := scripts/env.sh
 # Cargo would run this script too, but would hide its progress.
 ROCKSDB := crates/io/storage/rocksdb/library.sh
 DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install`.'
-RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 37
+RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 35
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
@@ -127,7 +127,7 @@ tidy:
 
 clippy:
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_ENV) scripts/progress.sh 'Running clippy' 12 cargo clippy --workspace --all-targets -- -D warnings
+	@$(IN_ENV) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- -D warnings
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:

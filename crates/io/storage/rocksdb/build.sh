@@ -216,7 +216,7 @@ build() {
 
     mkdir -p "$partial/lib"
     write_chunks
-    say "compiling ${#sources[@]} files in $chunk_count chunks, $jobs at a time (expect $((12 / jobs + 1)) to $((25 / jobs + 1)) minutes) into $result"
+    say "compiling ${#sources[@]} files in $chunk_count chunks, $jobs at a time (expect $((9 / jobs + 1)) to $((18 / jobs + 1)) minutes) into $result"
     export CHUNK_CXX=$cxx CHUNK_COUNT=$chunk_count
     export -f compile_chunk
     printf '%s\n' "$partial"/chunk-*.cc |
