@@ -76,7 +76,12 @@ fn all_keyspaces_excludes_system_keyspaces() {
         for permission in Permission::ALL {
             let table = Resource::table(keyspace, "any");
             let is_open = permission == Permission::Select
-                && ["system_schema", "system_virtual_schema"].contains(&keyspace);
+                && ["system_schema", "system_virtual_schema", "system_traces"].contains(&keyspace);
+            // A grant would also show the traces of other roles.
+            assert!(
+                !metadata.is_granted("ann", permission, &table),
+                "Z2 {keyspace}"
+            );
             assert_eq!(
                 may(&metadata, "ann", permission, &table),
                 is_open,
