@@ -16,6 +16,7 @@ const SLOW_BYTES_MAX: usize = 2 << 20;
 
 /// The filtering state of a read in progress.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct FilterState<'c> {
     pub(super) choice: &'c ReplicaFilter,
     now: NowInSeconds,
