@@ -13,12 +13,14 @@ mod evaluation;
 pub(crate) mod fence;
 pub(crate) mod history;
 pub(crate) mod in_progress;
+pub(crate) mod jobs;
 pub(crate) mod lag;
 pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod peer_calls;
 pub(crate) mod pending;
 pub(crate) mod runs;
+pub(crate) mod silence;
 pub(crate) mod sources;
 pub(crate) mod superseded_log;
 pub(crate) mod tasks;
@@ -95,6 +97,8 @@ struct Inner<W: World> {
     metadata: ArcSwap<Metadata>,
     gossip: Mutex<Gossip>,
     liveness: Liveness,
+    silence: silence::Silence,
+    critical_failure: jobs::CriticalFailure,
     /// The peers that have gossiped that their disk is full.
     full_peers: ArcSwap<Vec<HostId>>,
     conditions: Conditions,
@@ -145,6 +149,8 @@ impl<W: World> NodeContext<W> {
             metadata: ArcSwap::from_pointee(metadata),
             gossip: Mutex::new(gossip),
             liveness: Liveness::default(),
+            silence: silence::Silence::default(),
+            critical_failure: jobs::CriticalFailure::default(),
             full_peers: ArcSwap::default(),
             conditions: Conditions::default(),
             clock: HybridClock::new(),
@@ -178,6 +184,16 @@ impl<W: World> NodeContext<W> {
     /// Returns which peers are up.
     pub(crate) fn liveness(&self) -> &Liveness {
         &self.0.liveness
+    }
+
+    /// Returns the nodes that are up but have stopped answering.
+    pub(crate) fn silence(&self) -> &silence::Silence {
+        &self.0.silence
+    }
+
+    /// Returns the supervisor of background jobs.
+    pub(crate) const fn jobs(&self) -> jobs::Jobs<'_, W> {
+        jobs::Jobs(self)
     }
 
     /// Returns the offsets of the peers' clocks.

@@ -36,8 +36,8 @@ pub use membership::metadata_log::{
     recorded_metadata,
 };
 pub use membership::readiness::NotReady;
-pub use node::Node;
 pub use node::startup::StartError;
+pub use node::{Node, critical_job};
 pub use services::backup::{
     ArchiveReader, BackupError, BackupService, JobStatus, NodeArchive, RestoreFrom, RestorePreview,
     RestoreRequest, SnapshotState, SnapshotStatus,

@@ -350,7 +350,7 @@ impl<W: World> Node<W> {
         self.0.admin.finalize()
     }
 
-    /// Waits until the engine has failed permanently, and returns the reason. By then this node has stopped
+    /// Waits until the engine or a critical job has failed, and returns the reason. By then this node has stopped
     /// serving clients and has announced its shutdown, so that peers store hints at once.
     pub fn out_of_service(&self) -> impl Future<Output = String> {
         self.0.admin.out_of_service()
@@ -383,6 +383,15 @@ impl<W: World> Node<W> {
     pub fn bring_up(&self) -> impl Future<Output = Result<(), StartError>> {
         self.0.startup.bring_up()
     }
+}
+
+/// Wraps a task of the server that a node cannot do without. If it panics, [`Node::out_of_service`] completes.
+pub fn critical_job<W: World, F: Future>(
+    node: &Node<W>,
+    name: &'static str,
+    job: F,
+) -> impl Future<Output = F::Output> + use<W, F> {
+    crate::context::jobs::critical(node.0.context.clone(), name, job)
 }
 
 impl<W: World> Frontend for Node<W> {

@@ -540,6 +540,8 @@ pub(crate) struct Faults {
     pub(crate) schema_stalls: bool,
     /// Hints are refused.
     pub(crate) hints_fail: bool,
+    /// Reading hints panics.
+    pub(crate) hints_panic: bool,
     /// Hint writes never complete.
     pub(crate) hints_stall: bool,
     /// Reads that include one of these tokens fail as corrupt.
@@ -803,6 +805,7 @@ impl Engine for TestEngine {
         bytes_max: usize,
     ) -> Result<Vec<(HintPosition, Hint)>, EngineError> {
         let stored = lock(&self.0);
+        assert!(!stored.faults.hints_panic, "injected");
         let (mut page, mut bytes) = (Vec::new(), 0);
         for (number, hint) in stored.hints.get(&target).into_iter().flatten() {
             bytes += hint.mutation.len();

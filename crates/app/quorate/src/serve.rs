@@ -21,7 +21,7 @@ use quorate_engine::EngineError;
 use quorate_internode::{Peers, PeersConfig, Suspicion};
 use quorate_management::{AdminApi, ProcessCommand};
 use quorate_native::NativeConfig;
-use quorate_node::{Identity, Node, NodeConfig};
+use quorate_node::{Identity, Node, NodeConfig, critical_job};
 use quorate_request::Memory;
 use quorate_storage::{BlobStore, DiskEngine, OpenReport};
 use quorate_types::{Endpoint, HostId};
@@ -146,10 +146,10 @@ async fn serve(
         connections_max: files.internode as usize,
         cores: threads.cores.clone(),
     };
-    let internode = tokio::spawn(quorate_internode::serve(
-        listener,
-        node.clone(),
-        until(stopped.clone()),
+    let internode = tokio::spawn(critical_job(
+        &node,
+        "internode server",
+        quorate_internode::serve(listener, node.clone(), until(stopped.clone())),
     ));
     let memory = allocate_memory(settings, &monitor)?;
     let listener = quorate_grpc::Listener {
@@ -167,11 +167,15 @@ async fn serve(
     let (commands, mut command_rx) = mpsc::unbounded_channel();
     // Start gRPC early: until the node serves, callers get an error that states what it is waiting
     // for.
-    let client = tokio::spawn(quorate_grpc::serve(
-        listener,
-        node.clone(),
-        NodeOperator(AdminApi::new(node.clone(), commands)),
-        until(stopped),
+    let client = tokio::spawn(critical_job(
+        &node,
+        "gRPC server",
+        quorate_grpc::serve(
+            listener,
+            node.clone(),
+            NodeOperator(AdminApi::new(node.clone(), commands)),
+            until(stopped),
+        ),
     ));
     tokio::select! {
         up = node.bring_up() => up?,
@@ -179,7 +183,7 @@ async fn serve(
             tracing::info!("stopped before startup was complete");
             return Ok(());
         }
-        reason = node.out_of_service() => return Err(cannot_write(&reason)),
+        reason = node.out_of_service() => return Err(stopped_because(&reason)),
     }
     let config = NativeConfig {
         connections_max: files.native as usize,
@@ -232,7 +236,7 @@ async fn run_until_stopped(
             () = &mut stop_signal => break Ok(()),
             // A closed command channel does not stop the node.
             Some(command) = command_rx.recv() => command,
-            reason = node.out_of_service() => break Err(cannot_write(&reason)),
+            reason = node.out_of_service() => break Err(stopped_because(&reason)),
         };
         let ProcessCommand::Drain(done) = command else {
             break Ok(());
@@ -255,7 +259,7 @@ fn start_native_server(
 ) -> (JoinHandle<()>, watch::Sender<bool>) {
     let (stop, stopped) = watch::channel(false);
     let server = quorate_native::serve(listener, node.clone(), until(stopped));
-    (tokio::spawn(server), stop)
+    (tokio::spawn(critical_job(node, "CQL server", server)), stop)
 }
 
 /// Closes the native protocol server once this node has left the cluster, so that drivers move to
@@ -286,8 +290,8 @@ fn allocate_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Resul
 
 /// Returns the error for a storage failure. Only recovery can determine the state on disk, so the
 /// process exits and its supervisor restarts it.
-fn cannot_write(reason: &str) -> anyhow::Error {
-    anyhow::anyhow!("the node stopped because it can no longer write: {reason}")
+fn stopped_because(reason: &str) -> anyhow::Error {
+    anyhow::anyhow!("the node stopped because {reason}")
 }
 
 /// An opened node, with its sockets and TLS identities.
@@ -395,11 +399,11 @@ async fn open(
         tokio::spawn(report_own_aliases(node.clone(), seeds, listens));
     }
     let detector = node.clone();
-    tokio::spawn(async move {
+    tokio::spawn(critical_job(&node, "exit detection", async move {
         while let Some(Suspicion { at, is_refused }) = suspicions.recv().await {
             detector.suspect(&at, is_refused);
         }
-    });
+    }));
     Ok(Opened {
         node,
         node_guard,

@@ -539,6 +539,7 @@ impl Settings {
             repair_interval: (self.repair_interval_ms > 0)
                 .then(|| Duration::from_millis(self.repair_interval_ms)),
             history_sample_rate: self.history_sample_rate,
+            probe_interval: NodeConfig::default().probe_interval,
             barrier_interval: NodeConfig::default().barrier_interval,
             barrier_interval_min: NodeConfig::default().barrier_interval_min,
             log_syncs_before_ack: !matches!(self.sync_mode()?, SyncMode::Periodic { .. }),

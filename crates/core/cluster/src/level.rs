@@ -55,6 +55,8 @@ impl Level {
     pub const PAXOS_PURGE: Self = Self(4);
     /// The first level with the `consistency` table option, replica lag and the reads that depend on it.
     pub const CONSISTENCY: Self = Self(4);
+    /// The first level at which nodes store and exchange the clocks of finished runs.
+    pub const RUN_CLOCKS: Self = Self(5);
     /// The first level at which nodes exchange reports and reply trailers.
     pub const REPORTS: Self = Self(4);
     /// The first level with settings in the metadata log.

@@ -7,8 +7,8 @@ use quorate_types::{ConsistencyLevel, HostId, RequestError};
 const BATCH_LOG_REPLICAS: usize = 2;
 
 /// Returns the batch log replicas: up to two other live nodes of the coordinator's datacenter, in other racks where
-/// possible. If there are none, returns the coordinator itself, provided that it is the only node or `level` is
-/// ANY.
+/// possible. Failing that, they are in other datacenters, and silent nodes are the last choice. If no other node is
+/// alive, returns the coordinator itself, provided that it is the only node or `level` is ANY.
 ///
 /// # Errors
 /// [`RequestError::Unavailable`] when no other node is alive.
@@ -17,19 +17,29 @@ pub fn batch_log_replicas<'a>(
     others: impl Iterator<Item = &'a Node>,
     level: ConsistencyLevel,
     is_up: impl Fn(HostId) -> bool,
+    is_silent: impl Fn(HostId) -> bool,
     random: impl Fn() -> u64,
 ) -> Result<Vec<HostId>, RequestError> {
     let mut others = others.peekable();
     let is_alone = others.peek().is_none();
-    let mut candidates: Vec<(bool, u64, HostId)> = others
-        .filter(|node| node.datacenter == coordinator.datacenter && is_up(node.host_id))
-        .map(|node| (node.rack == coordinator.rack, random(), node.host_id))
+    let mut candidates: Vec<_> = others
+        .filter(|node| is_up(node.host_id))
+        .map(|node| {
+            let class = (
+                is_silent(node.host_id),
+                node.datacenter != coordinator.datacenter,
+            );
+            (class, node.rack == coordinator.rack, random(), node.host_id)
+        })
         .collect();
     candidates.sort_unstable();
+    // The batch waits for all of its replicas, so a single one is better than a silent or distant second.
+    let best = candidates.first().map(|(class, ..)| *class);
     let replicas: Vec<HostId> = candidates
         .into_iter()
+        .take_while(|(class, ..)| Some(*class) == best)
         .take(BATCH_LOG_REPLICAS)
-        .map(|(_, _, host)| host)
+        .map(|(.., host)| host)
         .collect();
     if !replicas.is_empty() {
         return Ok(replicas);

@@ -19,6 +19,7 @@ pub mod read;
 mod receipt;
 mod recovery;
 mod ring_read;
+mod silence;
 mod throttle;
 pub mod write;
 
@@ -35,6 +36,7 @@ pub use receipt::{
 };
 pub use recovery::{Source, sources_cover_quorums, sources_suffice};
 pub use ring_read::{RingRead, ring_pieces};
+pub use silence::SilenceDetector;
 
 use quorate_cluster::Replica;
 use smallvec::SmallVec;

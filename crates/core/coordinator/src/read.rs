@@ -60,6 +60,8 @@ pub enum Input {
     Stale(HostId),
     /// The speculative retry delay has passed: contact one more replica.
     SpeculationDue,
+    /// These nodes have stopped answering: contact other replicas if the read waits for one of them.
+    Silent(Vec<HostId>),
     /// A replica has durably applied its read repair.
     Repaired(HostId),
     /// The request's deadline has passed.
@@ -247,6 +249,7 @@ impl Read {
                 effects.push(Effect::PlanAgain(host));
             }
             Input::SpeculationDue => self.speculate(&mut effects),
+            Input::Silent(hosts) => self.bypass(elapsed, &hosts, &mut effects),
             Input::Repaired(host) => self.repaired(host, &mut effects),
             Input::TargetPassed => self.target_passed(&mut effects),
             Input::Waiver(is_granted) => self.waive(is_granted, &mut effects),

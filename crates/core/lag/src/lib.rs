@@ -27,7 +27,7 @@ pub use hint_ledger::HintLedger;
 pub use losses::LossLog;
 pub use message::{
     Backlog, Barrier, BarrierReply, GapMark, LagRequest, LossCursor, LossReport, ReplicaLag,
-    SavedState,
+    RunClock, SavedState,
 };
 pub use tracker::LagTracker;
 pub use wire::Wire;

@@ -120,7 +120,18 @@ pub struct GapMark {
     pub age: Duration,
 }
 
-/// A request about replica lag. The last three are the steps by which a repair closes gaps.
+/// A reading of the monotonic clock of a run, from which the age of a session entry follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RunClock {
+    /// The [`ReplicaLag::run`].
+    pub run: u64,
+    /// The time that the clock had reached.
+    pub time: Monotonic,
+    /// A lower bound on the time that has passed since.
+    pub age: Duration,
+}
+
+/// A request about replica lag. `Mark`, `CatchUp` and `Close` are the steps by which a repair closes gaps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LagRequest {
     /// The reply is a [`BarrierReply`].
@@ -131,6 +142,8 @@ pub enum LagRequest {
     CatchUp(Duration),
     /// Reports that all replicas of a range were repaired. The reply is empty.
     Close((TableId, TokenRange), GapMark),
+    /// The reply lists a [`RunClock`] for every run that the node knows.
+    Clocks,
 }
 
 impl Wire for LagRequest {
@@ -143,6 +156,7 @@ impl Wire for LagRequest {
             Self::Mark(range, epoch) => (2_u8, (*range, *epoch)).write_to(out),
             Self::CatchUp(age) => (3_u8, *age).write_to(out),
             Self::Close(range, mark) => (4_u8, (*range, *mark)).write_to(out),
+            Self::Clocks => out.put_u8(5),
         }
     }
 
@@ -152,6 +166,7 @@ impl Wire for LagRequest {
             2 => Self::Mark(Wire::read_from(input)?, Wire::read_from(input)?),
             3 => Self::CatchUp(Wire::read_from(input)?),
             4 => Self::Close(Wire::read_from(input)?, Wire::read_from(input)?),
+            5 => Self::Clocks,
             _ => return None,
         })
     }
@@ -177,6 +192,7 @@ wire_fields!(LossCursor: incarnation, sequence);
 wire_fields!(LossReport: cursor, unknown, ranges);
 wire_fields!(Barrier: acknowledged, is_urgent, bound, tables);
 wire_fields!(BarrierReply: backlog, losses, epoch, lags, run, monotonic, wall_micros);
+wire_fields!(RunClock: run, time, age);
 wire_fields!(GapMark: run, sequence, age);
 wire_fields!(SavedState: epoch, gaps, losses, hints);
 
@@ -209,6 +225,12 @@ mod tests {
         }));
         check(LagRequest::Mark(part, Epoch(3)));
         check(LagRequest::CatchUp(age));
+        check(LagRequest::Clocks);
+        check(vec![RunClock {
+            run: 1,
+            time: Monotonic(2),
+            age,
+        }]);
         check(LagRequest::Close(
             part,
             GapMark {

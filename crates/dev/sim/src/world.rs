@@ -90,6 +90,8 @@ impl SimWorld {
 impl World for SimWorld {
     type Engine = SimEngine;
 
+    const SURVIVES_PANICS: bool = false;
+
     fn monotonic(&self) -> Monotonic {
         Monotonic(self.0.executor.now_micros() - self.0.began_micros)
     }

@@ -5,11 +5,13 @@ use crate::context::NodeContext;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::counters::CounterService;
+use futures_util::future::{Either, select};
 use quorate_cluster::{Level, NodeChange, TableSchema, Transformation};
 use quorate_engine::{Engine, EngineError, HintSummary};
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::{HostId, RequestError};
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -174,10 +176,14 @@ impl<W: World> Admin<W> {
         Ok(metadata.level)
     }
 
-    /// Waits until the engine has failed permanently, and returns the reason. By then this node has stopped
+    /// Waits until the engine or a critical job has failed, and returns the reason. By then this node has stopped
     /// serving clients and has announced its shutdown, so that peers store hints at once.
     pub(crate) async fn out_of_service(&self) -> String {
-        let reason = self.engine().poisoned().await;
+        let reason = match select(pin!(self.engine().poisoned()), pin!(self.jobs().failure())).await
+        {
+            Either::Left((reason, _)) => format!("it can no longer write: {reason}"),
+            Either::Right((reason, _)) => reason,
+        };
         self.stop_serving();
         self.gossiper().gossip_shutdown();
         reason

@@ -84,7 +84,9 @@ impl<W: World> ReportService<W> {
     /// Starts the periodic samples. Without them, there is no history, and rates cover the whole uptime.
     pub fn start_sampling(&self, process: Arc<dyn ProcessSource>) {
         self.local().set_process(process);
-        self.local().world().spawn(self.clone().sample_rounds());
+        self.local()
+            .jobs()
+            .spawn("report samples", self, Self::sample_rounds);
     }
 
     async fn sample_rounds(self) {

@@ -60,6 +60,8 @@ pub struct NodeConfig {
     pub log_syncs_before_ack: bool,
     /// The sampled history covers one partition in this many. Zero disables it.
     pub history_sample_rate: u32,
+    /// The interval between probes. Requests avoid a silent node after at most three intervals.
+    pub probe_interval: Duration,
     /// The interval between gossip rounds.
     pub gossip_interval: Duration,
     /// The phi value at which the failure detector marks a peer down.
@@ -173,6 +175,7 @@ impl Default for NodeConfig {
             barrier_interval_min: Duration::from_millis(20),
             log_syncs_before_ack: true,
             history_sample_rate: 4_096,
+            probe_interval: Duration::from_millis(300),
             gossip_interval: Duration::from_secs(1),
             phi_threshold: 8.0,
             timestamp_ahead_max: None,

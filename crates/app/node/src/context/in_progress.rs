@@ -93,7 +93,10 @@ impl<W: World> NodeContext<W> {
         let is_first = table.len() == 1;
         drop(table);
         if is_first {
-            self.world().spawn(self.clone().sweep(number));
+            self.jobs()
+                .spawn("request deadlines", self, move |context| {
+                    context.sweep(number)
+                });
         }
     }
 

@@ -67,6 +67,9 @@ pub trait World: Clone + Send + Sync + 'static {
     /// The storage engine.
     type Engine: Engine;
 
+    /// Whether the node handles a panic in a background job. The simulator lets it fail the run instead.
+    const SURVIVES_PANICS: bool = true;
+
     /// Returns the monotonic time.
     fn monotonic(&self) -> Monotonic;
 

@@ -20,8 +20,9 @@ use crate::context::in_progress::AttemptError;
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::FutureExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::{BATCHES_VALUE, NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::key::{header_suffix, row_suffix};
@@ -36,6 +37,7 @@ use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TokenRange, WriteType,
 };
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,13 +174,16 @@ impl<W: World> Writer<W> {
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
         let is_up =
             |host| self.is_peer_up(host) && !self.is_impaired(host) && !failed.contains(&host);
-        batch_log_replicas(me, others, request.level, is_up, || self.world().random())
+        let is_silent = |host| self.silence().contains(host);
+        batch_log_replicas(me, others, request.level, is_up, is_silent, || {
+            self.world().random()
+        })
     }
 
     /// Stores a batch on its batch log replicas, and returns all nodes that may now hold it.
     ///
     /// A replica can fail before gossip reports it as down, for example while it stops. The replicas are then chosen
-    /// again as if it were down.
+    /// again as if it were down. They are also chosen again if one falls silent, but its reply still counts.
     async fn store_batch(
         &self,
         request: &WriteRequest,
@@ -188,31 +193,38 @@ impl<W: World> Writer<W> {
         self.refuse_oversized(request, &record)?;
         request.recorder.may_take_effect(); // OC1
         let (mut stored, mut failed) = (Vec::new(), Vec::new());
+        let mut contacted = Vec::new();
+        let mut sends = FuturesUnordered::new();
         loop {
-            let missing = replicas.iter().filter(|host| !stored.contains(*host));
-            let sends = missing.map(|host| {
-                let sent = self.send_batch(*host, &record, request.deadline);
-                sent.map(move |is_stored| {
-                    let answer = if is_stored {
-                        "logged the batch"
-                    } else {
-                        "failed to log the batch"
-                    };
-                    self.record_wait(request, "batch log", *host, answer);
-                    (*host, is_stored)
-                })
-            });
-            for (host, is_stored) in join_all(sends).await {
-                if is_stored {
+            for host in replicas.iter().copied() {
+                if !contacted.contains(&host) {
+                    contacted.push(host);
+                    let sent = self.send_batch(host, &record, request.deadline);
+                    sends.push(sent.map(move |is_stored| (host, is_stored)));
+                }
+            }
+            while replicas
+                .iter()
+                .any(|host| !stored.contains(host) && !failed.contains(host))
+            {
+                let can_bypass = || self.can_bypass_silent_log(request, &replicas, &failed);
+                let Some(Some((host, is_stored))) =
+                    self.silence().unless(pin!(sends.next()), can_bypass).await
+                else {
+                    break;
+                };
+                let answer = if is_stored {
                     stored.push(host);
+                    "logged the batch"
                 } else {
                     failed.push(host);
-                }
+                    "failed to log the batch"
+                };
+                self.record_wait(request, "batch log", host, answer);
             }
             let received = replicas.iter().filter(|host| stored.contains(host)).count();
             if received == replicas.len() {
-                stored.append(&mut failed);
-                return Ok(stored);
+                return Ok(contacted);
             }
             let timeout = RequestError::WriteTimeout {
                 level: if replicas.len() == 2 {
@@ -237,6 +249,20 @@ impl<W: World> Writer<W> {
             };
             replicas = others;
         }
+    }
+
+    /// Returns whether one of `replicas` is silent, and another choice would include no silent node.
+    fn can_bypass_silent_log(
+        &self,
+        request: &WriteRequest,
+        replicas: &[HostId],
+        failed: &[HostId],
+    ) -> bool {
+        let has_silent = |hosts: &[HostId]| hosts.iter().any(|host| self.silence().contains(*host));
+        has_silent(replicas)
+            && self
+                .batch_log_replicas(request, failed)
+                .is_ok_and(|others| !has_silent(&others))
     }
 
     pub(crate) async fn send_batch(

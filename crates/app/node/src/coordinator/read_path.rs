@@ -379,7 +379,8 @@ impl<W: World> Reader<W> {
                 (replica.datacenter != identity.datacenter, cost * factor)
             };
             let is_behind = requirement.is_some_and(|it| !it.is_met_by(&[host]));
-            (u64::from(is_avoided) << 62)
+            (u64::from(self.silence().contains(host)) << 63)
+                | (u64::from(is_avoided) << 62)
                 | (u64::from(is_remote) << 61)
                 | (u64::from(is_behind) << 60)
                 | cost
@@ -406,7 +407,10 @@ impl<W: World> Reader<W> {
         match table.options.speculative_retry.policy() {
             SpeculativeRetryPolicy::Never => None,
             SpeculativeRetryPolicy::Always => Some(Duration::ZERO),
-            SpeculativeRetryPolicy::Percentile(share) => percentile(share),
+            SpeculativeRetryPolicy::Percentile(share) => {
+                // A node that has just started has too few samples, but must not wait for one replica until the end.
+                percentile(share).or_else(|| Some(self.config().read_timeout / 10))
+            }
             SpeculativeRetryPolicy::Fixed(fixed) => Some(fixed),
             SpeculativeRetryPolicy::Min {
                 percentile: share,

@@ -105,16 +105,21 @@ impl Session {
         let run = Tag::of_number(context.run());
         let mut earlier = SmallVec::new();
         token.entries.retain_mut(|entry| {
-            let stamped = if entry.stamp.clock == run {
-                Some(Monotonic(entry.stamp.millis.saturating_mul(1_000)))
+            let age = if entry.stamp.clock == run {
+                Some(started.since(Monotonic(entry.stamp.millis.saturating_mul(1_000))))
             } else {
-                context.runs().latest_time_of(entry.stamp, started)
+                context.runs().age_of(entry.stamp, started)
             };
             // An entry with an unknown clock is older than this request, and ages from now on.
-            let stamped = stamped.unwrap_or_else(|| {
+            let age = age.unwrap_or_else(|| {
                 entry.stamp = stamp_at(run, started);
-                started
+                Duration::ZERO
             });
+            let stamped = if entry.stamp.clock == run {
+                Monotonic(entry.stamp.millis.saturating_mul(1_000))
+            } else {
+                Monotonic(started.0.saturating_sub(age.as_micros() as u64))
+            };
             let is_needed = !lock(expiry).has_expired(context, started, entry, stamped);
             // Entries of other partitions are in a partial token only to be expired.
             if is_needed
@@ -123,7 +128,7 @@ impl Session {
                     .zip(entry.partition)
                     .is_none_or(|(only, partition)| only == partition)
             {
-                earlier.push((entry.clone(), started.since(stamped)));
+                earlier.push((entry.clone(), age));
             }
             is_needed
         });

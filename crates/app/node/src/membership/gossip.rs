@@ -198,6 +198,11 @@ impl<W: World> Gossiper<W> {
 
     /// Reports that a connection to the node at `at` broke or was refused.
     pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
+        if is_refused {
+            for host in self.hosts_at(at) {
+                self.silence().detector().on_refusal(host);
+            }
+        }
         let effects = self.gossip().suspect(self.now(), at, is_refused);
         self.execute_gossip_effects(effects, None);
     }

@@ -715,7 +715,8 @@ impl<W: World> MetadataService<W> {
             self.metrics().keep_tables_of(&metadata);
             while !self.apply_schema_to_engine(&metadata).await {
                 if !has_truncated {
-                    self.world().spawn(self.clone().retry_engine_schema());
+                    self.jobs()
+                        .spawn("table creation", self, Self::retry_engine_schema);
                     break;
                 }
                 self.world().sleep(ENGINE_RETRY_PAUSE).await;

@@ -6,6 +6,7 @@ use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::silence::wait_for_commit_log;
 use crate::coordinator::write_path::Writer;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::MetadataService;
@@ -518,6 +519,10 @@ impl<W: World> Handler for PeerHandler<W> {
                     .with_counts(&reply, PeerReply::Data(reply.encode())),
                 Err(failure) => failed(failure),
             },
+            PeerRequest::ReadDigest(probe) if probe.is_empty() => {
+                Box::pin(wait_for_commit_log(&self.0.context)).await;
+                PeerReply::Done
+            }
             PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {
                 Ok((command, reply)) => self
                     .replica()

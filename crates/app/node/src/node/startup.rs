@@ -15,6 +15,7 @@ use super::StoredState;
 use crate::admin::operations::Admin;
 use crate::context::NodeContext;
 use crate::context::fence::Fence;
+use crate::context::silence::probe_rounds;
 use crate::context::world::BlobError;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hint_dispatcher::HintDispatcher;
@@ -415,14 +416,21 @@ impl<W: World> Startup<W> {
     /// # Errors
     /// [`StartError`].
     pub(crate) async fn bring_up(&self) -> Result<(), StartError> {
-        self.world().spawn(self.gossiper().clone().gossip_rounds());
+        self.jobs()
+            .spawn_critical("gossip", self.gossiper().clone().gossip_rounds());
+        self.jobs().spawn("probes", &self.0.context, probe_rounds);
         if self.epoch() == Epoch::NONE {
             self.find_cluster().await?;
         }
-        self.world()
-            .spawn(PeerProgress::persist_periodically(self.gossiper().clone()));
-        self.world().spawn(Recovery::run(self.recovery().clone()));
-        self.world().spawn(self.0.backups.clone().archive_log());
+        self.jobs().spawn(
+            "peer progress",
+            self.gossiper(),
+            PeerProgress::persist_periodically,
+        );
+        self.jobs()
+            .spawn_critical("recovery", Recovery::run(self.recovery().clone()));
+        self.jobs()
+            .spawn("log archive", &self.0.backups, BackupService::archive_log);
         let mut heartbeats = HeartbeatWatch {
             begun: self.now(),
             ..HeartbeatWatch::default()
@@ -432,16 +440,29 @@ impl<W: World> Startup<W> {
         } else if self.has_left(self.me()) {
             return Err(self.end_as_left().await);
         } else {
-            self.world()
-                .spawn(self.gossiper().clone().announce_addresses());
+            self.jobs().spawn(
+                "address registration",
+                self.gossiper(),
+                Gossiper::announce_addresses,
+            );
         }
-        self.world()
-            .spawn(self.movements().clone().guard_movements());
-        self.world()
-            .spawn(self.executor().clone().cancel_abandoned_truncations());
-        self.world()
-            .spawn(self.movements().clone().follow_movements());
-        self.world().spawn(self.admin().clone().gossip_load());
+        self.jobs().spawn(
+            "movement guard",
+            self.movements(),
+            MovementService::guard_movements,
+        );
+        self.jobs().spawn(
+            "truncation guard",
+            self.executor(),
+            Executor::cancel_abandoned_truncations,
+        );
+        self.jobs().spawn(
+            "range movements",
+            self.movements(),
+            MovementService::follow_movements,
+        );
+        self.jobs()
+            .spawn("load reports", self.admin(), Admin::gossip_load);
         self.wait_for_ranges(&mut heartbeats).await?;
         self.gossiper().wait_for_gossip().await;
         self.wait_until_unfenced().await;
@@ -456,18 +477,7 @@ impl<W: World> Startup<W> {
         if self.has_left(self.me()) {
             return Err(self.end_as_left().await);
         }
-        self.world()
-            .spawn(self.hint_dispatcher().clone().dispatch_hints());
-        self.world()
-            .spawn(self.batch_replayer().clone().replay_batches());
-        self.world()
-            .spawn(self.tombstone_gc().clone().sweep_rounds());
-        self.world().spawn(self.repairer().clone().repair_rounds());
-        self.world().spawn(self.repairer().clone().repair_gaps());
-        self.world().spawn(self.0.barriers.clone().barrier_rounds());
-        self.world().spawn(self.views().clone().build_views());
-        self.world().spawn(self.views().clone().clean_views());
-        self.world().spawn(self.0.backups.clone().follow_jobs());
+        self.start_maintenance();
         if self.config().authentication {
             // No client can log in until the role exists.
             self.access().clone().create_initial_superuser().await;
@@ -478,10 +488,39 @@ impl<W: World> Startup<W> {
         self.readiness_probe().record_serving();
         self.waits_for().store(None);
         // Without authentication, startup need not wait for the role.
-        self.world()
-            .spawn(self.access().clone().create_initial_superuser());
+        self.jobs().spawn(
+            "initial superuser",
+            self.access(),
+            AccessControl::create_initial_superuser,
+        );
         self.notify_change();
         Ok(())
+    }
+
+    /// Starts the jobs of a node that has its ranges and the current metadata.
+    fn start_maintenance(&self) {
+        let jobs = self.jobs();
+        jobs.spawn(
+            "hint dispatch",
+            self.hint_dispatcher(),
+            HintDispatcher::dispatch_hints,
+        );
+        jobs.spawn(
+            "batch replay",
+            self.batch_replayer(),
+            BatchReplayer::replay_batches,
+        );
+        jobs.spawn(
+            "tombstone GC",
+            self.tombstone_gc(),
+            TombstoneGc::sweep_rounds,
+        );
+        jobs.spawn("repair", self.repairer(), RepairService::repair_rounds);
+        jobs.spawn("gap repair", self.repairer(), RepairService::repair_gaps);
+        jobs.spawn("barriers", &self.0.barriers, BarrierService::barrier_rounds);
+        jobs.spawn("view builds", self.views(), ViewService::build_views);
+        jobs.spawn("view cleanup", self.views(), ViewService::clean_views);
+        jobs.spawn("backup jobs", &self.0.backups, BackupService::follow_jobs);
     }
 
     fn reaches_no_peer(&self) -> bool {
@@ -495,10 +534,16 @@ impl<W: World> Startup<W> {
 
     /// Fails the start of a node that has left, after delivering any hints and batches from its previous run.
     async fn end_as_left(&self) -> StartError {
-        self.world()
-            .spawn(self.hint_dispatcher().clone().dispatch_hints());
-        self.world()
-            .spawn(self.batch_replayer().clone().replay_batches());
+        self.jobs().spawn(
+            "hint dispatch",
+            self.hint_dispatcher(),
+            HintDispatcher::dispatch_hints,
+        );
+        self.jobs().spawn(
+            "batch replay",
+            self.batch_replayer(),
+            BatchReplayer::replay_batches,
+        );
         self.movements().retire().await;
         StartError::Refused(LEFT.to_owned())
     }
@@ -606,8 +651,11 @@ impl<W: World> Startup<W> {
             self.refresh_from_seeds().await;
             if self.current_metadata().nodes.contains_key(&self.me()) {
                 // A previous run joined, possibly with another address, but did not learn the outcome.
-                self.world()
-                    .spawn(self.gossiper().clone().announce_addresses());
+                self.jobs().spawn(
+                    "address registration",
+                    self.gossiper(),
+                    Gossiper::announce_addresses,
+                );
                 return Ok(());
             }
             let node = self.as_cluster_node();

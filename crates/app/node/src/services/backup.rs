@@ -63,6 +63,7 @@ struct BackupServiceInner<W: World> {
 }
 
 /// This node's task for one job.
+#[derive(Clone)]
 struct Worker<W: World> {
     service: BackupService<W>,
     id: Epoch,
@@ -104,13 +105,15 @@ impl<W: World> BackupService<W> {
                         id,
                         progress: progress.clone(),
                     };
-                    context.world().spawn(worker.run());
+                    context.jobs().spawn("backup job", &worker, Worker::run);
                     progress
                 });
             }
             if !has_scheduler && scheduler::has_work(&metadata) {
                 has_scheduler = true;
-                context.world().spawn(self.clone().run_scheduler());
+                context
+                    .jobs()
+                    .spawn("backup schedule", &self, Self::run_scheduler);
             }
             self.until(|now| now.epoch > metadata.epoch).await;
         }

@@ -52,7 +52,8 @@ impl<W: World> BarrierService<W> {
     pub(crate) async fn barrier_rounds(self) {
         while !self.requests().is_stopping() && !self.has_left(self.me()) {
             let (begun, service) = (self.now(), self.clone());
-            self.world().spawn(async move {
+            // An interrupted round would leave its barriers outstanding for good.
+            self.jobs().spawn_critical("barrier round", async move {
                 service.round().await;
             });
             let (interval, due) = (
@@ -119,6 +120,12 @@ impl<W: World> BarrierService<W> {
         if let Some(reply) = &reply {
             self.runs()
                 .observe(host, reply.run, reply.monotonic, self.now());
+            if host != self.me()
+                && self.peek().level >= Level::RUN_CLOCKS
+                && self.runs().begin_fetch(host, reply.run)
+            {
+                self.world().spawn(self.clone().fetch_clocks(host));
+            }
             if reply.epoch > self.epoch() && !ProtocolBug::BarrierIgnoresEpoch.is_injected() {
                 Box::pin(self.0.metadata_service.catch_up_to(host, reply.epoch)).await;
             }
@@ -134,6 +141,15 @@ impl<W: World> BarrierService<W> {
             }
         }
         state.tracker.end_barrier(host, sent, reply, now)
+    }
+
+    /// Learns from a peer about the runs that this node has missed, which older session tokens may name.
+    async fn fetch_clocks(self, peer: HostId) {
+        let reply = self.call(peer, &LagRequest::Clocks).await;
+        match reply.and_then(|bytes| Wire::decode(&bytes)) {
+            Some(clocks) => self.runs().import(clocks, self.now()),
+            None => self.runs().fetch_failed(peer),
+        }
     }
 
     /// Sends a request to a node, which may be this one. Returns `None` if there is no reply.

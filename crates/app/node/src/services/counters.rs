@@ -559,6 +559,7 @@ fn leaders<'p, W: World>(
     leaders.sort_by_key(|replica| {
         (
             service.is_impaired(replica.host_id),
+            service.silence().contains(replica.host_id),
             replica.datacenter != *here,
         )
     });

@@ -43,8 +43,9 @@ use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::paxos_state::{MarkerValue, PaxosInstance, RequestId, RequestKind, Statement};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_lwt::Voters;
 use quorate_query::BoundValue;
-use quorate_types::{ConsistencyLevel, Deadline, Monotonic, RequestError};
+use quorate_types::{ConsistencyLevel, Deadline, HostId, Monotonic, RequestError};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -184,6 +185,25 @@ impl<W: World> LwtService<W> {
                 "internal error: a serial read returned the result of a write".to_owned(),
             )),
         }
+    }
+
+    /// Returns whether a replica is silent, and the healthy replicas outside `excluded` are a majority.
+    #[cold]
+    fn can_bypass(&self, instance: &PaxosInstance, replica: HostId, excluded: &[HostId]) -> bool {
+        let is_usable = |host| {
+            self.is_peer_up(host)
+                && !self.is_impaired(host)
+                && !self.silence().contains(host)
+                && !excluded.contains(&host)
+        };
+        self.silence().contains(replica)
+            && Voters::of(&self.current_metadata(), instance).is_ok_and(|voters| {
+                let usable = voters
+                    .replicas
+                    .iter()
+                    .filter(|voter| is_usable(voter.host_id));
+                usable.count() >= voters.needed() as usize
+            })
     }
 
     /// Returns the Paxos state that a partition uses at a serial consistency level.

@@ -16,7 +16,6 @@ mod streaming;
 pub(crate) use quorate_cluster::SILENCE;
 pub use quorate_cluster::{LayoutChange, MovementPlan, NodePlan};
 
-use crate::World;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::context::{NodeContext, is_paused};
 use crate::coordinator::batch_log::BatchReplayer;
@@ -28,6 +27,7 @@ use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use crate::{Condition, World};
 use error::MovementError;
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -66,6 +66,7 @@ struct MovementServiceInner<W: World> {
     comparer: RangeComparer<W>,
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
+    stalls: liveness::Stalls,
 }
 
 impl<W: World> Deref for MovementService<W> {
@@ -101,6 +102,7 @@ impl<W: World> MovementService<W> {
             progress_tracker: progress_tracker.clone(),
             comparer: comparer.clone(),
             has_retired: AtomicBool::new(false),
+            stalls: liveness::Stalls::default(),
         }))
     }
 
@@ -147,7 +149,7 @@ impl<W: World> MovementService<W> {
             }
             let done = if let Some(movement) = &metadata.movement {
                 let assignment =
-                    takeovers.next_assignment(&metadata, self.me(), &liveness::view(&self));
+                    takeovers.next_assignment(&metadata, self.me(), &self.0.stalls.view(&self));
                 let Some(assignment) = assignment else {
                     let retry = pin!(self.world().sleep(RETRY_PAUSE));
                     select(moved, retry).await;
@@ -156,6 +158,7 @@ impl<W: World> MovementService<W> {
                 self.perform_step(&metadata, movement, assignment).await
             } else {
                 takeovers = Takeovers::default();
+                self.0.stalls.clear();
                 self.clean_up_lost_ranges().await
             };
             match done {
@@ -310,7 +313,7 @@ impl<W: World> MovementService<W> {
             if !yields {
                 pending::<()>().await;
             }
-            while !self.liveness_check()(host) {
+            while !self.is_peer_up(host) || self.has_condition(host, Condition::DiskStalled) {
                 self.world().sleep(RETRY_PAUSE).await;
             }
         };
@@ -409,9 +412,14 @@ impl<W: World> MovementService<W> {
         metadata: &Metadata,
         set: &ReplicaSet,
     ) -> Result<Vec<HostId>, MovementError> {
-        let hosts = metadata.repair_participants(set, &liveness::view(self), DOWN_NODE_TIMEOUT);
+        let hosts = metadata.repair_participants(set, &self.0.stalls.view(self), DOWN_NODE_TIMEOUT);
         hosts.map_err(|missing| match missing {
             MissingParticipants::Majority(datacenter) => MovementError::NoMajority { datacenter },
+            MissingParticipants::Node(host) if self.has_condition(host, Condition::DiskStalled) => {
+                MovementError::DiskStalled {
+                    name: self.named(host),
+                }
+            }
             MissingParticipants::Node(host) => MovementError::NodeDown {
                 name: self.named(host),
             },

@@ -1,7 +1,10 @@
 //! Replaces failed and slow replicas, and builds the error of a read that cannot succeed.
 
-use super::{Contact, Effect, Phase, Read, Reply};
+use super::{Contact, Contribution, Effect, Hosts, Phase, Read, Reply};
+use crate::Tally;
+use quorate_cluster::Replica;
 use quorate_types::{FailureReason, HostId, RequestError};
+use std::sync::Arc;
 use std::time::Duration;
 
 impl Read {
@@ -56,6 +59,63 @@ impl Read {
             let error = self.failure();
             self.finish(Err(error), effects);
         }
+    }
+
+    /// Makes the read independent of silent replicas, if the others suffice. A silent replica may only be slow, so
+    /// its rows are still accepted.
+    #[cold]
+    pub(super) fn bypass(
+        &mut self,
+        elapsed: Duration,
+        silent: &[HostId],
+        effects: &mut Vec<Effect>,
+    ) {
+        let is_repairing = matches!(self.phase, Phase::Repairing { .. });
+        let awaited = self.contacts.iter().find(|contact| {
+            let is_awaited = if is_repairing {
+                contact.contribution == Contribution::Part
+            } else {
+                matches!(contact.reply, Reply::Pending)
+            };
+            is_awaited && silent.contains(&contact.replica.host_id)
+        });
+        let Some(host) = awaited.map(|contact| contact.replica.host_id) else {
+            return;
+        };
+        if !self.suffices_without(silent, &self.spare) {
+            return;
+        }
+        self.spare
+            .sort_by_key(|replica| silent.contains(&replica.host_id));
+        if is_repairing {
+            self.repair_failed(elapsed, host, FailureReason::Timeout, effects);
+        }
+        for _ in 0..self.spare.len() {
+            if !self.suffices_without(silent, &[]) {
+                self.speculate(effects);
+            }
+        }
+    }
+
+    /// Returns whether the contacts and `spare` are expected to complete the read without the silent nodes.
+    fn suffices_without(&self, silent: &[HostId], spare: &[Arc<Replica>]) -> bool {
+        let usable = self
+            .contacts
+            .iter()
+            .filter(|contact| !matches!(contact.reply, Reply::Failed(_)))
+            .map(|contact| &contact.replica)
+            .chain(spare)
+            .filter(|replica| !silent.contains(&replica.host_id));
+        let mut tally = Tally::new(&self.block_for);
+        let mut hosts = Hosts::new();
+        for replica in usable {
+            tally.count(replica);
+            hosts.push(replica.host_id);
+        }
+        tally.is_satisfied()
+            && self
+                .requirement()
+                .is_none_or(|requirement| requirement.is_met_by(&hosts))
     }
 
     /// Contacts one spare replica, and more until the level can be satisfied or none is left.

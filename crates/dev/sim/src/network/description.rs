@@ -20,6 +20,7 @@ pub(super) fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::Range { command, .. } => (range_command_kind(command), 0),
         PeerRequest::Compare(bytes) => ("compare", of(bytes)),
         PeerRequest::Read(bytes) => ("read", of(bytes)),
+        PeerRequest::ReadDigest(bytes) if bytes.is_empty() => ("probe", 0),
         PeerRequest::ReadDigest(bytes) => ("digest", of(bytes)),
         PeerRequest::Gossip { .. } => ("gossip", 0),
         PeerRequest::Metadata(request) => (metadata_kind(request), 0),
@@ -36,6 +37,7 @@ fn lag_kind(request: &[u8]) -> &'static str {
         Some(LagRequest::Barrier(_)) | None => "barrier",
         Some(LagRequest::Mark(..)) => "mark gaps",
         Some(LagRequest::CatchUp(_)) => "catch up",
+        Some(LagRequest::Clocks) => "clocks",
         Some(LagRequest::Close(..)) => "close gaps",
     }
 }

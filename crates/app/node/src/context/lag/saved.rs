@@ -12,6 +12,8 @@ use std::sync::atomic::Ordering;
 
 /// The blob with the [`SavedState`]. It is empty while the node runs.
 const BLOB: &str = "lag";
+/// The blob with the clock readings that the node had at its last clean stop.
+const CLOCKS_BLOB: &str = "run-clocks";
 
 impl<W: World> NodeContext<W> {
     /// Restores and erases the saved state. This must precede all reads and writes.
@@ -21,6 +23,11 @@ impl<W: World> NodeContext<W> {
             self.world().persist_blob(BLOB, Bytes::new()).await?;
         }
         self.restore_lag_state(stored.ok().and_then(|bytes| SavedState::decode(&bytes)));
+        // If the file is unreadable, the peers supply the readings.
+        if let Ok(Some(bytes)) = self.world().load_blob(CLOCKS_BLOB) {
+            self.runs()
+                .import(Wire::decode(&bytes).unwrap_or_default(), self.now());
+        }
         Ok(())
     }
 
@@ -51,6 +58,14 @@ impl<W: World> NodeContext<W> {
             && let Err(error) = self.world().persist_blob(BLOB, saved.encode()).await
         {
             tracing::warn!(%error, "failed to store the replica lag state; after the restart, bounded reads use more replicas until a repair");
+        }
+        if self.peek().level >= Level::RUN_CLOCKS {
+            let now = self.now();
+            self.runs().observe(self.me(), self.run(), now, now);
+            let clocks = self.runs().export(now).encode();
+            if let Err(error) = self.world().persist_blob(CLOCKS_BLOB, clocks).await {
+                tracing::warn!(%error, "failed to store the clocks of session tokens; after the restart, older sessions may need more replicas");
+            }
         }
     }
 

@@ -32,6 +32,28 @@ async fn store_corrupt_hint(node: &Node<TestWorld>) {
 }
 
 #[test]
+fn hint_delivery_resumes_after_a_panic() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, WEEK);
+        let holder = cluster.node(1);
+        miss(cluster, 1).await;
+        cluster.set_up(3, true);
+        holder.engine().set_faults(Faults {
+            hints_panic: true,
+            ..Faults::default()
+        });
+        holder
+            .world()
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
+        cluster.sleep(MINUTE).await;
+        assert_eq!(holder.engine().hints_for(host(3)), 1);
+        holder.engine().set_faults(Faults::default());
+        cluster.sleep(MINUTE).await;
+        assert_eq!(cluster.node(3).engine().count(table.id), 1);
+    });
+}
+
+#[test]
 fn rejected_hint_is_kept_and_does_not_block_other_hints() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, WEEK);

@@ -266,6 +266,7 @@ impl<W: World> Reader<W> {
                 .push((me, self.status_of(me, self.replica_lag(table, range))));
             if replicas.is_natural(me)
                 && requirement.is_met_by(&[me])
+                && !self.silence().contains(me)
                 && !self.read_last().contains(&me)
                 && !self.fence().is_raised()
             {

@@ -520,6 +520,8 @@ impl<W: World> InProgress for InFlightRead<W> {
     fn check_deadline(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
         if self.deadline.0 <= now {
             self.on_input(Input::DeadlinePassed);
+        } else if !self.reader.silence().is_empty() {
+            self.on_input(Input::Silent(self.reader.silence().hosts()));
         }
         false
     }

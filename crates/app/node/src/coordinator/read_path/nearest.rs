@@ -7,6 +7,7 @@ use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{Either, join_all, select};
 use futures_util::{StreamExt, stream};
 use quorate_cluster::{Keyspace, ReplicaSet};
+use quorate_coordinator::read::ReadPlan;
 use quorate_coordinator::{Answer, Guarantees, NearestRead, NearestStep, Receipt, ring_pieces};
 use quorate_data::{ReadCommand, ReadTarget};
 use quorate_query::Filters;
@@ -201,7 +202,17 @@ impl<W: World> Search<'_, W> {
                 return Ok(());
             }
             let failed_before = failures.len();
-            let asked = join_all(hosts.iter().map(|host| self.ask(*host, command.clone())));
+            let asked = join_all(hosts.iter().map(|host| async move {
+                let call = pin!(self.ask(*host, command.clone()));
+                let can_bypass = || !fresh.contains(host) && self.can_bypass(*host);
+                let outcome = self.reader.silence().unless(call, can_bypass).await;
+                outcome.unwrap_or_else(|| {
+                    Err(PeerFailure::new(
+                        FailureReason::Timeout,
+                        "the node is silent",
+                    ))
+                })
+            }));
             let left = self.request.deadline.remaining(self.reader.now());
             let time_is_up = pin!(self.reader.world().sleep(left));
             let Either::Left((outcomes, _)) = select(pin!(asked), time_is_up).await else {
@@ -225,6 +236,26 @@ impl<W: World> Search<'_, W> {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns whether a node is silent, and every range has enough replicas that are not.
+    fn can_bypass(&self, host: HostId) -> bool {
+        let silence = self.reader.silence();
+        let is_usable = |host| self.reader.is_peer_up(host) && !silence.contains(host);
+        let strategy = &self.keyspace.replication;
+        let here = &self.reader.identity().datacenter;
+        silence.contains(host)
+            && self.pieces.iter().all(|(_, replicas)| {
+                ReadPlan::new(
+                    self.request.level,
+                    strategy,
+                    replicas,
+                    here,
+                    is_usable,
+                    |_| 0,
+                )
+                .is_ok()
+            })
     }
 
     /// Collects the candidate keys of one node, which may take several pages if it scans.

@@ -27,6 +27,7 @@ impl<W: World> BarrierService<W> {
                     || self.on_own_task(self.clone().round()).await == Some(true);
                 is_current.encode()
             }
+            LagRequest::Clocks => self.runs().export(self.now()).encode(),
             LagRequest::Close(range, mark) => {
                 self.lag_state().0.tracker.close(range, mark);
                 Bytes::new()

@@ -40,7 +40,8 @@ pub(super) async fn from_majority<W: World>(
     let peers = set
         .natural
         .iter()
-        .filter(|replica| replica.host_id != service.me() && service.is_peer_up(replica.host_id));
+        .filter(|replica| replica.host_id != service.me() && service.is_peer_up(replica.host_id))
+        .filter(|replica| !service.silence().contains(replica.host_id));
     let mut reads = FuturesUnordered::new();
     for replica in peers {
         let (command, is_local) = (&command, replica.datacenter == *here);

@@ -4,6 +4,7 @@
 use super::receipt::record_times;
 use super::{ClientRequestId, LwtService, Outcome, SerialRequest, Statements, datacenter_bytes};
 use crate::World;
+use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
 use quorate_coordinator::Receipt;
 use quorate_data::DataReply;
@@ -12,7 +13,8 @@ use quorate_data::paxos_state::{
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::Voters;
-use quorate_types::{Deadline, HostId, RequestError};
+use quorate_types::{Deadline, FailureReason, HostId, RequestError};
+use std::pin::pin;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -97,8 +99,11 @@ impl<W: World> LwtCall<'_, W> {
             let now = lwt.now();
             let sent_after = now.since(request.started);
             let leader = match redirect.take() {
-                Some(leader) => Some(leader),
-                None => self.next_leader()?,
+                // The leader that redirects may reach a node that this one cannot.
+                Some(leader) if lwt.is_peer_up(leader) && !lwt.silence().contains(leader) => {
+                    Some(leader)
+                }
+                _ => self.next_leader()?,
             };
             let Some(leader) = leader else { break };
             let timeout = request.deadline.remaining(now);
@@ -172,7 +177,15 @@ impl<W: World> LwtCall<'_, W> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
-        match lwt.ask_peer(leader, message, until).await {
+        let call = pin!(lwt.ask_peer(leader, message, until));
+        let can_bypass = || lwt.can_bypass(&self.request.instance, leader, &self.tried);
+        let reply = lwt.silence().unless(call, can_bypass).await;
+        match reply.unwrap_or_else(|| {
+            Err(PeerFailure::new(
+                FailureReason::Timeout,
+                "the node is silent",
+            ))
+        }) {
             Ok(PeerReply::Lwt(reply)) => match Reply::decode(&reply) {
                 Ok(Reply::Answer(answer)) => return Some(answer),
                 Ok(_) => {
@@ -197,7 +210,7 @@ impl<W: World> LwtCall<'_, W> {
     }
 
     /// Returns the first live replica that was not tried yet, preferring those whose disk and clock are healthy,
-    /// and then those in this node's datacenter.
+    /// then those that are not silent, and then those in this node's datacenter.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let voters = Voters::of(&self.request.metadata, &self.request.instance)?;
@@ -208,8 +221,13 @@ impl<W: World> LwtCall<'_, W> {
             live.filter(|one| !self.tried.contains(&one.host_id))
         };
         let here = &lwt.identity().datacenter;
-        let leader =
-            live().min_by_key(|one| (lwt.is_impaired(one.host_id), one.datacenter != *here));
+        let leader = live().min_by_key(|one| {
+            (
+                lwt.is_impaired(one.host_id),
+                lwt.silence().contains(one.host_id),
+                one.datacenter != *here,
+            )
+        });
         if leader.is_none() && !self.was_sent && self.tried.is_empty() {
             let required = voters.needed();
             return Err(RequestError::Unavailable {

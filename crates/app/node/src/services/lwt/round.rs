@@ -126,7 +126,8 @@ impl<W: World> Rounds<W> {
         let Ok(voters) = Voters::of(&lwt.current_metadata(), &self.instance) else {
             return;
         };
-        let is_healthy = |host| lwt.is_peer_up(host) && !lwt.is_impaired(host);
+        let is_healthy =
+            |host| lwt.is_peer_up(host) && !lwt.is_impaired(host) && !lwt.silence().contains(host);
         if voters.should_hand_over(lwt.me(), competitor, is_healthy) {
             for one in requests {
                 one.answer(|state| state.hand_over(competitor));
@@ -143,7 +144,7 @@ impl<W: World> Rounds<W> {
             table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let (me, is_up, latencies) = (lwt.me(), lwt.liveness_check(), lwt.latencies());
         let proximity = |one: &Replica| Proximity {
-            is_impaired: lwt.is_impaired(one.host_id),
+            is_impaired: lwt.is_impaired(one.host_id) || lwt.silence().contains(one.host_id),
             is_remote: one.datacenter != lwt.identity().datacenter,
             latency_micros: latencies.mean_micros(one.host_id) as u64,
         };

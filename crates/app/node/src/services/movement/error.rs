@@ -15,6 +15,8 @@ pub(super) enum MovementError {
     NoMajority { datacenter: Arc<str> },
     #[error("waiting for node {name} to be up")]
     NodeDown { name: String },
+    #[error("waiting for node {name}, whose disk is stalled")]
+    DiskStalled { name: String },
     #[error("{}", .0.message)]
     Replica(PeerFailure),
     #[error(transparent)]

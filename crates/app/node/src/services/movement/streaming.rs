@@ -132,7 +132,13 @@ impl<W: World> MovementService<W> {
     ) -> Result<DataReply, MovementError> {
         let mut failed = MovementError::NoSource;
         let is_up = self.liveness_check();
-        for source in sources.iter().filter(|source| is_up(source.host_id)) {
+        let mut sources: Vec<_> = sources
+            .iter()
+            .filter(|source| is_up(source.host_id))
+            .collect();
+        // A silent source would delay every page by the timeout.
+        sources.sort_by_key(|source| self.silence().contains(source.host_id));
+        for source in sources {
             let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
             match self
                 .replica()

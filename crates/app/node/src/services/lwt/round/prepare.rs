@@ -135,8 +135,16 @@ impl<W: World> Rounds<W> {
                     applied.err().map(|error| error.to_string())
                 } else {
                     let request = PeerRequest::Mutate(piece.encode());
-                    let sent = lwt.ask_peer(host, request, until).await;
-                    sent.err().map(|failure| failure.message)
+                    let call = pin!(lwt.ask_peer(host, request, until));
+                    // The partition's later requests are queued behind this round.
+                    match lwt
+                        .silence()
+                        .unless(call, || lwt.can_bypass(&self.instance, host, &[]))
+                        .await
+                    {
+                        Some(sent) => sent.err().map(|failure| failure.message),
+                        None => Some("the node is silent".to_owned()),
+                    }
                 };
                 if let Some(why) = failed {
                     tracing::debug!(%host, why, "failed to repair a replica during a Paxos round");

@@ -1,0 +1,186 @@
+//! Probes all nodes, and tells requests which of them are silent. [`SilenceDetector`] has the rule.
+//!
+//! A silent node is the last choice, but is never treated as down. A false alarm therefore makes no consistency level
+//! unavailable and causes no hints.
+
+use super::NodeContext;
+use crate::World;
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use quorate_coordinator::SilenceDetector;
+use quorate_engine::Engine;
+use quorate_internode::PeerRequest;
+use quorate_types::HostId;
+use quorate_types::sync::lock;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// How long a probe waits. Such a late reply no longer ends a silence.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which a probe checks whether the commit log has made progress.
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The silent nodes. They include this node if its commit log is stuck.
+#[derive(Debug, Default)]
+pub(crate) struct Silence {
+    detector: Mutex<SilenceDetector>,
+    hosts: ArcSwap<Vec<HostId>>,
+    /// Whether `hosts` has an entry. Requests in a healthy cluster read only this.
+    has_hosts: AtomicBool,
+    changed: Notify,
+}
+
+impl Silence {
+    pub(crate) fn detector(&self) -> MutexGuard<'_, SilenceDetector> {
+        lock(&self.detector)
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.has_hosts.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(crate) fn contains(&self, host: HostId) -> bool {
+        !self.is_empty() && self.hosts.load().contains(&host)
+    }
+
+    pub(crate) fn hosts(&self) -> Vec<HostId> {
+        self.hosts.load().to_vec()
+    }
+
+    /// Waits for `work`. Returns `None` instead once some node is silent and `has_better_choice` holds.
+    pub(crate) async fn unless<T>(
+        &self,
+        mut work: Pin<&mut impl Future<Output = T>>,
+        has_better_choice: impl Fn() -> bool,
+    ) -> Option<T> {
+        loop {
+            let changed = pin!(self.changed.notified());
+            if !self.is_empty() && has_better_choice() {
+                return None;
+            }
+            if let Either::Left((result, _)) = select(work.as_mut(), changed).await {
+                return Some(result);
+            }
+        }
+    }
+}
+
+/// Sends rounds of probes until the node stops.
+pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
+    while !context.requests().is_stopping() {
+        let now = context.now();
+        let hosts: Vec<HostId> = context
+            .current_metadata()
+            .present_nodes()
+            .map(|node| node.host_id)
+            .filter(|host| {
+                *host == context.me() || !context.liveness().up_for(*host, now).is_zero()
+            })
+            .collect();
+        let (round, silent) = context.silence().detector().begin_round(&hosts);
+        publish(&context, silent);
+        for host in hosts {
+            probe(&context, host, round);
+        }
+        context.world().sleep(context.config().probe_interval).await;
+    }
+}
+
+fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
+    let silence = context.silence();
+    if **silence.hosts.load() == silent {
+        return;
+    }
+    for host in silent.iter().filter(|host| !silence.contains(**host)) {
+        tracing::info!(
+            node = context.named(*host),
+            "a node or its disk does not answer in time; requests avoid it until it does"
+        );
+    }
+    let has_hosts = !silent.is_empty();
+    silence.hosts.store(Arc::new(silent));
+    silence.has_hosts.store(has_hosts, Ordering::Release);
+    silence.changed.notify_waiters();
+}
+
+fn probe<W: World>(context: &NodeContext<W>, host: HostId, round: u64) {
+    let prober = context.clone();
+    if host == context.me() {
+        context.world().spawn(async move {
+            wait_for_commit_log(&prober).await;
+            prober.silence().detector().on_reply(host, round);
+        });
+    } else if let Some(to) = context.route_to(host) {
+        // Every release replies to a read without a command, if only with an error, so probes need no format level.
+        let request = PeerRequest::ReadDigest(Bytes::new());
+        let header = context.message_header();
+        context
+            .world()
+            .call_then(&to, header, PROBE_TIMEOUT, request, None, move |reply| {
+                if reply.is_ok() {
+                    prober.silence().detector().on_reply(host, round);
+                }
+            });
+    }
+}
+
+/// Delays the reply to a probe while the commit log is stuck, so that a stalled disk makes its node silent.
+pub(crate) async fn wait_for_commit_log<W: World>(context: &NodeContext<W>) {
+    let engine = context.engine();
+    let ends = context.now().after(PROBE_TIMEOUT);
+    let batches = engine.batches_if_waiting();
+    let mut waited = Duration::ZERO;
+    while context.now() < ends
+        && (batches.is_some() && engine.batches_if_waiting() == batches
+            || engine.current_sync_duration() > waited)
+    {
+        context.world().sleep(LOG_POLL_INTERVAL).await;
+        waited += LOG_POLL_INTERVAL;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{host, with_nodes};
+    use quorate_types::ConsistencyLevel::{All, Quorum};
+
+    const SELECT: &str = "SELECT v FROM ks.t WHERE k = 1";
+
+    #[test]
+    fn first_read_retries_speculatively_without_probes_or_samples() {
+        for slow in [2, 3] {
+            with_nodes(3, async |cluster| {
+                cluster.create_table(3, 86_400);
+                cluster.silence(slow, true);
+                cluster.execute(1, SELECT, Quorum).await.unwrap();
+            });
+        }
+    }
+
+    #[test]
+    fn false_alarm_fails_no_request_and_stores_no_hint() {
+        with_nodes(3, async |cluster| {
+            cluster.create_table(3, 86_400);
+            cluster.set_latency(Duration::from_millis(100));
+            let node = cluster.node(1);
+            for silent in [&[2][..], &[2, 3], &[1, 2, 3]] {
+                publish(node.context(), silent.iter().copied().map(host).collect());
+                for text in [
+                    SELECT,
+                    "UPDATE ks.t SET v = 1 WHERE k = 1 IF v != 2",
+                    "BEGIN BATCH DELETE FROM ks.t WHERE k = 2; DELETE FROM ks.t WHERE k = 3; APPLY BATCH",
+                ] {
+                    cluster.execute(1, text, All).await.expect(text);
+                }
+            }
+            assert_eq!(node.engine().hints_for(host(2)), 0);
+        });
+    }
+}
