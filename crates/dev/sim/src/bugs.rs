@@ -77,6 +77,10 @@ pub enum InjectedBug {
     HideCorruptFile,
     /// A node does not report that its disk has stalled.
     HideStalledDisk,
+    /// Nodes send no probes, so requests avoid a silent node only once it is marked down.
+    SkipProbes,
+    /// A node that restarts loses the clocks that session tokens name.
+    ForgetRunClocks,
     /// TRUNCATE does not pause writes first.
     SkipTruncatePreparation,
     /// A node does not notice that its peers follow a clone of it.

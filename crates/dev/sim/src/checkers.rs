@@ -6,6 +6,7 @@
 
 mod lww;
 
+pub mod availability;
 pub mod counters_add_up;
 pub mod linearizable;
 pub mod metadata_log_agreement;

@@ -353,6 +353,7 @@ impl Cluster {
         let clone_of = self.with(index, |machine| machine.clone_of).flatten();
         let level = match self.0.injected {
             Some(InjectedBug::SkipTruncatePreparation) => Level(3),
+            Some(InjectedBug::ForgetRunClocks) => Level(4),
             _ => Level::NEWEST,
         };
         let identity = Identity {
@@ -480,6 +481,14 @@ impl Cluster {
             hint_dispatch_interval: plan.hint_interval,
             hint_bytes_per_second: 16 << 20,
             gossip_interval: plan.gossip_interval,
+            probe_interval: if self.0.injected == Some(InjectedBug::SkipProbes) {
+                Duration::from_hours(1)
+            } else {
+                // Scenarios with long timeouts idle for many minutes, and would consist mostly of probes.
+                NodeConfig::default()
+                    .probe_interval
+                    .max(plan.request_timeout / 10)
+            },
             mutation_bytes_max: 1 << 20,
             sweep_interval: plan.sweep_interval,
             repair_interval: plan.repair_interval,

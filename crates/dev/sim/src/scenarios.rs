@@ -2,6 +2,7 @@
 //! ranges move or a tombstone is purged, and arrives afterwards. Each scenario tests one rule of movements,
 //! repair watermarks or indexes, and loses or resurrects rows if that rule is disabled.
 
+mod availability;
 mod consistency;
 mod machine_faults;
 mod restores;
@@ -70,6 +71,12 @@ pub enum Scenario {
     LeaderMissesDeletion,
     /// Reads, LWTs and logged batches run while the disk of one replica is stalled.
     DiskStalls,
+    /// Every kind of request runs while a minority of the nodes is paused, cut off, stalled or stopped.
+    MinorityFails,
+    /// Old session tokens are used during rolling restarts.
+    SessionsOutlastRestarts,
+    /// A replica stalls or hangs while a node joins.
+    JoinBesideStalledDisk,
     /// A datacenter is cut off during a TRUNCATE, and takes writes after the statement has failed.
     DatacenterMissesTruncate,
     /// The coordinator of a TRUNCATE dies between the two phases.
@@ -136,6 +143,8 @@ impl Scenario {
             InjectedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
             InjectedBug::HideStalledDisk => Self::DiskStalls,
             InjectedBug::SkipTruncatePreparation => Self::DatacenterMissesTruncate,
+            InjectedBug::SkipProbes => Self::MinorityFails,
+            InjectedBug::ForgetRunClocks => Self::SessionsOutlastRestarts,
             InjectedBug::HideFullDisk => Self::JoinBesideFullDisk,
             InjectedBug::ExpireViewHints => Self::ViewReplicaIsAway,
             InjectedBug::KeepMetadataReplicas => Self::DatacenterReturns,
@@ -194,6 +203,8 @@ impl Scenario {
         };
         if self >= Self::WriteOutlastsAnswer {
             self.with_tuning(plan)
+        } else if (Self::MinorityFails..=Self::JoinBesideStalledDisk).contains(&self) {
+            self.with_default_timing(plan)
         } else {
             plan
         }
@@ -220,6 +231,9 @@ impl Scenario {
             Self::LeaderMissesDeletion => runner.leader_misses_deletion().await,
             Self::TruncateIsAbandoned => runner.truncate_is_abandoned().await,
             Self::JoinBesideFullDisk => runner.join_beside_full_disk().await,
+            Self::MinorityFails => runner.minority_fails().await,
+            Self::SessionsOutlastRestarts => runner.sessions_outlast_restarts().await,
+            Self::JoinBesideStalledDisk => runner.join_beside_stalled_disk().await,
             Self::ViewReplicaIsAway => runner.view_replica_is_away().await,
             Self::DatacenterReturns => runner.datacenter_returns().await,
             Self::BackupOfStaleReplica => runner.backup_of_stale_replica().await,

@@ -1,0 +1,304 @@
+//! Scenarios in which a minority of the nodes fails, and the others must keep serving. They use the default timeouts.
+
+use super::{
+    CLIENT_TIMEOUT, INSERT, LAGGING_NODE, MOMENT, NODES, ROWS, SELECT, Scenario, ScenarioRunner,
+};
+use crate::checkers::availability::{self, Outage, Request};
+use crate::cluster::Cluster;
+use crate::cluster::convergence::until;
+use crate::disk_profile::DiskProfile;
+use crate::plan::{NodeIndex, Plan};
+use crate::rng::Rng;
+use crate::workload::execute;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quorate_node::NodeConfig;
+use quorate_request::{Options, Outcome};
+use quorate_types::ConsistencyLevel::{self, All, One, Quorum, Serial};
+use std::time::Duration;
+
+const SCHEMA: [&str; 5] = [
+    "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)",
+    "CREATE TABLE ks.b (k int PRIMARY KEY, v int, e vector<float, 2>)",
+    "CREATE INDEX ON ks.b (v)",
+    "CREATE INDEX ON ks.b (e) USING 'sai'",
+    "CREATE MATERIALIZED VIEW ks.by_v AS SELECT k, v FROM ks.b WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
+];
+const INCREMENT: &str = "UPDATE ks.n SET c = c + 1 WHERE k = ?";
+const LWT: &str = "UPDATE ks.b SET v = ? WHERE k = -? IF v != -1";
+const REQUESTS: [(&str, ConsistencyLevel); 11] = [
+    (INSERT, Quorum),
+    (SELECT, Quorum),
+    (SELECT, Serial),
+    (INCREMENT, Quorum),
+    (LWT, Quorum),
+    (
+        "BEGIN BATCH DELETE FROM ks.t WHERE k = ?; DELETE FROM ks.t WHERE k = -?; APPLY BATCH",
+        Quorum,
+    ),
+    ("INSERT INTO ks.b (k, v, e) VALUES (?, ?, [1, ?])", Quorum),
+    ("SELECT k FROM ks.by_v WHERE v = ?", Quorum),
+    ("SELECT k FROM ks.n LIMIT 3", Quorum),
+    ("SELECT k FROM ks.b WHERE v = ? LIMIT 1", Quorum),
+    (
+        "SELECT k FROM ks.b ORDER BY e ANN OF [1, ?] LIMIT 1",
+        Quorum,
+    ),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    Pause,
+    /// The node receives nothing.
+    Deaf,
+    /// The node's messages are lost.
+    Mute,
+    /// One peer cannot reach the node, but the others can.
+    OneLink,
+    StalledDisk,
+    Crash,
+}
+
+const FAULTS: [Fault; 6] = [
+    Fault::Pause,
+    Fault::Deaf,
+    Fault::Mute,
+    Fault::OneLink,
+    Fault::StalledDisk,
+    Fault::Crash,
+];
+
+impl Scenario {
+    pub(super) fn with_default_timing(self, plan: Plan) -> Plan {
+        let config = NodeConfig::default();
+        Plan {
+            request_timeout: config.write_timeout,
+            gossip_interval: config.gossip_interval,
+            barrier_interval: config.barrier_interval,
+            barrier_interval_min: config.barrier_interval_min,
+            sweep_interval: config.sweep_interval,
+            hint_window: config.hints.window,
+            datacenters: if self == Self::MinorityFails && plan.seed % 3 == 2 {
+                2
+            } else {
+                1
+            },
+            ..plan
+        }
+    }
+}
+
+impl ScenarioRunner {
+    /// Returns the number of violations of the availability rule. Depending on the seed, one of three replicas fails,
+    /// in one or two datacenters, or two of five do.
+    pub(super) async fn minority_fails(&self) -> Result<usize, String> {
+        let executor = self.0.executor();
+        let mut rng = Rng::stream(self.0.plan().seed, "outages", 0);
+        let replicas = if self.0.plan().seed % 3 == 1 { 5 } else { 3 };
+        if replicas > NODES {
+            self.0.start(NODES, false);
+        }
+        self.create_cluster(replicas as u64).await?;
+        for text in SCHEMA {
+            self.query(0, text.to_owned(), One).await?;
+        }
+        self.sleep(10 * MOMENT).await;
+        let mut outages = Vec::new();
+        let mut requests = Vec::new();
+        for first in FAULTS {
+            let mut healthy: Vec<NodeIndex> = (0..NODES.max(replicas)).collect();
+            let faulty: Vec<_> = (0..replicas / 2)
+                .map(|_| healthy.swap_remove(rng.index(healthy.len())))
+                .collect();
+            let faults = [first, rng.pick(&FAULTS).copied().unwrap_or(first)];
+            let faults: Vec<_> = faulty.iter().copied().zip(faults).collect();
+            self.sleep(Duration::from_millis(rng.below(1_000))).await;
+            let began_at = executor.now_micros();
+            for (node, fault) in &faults {
+                self.begin_fault(*node, *fault, rng.pick(&healthy).copied().unwrap_or(0));
+            }
+            let has_stall = faults.iter().any(|(_, fault)| *fault == Fault::StalledDisk);
+            if has_stall {
+                // A stall begins with the first write.
+                self.query_each_key(healthy.first().copied().unwrap_or(0), INSERT, Quorum)
+                    .await?;
+            }
+            requests.extend(self.send_every_kind(&healthy, &mut rng).await);
+            self.0.network().heal();
+            for node in &faulty {
+                self.0.resume(*node);
+                self.0.set_disk_profile(*node, DiskProfile::HEALTHY);
+                self.0.start(*node, false);
+            }
+            let time = began_at..executor.now_micros();
+            outages.extend(faulty.into_iter().map(|node| Outage {
+                node,
+                time: time.clone(),
+            }));
+            self.start(0).await?;
+        }
+        let violations = availability::check(replicas, &outages, &requests);
+        for violation in &violations {
+            executor.note(format_args!("{violation}"));
+        }
+        Ok(violations.len())
+    }
+
+    fn begin_fault(&self, node: NodeIndex, fault: Fault, peer: NodeIndex) {
+        self.0
+            .executor()
+            .note(format_args!("n{node} has the fault {fault:?}"));
+        let network = self.0.network();
+        match fault {
+            Fault::Pause => self.0.pause(node),
+            Fault::Deaf => self.0.indices().for_each(|other| network.cut(other, node)),
+            Fault::Mute => self.0.indices().for_each(|other| network.cut(node, other)),
+            Fault::OneLink => network.cut(peer, node),
+            Fault::StalledDisk => self.0.set_disk_profile(
+                node,
+                DiskProfile {
+                    is_stalled: true,
+                    ..DiskProfile::HEALTHY
+                },
+            ),
+            Fault::Crash => self.0.crash(node),
+        }
+    }
+
+    /// Sends each kind of request just after a fault, one second after it, and later.
+    async fn send_every_kind(&self, coordinators: &[NodeIndex], rng: &mut Rng) -> Vec<Request> {
+        let executor = self.0.executor();
+        let mut requests = Vec::new();
+        // Sometimes the cluster is idle during the first second, so that no earlier request reveals the fault.
+        for millis in [
+            rng.below(1_500),
+            1_000,
+            rng.between(1_000, 3_000),
+            rng.between(3_000, 6_000),
+        ] {
+            for (template, level) in REQUESTS {
+                let coordinator = rng.pick(coordinators).copied().unwrap_or(0);
+                let text = template.replace('?', &rng.between(1, 8).to_string());
+                requests.push(async move {
+                    self.sleep(Duration::from_millis(millis)).await;
+                    let sent_at = executor.now_micros();
+                    let error = self.query(coordinator, text.clone(), level).await.err();
+                    Request {
+                        text,
+                        coordinator,
+                        time: sent_at..executor.now_micros(),
+                        can_fail_over: template != INCREMENT,
+                        error,
+                    }
+                });
+            }
+        }
+        join_all(requests).await
+    }
+
+    /// Returns the number of reads that fail or miss their row. Depending on the seed, the tokens first outlast a
+    /// restart of the whole cluster, or the crash of a node.
+    pub(super) async fn sessions_outlast_restarts(&self) -> Result<usize, String> {
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
+        let mut tokens = Vec::new();
+        for key in 0..NODES {
+            let token = self.read_in_session(key, key, One, Bytes::new()).await;
+            tokens.push(token.ok_or("a new session cannot read")?);
+        }
+        self.sleep(MOMENT).await;
+        match self.0.plan().seed % 3 {
+            1 => drop(join_all((0..NODES).map(|node| self.0.stop(node))).await),
+            2 => self.0.crash(LAGGING_NODE),
+            _ => {}
+        }
+        (0..NODES).for_each(|node| self.0.start(node, false));
+        self.start(0).await?;
+        self.repair(0).await?;
+        let mut failures = 0;
+        for (stopped, level) in [One, Quorum]
+            .into_iter()
+            .flat_map(|level| (0..NODES).map(move |node| (node, level)))
+        {
+            self.0.stop(stopped).await;
+            for node in (0..NODES).filter(|node| *node != stopped) {
+                for (key, token) in tokens.iter().enumerate() {
+                    let read = self.read_in_session(node, key, level, token.clone()).await;
+                    failures += usize::from(read.is_none());
+                }
+            }
+            self.start(stopped).await?;
+        }
+        Ok(failures)
+    }
+
+    /// Returns the new token if the read finds its row.
+    async fn read_in_session(
+        &self,
+        node: NodeIndex,
+        key: usize,
+        level: ConsistencyLevel,
+        token: Bytes,
+    ) -> Option<Bytes> {
+        let options = Options {
+            consistency: Some(level),
+            session_token: Some(token),
+            ..Options::default()
+        };
+        let text = SELECT.replace('?', &key.to_string());
+        let read = |node| execute(node, false, text, Vec::new(), options);
+        let response = self
+            .0
+            .request(node, CLIENT_TIMEOUT, read)
+            .await
+            .ok()?
+            .ok()?;
+        match response.outcome {
+            Outcome::Rows(rows) if rows.rows.len() == 1 => response.session_token,
+            _ => None,
+        }
+    }
+
+    /// Returns the number of lost rows, or all of them if the join does not finish. Depending on the seed, the stalled
+    /// node keeps running, is stopped, or is stopped after it hung without reporting its disk.
+    pub(super) async fn join_beside_stalled_disk(&self) -> Result<usize, String> {
+        let variant = self.0.plan().seed % 3;
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
+        self.0.start(NODES, false);
+        while self
+            .0
+            .newest_metadata()
+            .is_none_or(|metadata| metadata.movement.is_none())
+        {
+            self.sleep(Duration::from_millis(1)).await;
+        }
+        let fault = if variant == 2 {
+            Fault::Pause
+        } else {
+            Fault::StalledDisk
+        };
+        self.begin_fault(LAGGING_NODE, fault, 0);
+        self.query_each_key(0, INSERT, Quorum).await?;
+        self.sleep(5 * MOMENT).await;
+        if variant > 0 {
+            self.0.crash(LAGGING_NODE);
+        }
+        let has_joined = |cluster: &Cluster| match cluster.node(NODES) {
+            Some(node) if node.is_serving() => Ok(()),
+            _ => Err("the new node does not serve".to_owned()),
+        };
+        if until(
+            &self.0,
+            Duration::from_mins(1),
+            "the join does not end",
+            has_joined,
+        )
+        .await
+        .is_err()
+        {
+            return Ok(ROWS);
+        }
+        Ok(ROWS - self.query_each_key(NODES, SELECT, Quorum).await?)
+    }
+}
