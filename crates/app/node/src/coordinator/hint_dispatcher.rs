@@ -96,12 +96,12 @@ impl<W: World> HintDispatcher<W> {
             for (target, count) in self.refresh_backlogs() {
                 let is_due = self.is_peer_up(target) || self.has_left(target);
                 if is_due && lock(&self.0.served).insert(target) {
-                    let service = self.clone();
-                    self.world().spawn(async move {
-                        service.deliver_round(target, count).await;
-                        service.refresh_backlogs();
-                        lock(&service.0.served).remove(&target);
-                    });
+                    self.jobs()
+                        .spawn("hint delivery", &self, move |service: Self| async move {
+                            service.deliver_round(target, count).await;
+                            service.refresh_backlogs();
+                            lock(&service.0.served).remove(&target);
+                        });
                 }
             }
             let wait = Box::pin(self.world().sleep(self.config().hint_dispatch_interval));
