@@ -198,6 +198,7 @@ impl<W: World> Admin<W> {
         self.set_serving(false);
         self.gossiper().gossip_shutdown();
         self.hint_late_writes(LATE_WRITES_TIMEOUT).await;
+        self.save_run_clocks().await;
         self.engine().close().await?;
         self.save_lag_state().await;
         self.gossiper().peer_progress().close(self.gossiper()).await;

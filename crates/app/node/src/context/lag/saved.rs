@@ -59,6 +59,10 @@ impl<W: World> NodeContext<W> {
         {
             tracing::warn!(%error, "failed to store the replica lag state; after the restart, bounded reads use more replicas until a repair");
         }
+    }
+
+    /// Saves the clocks that session tokens name, once this node issues no more tokens.
+    pub(crate) async fn save_run_clocks(&self) {
         if self.peek().level >= Level::RUN_CLOCKS {
             let now = self.now();
             self.runs().observe(self.me(), self.run(), now, now);
