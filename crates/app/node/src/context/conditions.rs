@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 pub enum Condition {
     /// It may have lost acknowledged writes, and counts towards no quorum.
     Fenced,
-    /// Its commit log has made no progress for longer than the write timeout.
+    /// Its commit log or metadata log has made no progress for longer than the write timeout.
     DiskStalled,
     /// A table has a corrupt file.
     CorruptFile,
@@ -112,7 +112,9 @@ impl<W: World> NodeContext<W> {
 
     fn is_disk_stalled(&self) -> bool {
         // The stalled sync may have blocked the thread that polls, so this must not depend on earlier calls.
-        if self.engine().current_sync_duration() >= self.config().write_timeout {
+        let metadata_write = self.silence().metadata_write_duration(self.now());
+        if self.engine().current_sync_duration().max(metadata_write) >= self.config().write_timeout
+        {
             return true;
         }
         let mut waiting_since = lock(&self.inner().conditions.waiting_since);

@@ -11,8 +11,8 @@ use futures_util::future::{Either, select};
 use quorate_coordinator::SilenceDetector;
 use quorate_engine::Engine;
 use quorate_internode::PeerRequest;
-use quorate_types::HostId;
 use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -32,9 +32,32 @@ pub(crate) struct Silence {
     /// Whether `hosts` has an entry. Requests in a healthy cluster read only this.
     has_hosts: AtomicBool,
     changed: Notify,
+    /// The start of the write to the metadata log that is in progress.
+    metadata_write: Mutex<Option<Monotonic>>,
+}
+
+/// Marks a write to the metadata log as in progress until it is dropped.
+pub(crate) struct MetadataWrite<'a>(&'a Silence);
+
+impl Drop for MetadataWrite<'_> {
+    fn drop(&mut self) {
+        *lock(&self.0.metadata_write) = None;
+    }
 }
 
 impl Silence {
+    /// Times a write to the metadata log. If it stalls, requests wait for its epoch and never reach the commit log,
+    /// which therefore looks healthy.
+    pub(crate) fn begin_metadata_write(&self, now: Monotonic) -> MetadataWrite<'_> {
+        *lock(&self.metadata_write) = Some(now);
+        MetadataWrite(self)
+    }
+
+    /// Returns how long the current write to the metadata log has taken, or zero if there is none.
+    pub(super) fn metadata_write_duration(&self, now: Monotonic) -> Duration {
+        lock(&self.metadata_write).map_or(Duration::ZERO, |began| now.since(began))
+    }
+
     pub(crate) fn detector(&self) -> MutexGuard<'_, SilenceDetector> {
         lock(&self.detector)
     }
@@ -113,7 +136,7 @@ fn probe<W: World>(context: &NodeContext<W>, host: HostId, round: u64) {
     let prober = context.clone();
     if host == context.me() {
         context.world().spawn(async move {
-            wait_for_commit_log(&prober).await;
+            wait_for_disk(&prober).await;
             prober.silence().detector().on_reply(host, round);
         });
     } else if let Some(to) = context.route_to(host) {
@@ -130,15 +153,16 @@ fn probe<W: World>(context: &NodeContext<W>, host: HostId, round: u64) {
     }
 }
 
-/// Delays the reply to a probe while the commit log is stuck, so that a stalled disk makes its node silent.
-pub(crate) async fn wait_for_commit_log<W: World>(context: &NodeContext<W>) {
+/// Delays the reply to a probe while the commit log or the metadata log is stuck, which makes this node silent.
+pub(crate) async fn wait_for_disk<W: World>(context: &NodeContext<W>) {
     let engine = context.engine();
     let ends = context.now().after(PROBE_TIMEOUT);
     let batches = engine.batches_if_waiting();
     let mut waited = Duration::ZERO;
     while context.now() < ends
         && (batches.is_some() && engine.batches_if_waiting() == batches
-            || engine.current_sync_duration() > waited)
+            || engine.current_sync_duration() > waited
+            || context.silence().metadata_write_duration(context.now()) > waited)
     {
         context.world().sleep(LOG_POLL_INTERVAL).await;
         waited += LOG_POLL_INTERVAL;

@@ -409,7 +409,9 @@ impl<W: World> MetadataService<W> {
         let mut log = state.log.clone();
         let answer = log.answer(request).map_err(CommitError::Disagreement)?;
         if let Some(record) = answer.record() {
+            let write = self.silence().begin_metadata_write(self.now());
             self.persist(&mut state, log, record.clone()).await?;
+            drop(write);
             if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
                 describe::log_entry(metadata.epoch, &entry, &change);
                 self.publish_entry(&mut state, metadata, change, id).await;

@@ -6,7 +6,7 @@ use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
-use crate::context::silence::wait_for_commit_log;
+use crate::context::silence::wait_for_disk;
 use crate::coordinator::write_path::Writer;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::MetadataService;
@@ -520,7 +520,7 @@ impl<W: World> Handler for PeerHandler<W> {
                 Err(failure) => failed(failure),
             },
             PeerRequest::ReadDigest(probe) if probe.is_empty() => {
-                Box::pin(wait_for_commit_log(&self.0.context)).await;
+                Box::pin(wait_for_disk(&self.0.context)).await;
                 PeerReply::Done
             }
             PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {
