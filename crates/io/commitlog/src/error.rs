@@ -19,7 +19,7 @@ pub enum LogError {
     /// A record must have at least one byte. Nothing was appended, and the log remains usable.
     #[error("the record is empty")]
     EmptyRecord,
-    /// A new segment cannot be created for now: the disk is full, or the process is out of file
+    /// A segment cannot be created or extended for now: the disk is full, or the process is out of file
     /// descriptors or memory. Nothing was appended; the log remains usable, and a later append
     /// tries again.
     #[error("cannot create commit log segment {segment}: {source}")]

@@ -11,7 +11,7 @@ use crate::disk::{Directory, Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, RECORD_OVERHEAD, RESERVE_BYTES, Salt, TERMINATOR};
 use crate::preallocator::{Preallocator, RETRY_DELAY};
 use crate::recovery::{ClosedSegment, Recovered, prepare_failed, recover};
-use crate::segment::{FileName, PreparedSegment};
+use crate::segment::{FileName, PreparedSegment, is_transient, zero};
 use crate::{LogConfig, LogError, LogPosition, Replay};
 use std::collections::VecDeque;
 use std::io;
@@ -21,6 +21,8 @@ use std::time::Duration;
 /// Appends are written to the operating system once this many bytes are buffered, even without a
 /// sync.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
+/// The step in which a segment grows if it was not preallocated.
+const GROWTH_BYTES: u32 = 64 << 10;
 
 /// The commit log. It has one owner at a time: the thread that holds the writer lock.
 #[derive(Debug)]
@@ -49,10 +51,12 @@ struct ActiveSegment {
     end: u32,
     /// Bytes before this offset are durable; those from here to `end` need a sync.
     synced: u32,
+    /// Bytes before this offset have their disk space.
+    allocated: u32,
 }
 
 impl ActiveSegment {
-    fn new(PreparedSegment { id, file }: PreparedSegment) -> Self {
+    fn new(PreparedSegment { id, file }: PreparedSegment, config: &LogConfig) -> Self {
         let start = HEADER_BYTES;
         Self {
             id,
@@ -61,6 +65,7 @@ impl ActiveSegment {
             written: start,
             end: start,
             synced: start,
+            allocated: config.preallocated_bytes().max(start),
         }
     }
 }
@@ -111,11 +116,12 @@ impl CommitLog {
             retry_delay,
             prepared,
         );
+        let active = ActiveSegment::new(active, &config);
         let log = Self {
             config,
             disk,
             closed,
-            active: ActiveSegment::new(active),
+            active,
             buffer: Vec::new(),
             preallocator,
             spares,
@@ -148,8 +154,8 @@ impl CommitLog {
             return Err(LogError::Oversized { bytes, bytes_max });
         }
         let frame_bytes = bytes as u32 + RECORD_OVERHEAD;
-        if self.active.end + frame_bytes + RESERVE_BYTES > self.config.segment_bytes {
-            self.roll()?;
+        if self.active.end + frame_bytes + RESERVE_BYTES > self.active.allocated {
+            self.allocate(frame_bytes + RESERVE_BYTES)?;
         }
         let position = self.end();
         frame::encode_record(&self.active.salt, parts, &mut self.buffer);
@@ -162,6 +168,31 @@ impl CommitLog {
                 .request(&mut self.next_id, &mut self.spares);
         }
         Ok(position)
+    }
+
+    /// Claims disk space for `bytes` more, in the next segment if necessary. A full disk must fail the append here,
+    /// because a failure to write a record that already has its position stops the log (L6).
+    #[cold]
+    fn allocate(&mut self, bytes: u32) -> Result<(), LogError> {
+        if self.active.end + bytes > self.config.segment_bytes {
+            self.roll()?;
+        }
+        let active = &mut self.active;
+        if active.end + bytes <= active.allocated {
+            return Ok(());
+        }
+        let segment = active.id;
+        let size = (active.end + bytes)
+            .next_multiple_of(GROWTH_BYTES)
+            .min(self.config.segment_bytes);
+        match zero(active.file.as_ref(), active.allocated..size) {
+            Ok(()) => {
+                active.allocated = size;
+                Ok(())
+            }
+            Err(source) if is_transient(&source) => Err(LogError::NoSegment { segment, source }),
+            Err(source) => self.poison_on(Err(source), "extend", segment),
+        }
     }
 
     /// Writes buffered bytes to the operating system, without a sync.
@@ -258,7 +289,7 @@ impl CommitLog {
         let active = SegmentInfo {
             id: self.active.id,
             bytes_used: u64::from(self.active.end),
-            bytes_on_disk: u64::from(self.config.preallocated_bytes().max(self.active.end)),
+            bytes_on_disk: u64::from(self.active.allocated),
             closed: false,
         };
         closed.chain([active]).collect()
@@ -349,7 +380,7 @@ impl CommitLog {
             bytes_used: self.active.end,
             bytes_on_disk: u64::from(self.config.segment_bytes),
         });
-        self.active = ActiveSegment::new(next);
+        self.active = ActiveSegment::new(next, &self.config);
         Ok(())
     }
 

@@ -18,6 +18,7 @@
 use crate::disk::{Disk, DiskFile};
 use crate::frame::{self, Frame, HEADER_BYTES, HeaderFault, Salt};
 use std::io;
+use std::ops::Range;
 
 /// The name of a file in the log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +86,7 @@ impl PrepareError {
 
 /// Returns whether `error` is transient, such as a shortage of disk space, file descriptors or
 /// memory.
-fn is_transient(error: &io::Error) -> bool {
+pub(crate) fn is_transient(error: &io::Error) -> bool {
     let out_of_files = [libc::EMFILE, libc::ENFILE].map(Some);
     out_of_files.contains(&error.raw_os_error())
         || matches!(
@@ -126,7 +127,7 @@ pub(crate) fn prepare(
     };
     let made = (|| {
         if spare.is_none() {
-            zero(file.as_ref(), preallocated_bytes).map_err(failed("write"))?;
+            zero(file.as_ref(), 0..preallocated_bytes).map_err(failed("write"))?;
         }
         let mut start = frame::encode_header(frame::SEGMENT_MAGIC, id);
         start.extend_from_slice(&frame::TERMINATOR);
@@ -150,11 +151,11 @@ pub(crate) fn prepare(
 }
 
 /// Writes zeros once, so that later syncs overwrite blocks instead of growing the file.
-fn zero(file: &dyn DiskFile, preallocated_bytes: u32) -> io::Result<()> {
-    let chunk = vec![0; (1 << 20).min(preallocated_bytes as usize)];
-    let mut at = 0;
-    while at < preallocated_bytes {
-        let bytes = (preallocated_bytes - at).min(chunk.len() as u32);
+pub(crate) fn zero(file: &dyn DiskFile, range: Range<u32>) -> io::Result<()> {
+    let chunk = vec![0; (1 << 20).min(range.len())];
+    let mut at = range.start;
+    while at < range.end {
+        let bytes = (range.end - at).min(chunk.len() as u32);
         file.write_at(chunk.get(..bytes as usize).unwrap_or(&chunk), u64::from(at))?;
         at += bytes;
     }
