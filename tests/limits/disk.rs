@@ -133,12 +133,6 @@ async fn write_until_refused(rows: Rows, mut key: i64) -> anyhow::Result<i64> {
 #[test]
 fn writes_are_rejected_before_the_disk_fills_and_resume_after_drop_table() -> anyhow::Result<()> {
     on_small_disk("a disk that the node fills", 1, async |cluster, disk| {
-        // A node with 12 level 0 files and no space to compact them also rejects DELETE and `admin compact`. With
-        // memtables of 24 MiB, the disk fills in fewer flushes than that.
-        cluster.stop(1).await?;
-        cluster.set(1, "write_buffer_bytes=25165824")?;
-        cluster.start(1)?;
-        cluster.wait_until_ready().await?;
         let kept = Rows::of(cluster, "kept", VALUE_BYTES).await?;
         let ballast = Rows::of(cluster, "ballast", VALUE_BYTES).await?;
         for key in 0..10 {
@@ -228,6 +222,76 @@ fn node_recovers_from_a_full_disk_without_restart_or_data_loss() -> anyhow::Resu
             rows.expect(0..=refused).await
         },
     )
+}
+
+#[test]
+fn a_table_larger_than_the_free_space_is_compacted() -> anyhow::Result<()> {
+    const KEYS: i64 = 1_200;
+    on_small_disk("overwrites on a small disk", 1, async |cluster, _| {
+        cluster.stop(1).await?;
+        for setting in [
+            "write_buffer_bytes=8MiB",
+            "commit_log_bytes_max=16MiB",
+            "commit_log_segment_bytes=2MiB",
+        ] {
+            cluster.set(1, setting)?;
+        }
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let rows = Rows::of(cluster, "log", VALUE_BYTES).await?;
+        for key in (0..KEYS).chain(0..KEYS) {
+            until("the write is accepted", MINUTE, async || {
+                rows.write(key).await
+            })
+            .await?;
+        }
+        cluster.admin(1, &["compact"]).await?;
+        // These deletions form one small file that overlaps the whole table.
+        for key in 0..40 {
+            rows.client
+                .execute(&format!("DELETE FROM shop.log WHERE k = {key}"), ())
+                .await?;
+        }
+        cluster.admin(1, &["compact"]).await?;
+        let stats = cluster
+            .admin(1, &["--output", "json", "tablestats", "shop.log"])
+            .await?;
+        let bytes = serde_json::from_str::<serde_json::Value>(&stats)?
+            .pointer("/tables/0/bytes_on_disk")
+            .and_then(serde_json::Value::as_u64);
+        ensure!(bytes.is_some_and(|bytes| bytes < 74 << 20), "{stats}");
+        rows.expect((40..KEYS).step_by(10)).await
+    })
+}
+
+#[test]
+fn a_full_disk_does_not_stop_a_commit_log_without_preallocation() -> anyhow::Result<()> {
+    on_small_disk("a growing commit log", 1, async |cluster, disk| {
+        cluster.stop(1).await?;
+        fs::remove_dir_all(disk.path("data"))?;
+        cluster.set(1, "disk_preallocation=false")?;
+        // No threshold rejects the write first, as when another process fills the disk between two checks.
+        cluster.set(1, "disk_free_bytes_min=1")?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let rows = Rows::of(cluster, "log", VALUE_BYTES).await?;
+        rows.write(0).await?;
+        ensure!(
+            disk.run(
+                "fallocate -l $(($(df -B1 --output=avail disk | tail -1) - 200000)) disk/filler"
+            )
+        );
+        let refused = write_until_refused(rows.clone(), 1).await?;
+        disk.free()?;
+        until("writes resume", MINUTE, async || rows.write(refused).await).await?;
+        cluster.kill(1)?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        Rows::of(cluster, "log", VALUE_BYTES)
+            .await?
+            .expect(0..=refused)
+            .await
+    })
 }
 
 #[test]

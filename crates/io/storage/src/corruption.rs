@@ -1,6 +1,7 @@
 //! Isolates tables that have a corrupt SST file.
 //!
-//! Reads, sweeps and compactions report checksum failures. The affected table keeps serving the blocks that are
+//! Reads, sweeps and compactions report checksum failures and read errors.
+//! The affected table keeps serving the blocks that are
 //! intact, but its compactions are paused, because each would fail on the same file. The node later discards the
 //! table and fetches it from other replicas.
 

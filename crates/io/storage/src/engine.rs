@@ -23,7 +23,7 @@ use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
     Counts, EngineConfig, Space, bulk, corruption, deferred_exports, error, log_hold, maintenance,
-    measurement, snapshot, sweep, write_stall,
+    measurement, snapshot, stepwise, sweep, write_stall,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -129,6 +129,7 @@ impl DiskEngine {
         threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
         threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
         threads.push(maintenance::spawn(Arc::clone(&state), writer.clone()).map_err(failed)?);
+        threads.push(stepwise::spawn(Arc::clone(&state)).map_err(failed)?);
         threads.push(measurement::spawn(Arc::clone(&state)).map_err(failed)?);
         threads.push(spawn_trimmer(state, writer, Arc::clone(&trim_signal)).map_err(failed)?);
         *lock(&engine.inner.threads) = threads;
@@ -528,7 +529,9 @@ impl Engine for DiskEngine {
 
     fn compact(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("compact", move |inner| {
-            sweep::compact_range(&inner.state, &*inner.state.table(table)?, None)
+            let table = inner.state.table(table)?;
+            sweep::compact_range(&inner.state, &table, None)?;
+            stepwise::finish_compaction(&inner.state, &table)
         })
     }
 
@@ -665,6 +668,7 @@ impl Inner {
         self.readers.stop();
         self.trim_signal.stop();
         self.state.indexer.stop();
+        self.state.stepwise.signal.stop();
         self.state.backlog.signal.stop();
         self.state.backlog.measurements.signal.stop();
         // The disk space monitor may have stopped already.

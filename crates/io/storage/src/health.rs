@@ -159,9 +159,12 @@ impl CorruptFiles {
     }
 }
 
-/// RocksDB identifies the file only in the text of its error.
-fn corrupt_file_name(message: &str) -> Option<String> {
-    let (_, detail) = message.split_once("Corruption")?;
+/// Returns the SST file that failed a check or that the disk could not read. A bad sector fails the read, and so does a
+/// flipped bit on ZFS and Btrfs. RocksDB identifies the file only in the text of its error.
+pub(crate) fn corrupt_file_name(message: &str) -> Option<String> {
+    let (_, detail) = message
+        .split_once("Corruption")
+        .or_else(|| message.split_once("While pread"))?;
     let (path, _) = detail.rsplit_once(".sst")?;
     let (_, number) = path.rsplit_once('/')?;
     Some(format!("{number}.sst"))

@@ -58,6 +58,7 @@ mod snapshot_catalog;
 mod space;
 mod state;
 mod stats;
+mod stepwise;
 mod sweep;
 mod sweep_watch;
 mod table;

@@ -9,7 +9,7 @@ use crate::blob::{read_checked, write_checked};
 use crate::config::guarantee;
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::dropping::resume_drops;
-use crate::health::Health;
+use crate::health::{Health, corrupt_file_name};
 use crate::log_hold::{self, LogHold};
 use crate::rocks::{
     BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
@@ -18,6 +18,7 @@ use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
 use crate::space::free_space_for_start;
 use crate::state::{LogState, State};
+use crate::stepwise::Stepwise;
 use crate::table::{Table, table_of_family};
 use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
@@ -30,7 +31,7 @@ use quorate_commitlog::{
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_engine::{EngineError, LogRecord, SnapshotRequest};
 use quorate_types::TableId;
-use rocksdb::{ColumnFamilyDescriptor, DB, WriteBatch, WriteOptions};
+use rocksdb::{DB, Options, WriteBatch, WriteOptions};
 use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -183,7 +184,7 @@ fn open_rocksdb(
 ) -> Result<Arc<State>, EngineError> {
     let truncations = Truncations::load(config.truncations_file())?;
     let snapshots = Catalog::open(config.snapshots_directory())?;
-    let shared = Shared::new(&config.memory);
+    let shared = Shared::new(&config);
     let path = config.rocksdb_directory();
     let schemas: BTreeMap<TableId, &Arc<TableSchema>> =
         schemas.iter().map(|schema| (schema.id, schema)).collect();
@@ -193,7 +194,7 @@ fn open_rocksdb(
         let id = table_of_family(&name);
         let schema = id.and_then(|id| schemas.get(&id).copied());
         let options = shared.family_options(schema.map(Arc::as_ref));
-        families.push(ColumnFamilyDescriptor::new(name, options));
+        families.push((name, options));
         if let Some(id) = id {
             tables.insert(id, Arc::new(Table::new(id, schema.cloned())));
         }
@@ -203,7 +204,7 @@ fn open_rocksdb(
     rocks_log::install(&mut options, &path);
     options.set_max_open_files(config.table_files_max);
     options.add_event_listener(BackgroundListener(Arc::clone(&health)));
-    let db = DB::open_cf_descriptors(&options, &path, families)
+    let db = open_database(options, &path, &families, &health)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
         log_hold: LogHold::new(config.log.is_held.then_some(0)),
@@ -220,6 +221,7 @@ fn open_rocksdb(
         counts: Arc::default(),
         sweep_lock: Mutex::new(()),
         indexer: Signal::default(),
+        stepwise: Stepwise::default(),
         backlog: Backlog::default(),
         expiry_limit_secs: AtomicU32::new(u32::MAX),
         incarnation: RandomState::new().build_hasher().finish(),
@@ -260,6 +262,26 @@ fn open_rocksdb(
         }
     }
     Ok(Arc::new(state))
+}
+
+/// Opens RocksDB, even if the footer or index of an SST file is corrupt, so that the other tables stay available.
+fn open_database(
+    mut options: Options,
+    path: &Path,
+    families: &[(String, Options)],
+    health: &Health,
+) -> Result<DB, rocksdb::Error> {
+    let open = |options: &Options| DB::open_cf_with_opts(options, path, families.iter().cloned());
+    open(&options).or_else(|error| {
+        // A missing file suggests a wrong manifest or a partial restore, which may affect any table.
+        if !corrupt_file_name(error.as_ref()).is_some_and(|name| path.join(name).exists()) {
+            return Err(error);
+        }
+        health.corrupt_files.report(error.as_ref());
+        options.set_skip_stats_update_on_db_open(true);
+        options.set_open_files_async(true)?;
+        open(&options)
+    })
 }
 
 fn families_on_disk(shared: &Shared, path: &Path) -> Result<Vec<String>, EngineError> {

@@ -5,6 +5,7 @@
 //! [`ReadStop::WouldBlock`].
 
 use crate::error;
+use crate::health::corrupt_file_name;
 use crate::rocks::{ENTRIES_START, PREFIX_BYTES};
 use crate::table::Table;
 use crate::work_queue::Backlog;
@@ -285,6 +286,14 @@ pub(crate) fn stop(table: TableId, key: &[u8], error: &rocksdb::Error) -> ReadSt
             key: Bytes::copy_from_slice(key),
             what: error.to_string(),
         }),
+        rocksdb::ErrorKind::IOError if corrupt_file_name(error.as_ref()).is_some() => {
+            ReadStop::Failed(EngineError::Corrupt {
+                table,
+                key: Bytes::copy_from_slice(key),
+                // Peers recognize a corrupt block by this word.
+                what: format!("Corruption: {error}"),
+            })
+        }
         rocksdb::ErrorKind::ColumnFamilyDropped => {
             ReadStop::Failed(EngineError::UnknownTable(table))
         }

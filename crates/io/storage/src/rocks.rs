@@ -11,11 +11,11 @@
 //! token (8) · 40 · partition key · 38 · suffix  row fragment
 //! ```
 
-use crate::MemorySettings;
 use crate::error::is_disk_full;
 use crate::health::Health;
 use crate::operands::note_merge;
 use crate::table::{AllVersions, Table};
+use crate::{EngineConfig, Space};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
@@ -61,10 +61,14 @@ pub(crate) struct Shared {
     write_buffers: WriteBufferManager,
     write_buffer_bytes: usize,
     memtable_bytes: usize,
+    /// The size of the files that compactions write.
+    file_bytes: u64,
 }
 
 impl Shared {
-    pub(crate) fn new(memory: &MemorySettings) -> Self {
+    pub(crate) fn new(config: &EngineConfig) -> Self {
+        let memory = &config.memory;
+        let disk_bytes = Space::of(&config.directory).map_or(u64::MAX, |space| space.size_bytes);
         let files = SstFileManager::new();
         files.set_compaction_buffer_size(SPACE_LIMIT_OFFSET_BYTES);
         Self {
@@ -76,7 +80,13 @@ impl Shared {
             ),
             write_buffer_bytes: memory.write_buffer_bytes,
             memtable_bytes: memtable_bytes(memory.write_buffer_bytes),
+            // A few files must fit into the space that a small disk keeps free, or none could be rewritten.
+            file_bytes: (disk_bytes / 32).clamp(1 << 20, 32 << 20),
         }
+    }
+
+    pub(crate) const fn file_bytes(&self) -> u64 {
+        self.file_bytes
     }
 
     pub(crate) fn cache_bytes(&self) -> usize {
@@ -155,7 +165,7 @@ impl Shared {
         // node, or each would be flushed almost empty. This is jemalloc's largest small size class.
         options.set_arena_block_size(14 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
-        options.set_target_file_size_base(32 << 20);
+        options.set_target_file_size_base(self.file_bytes);
         let (compression, bottommost) = compression(schema);
         options.set_compression_type(compression);
         options.set_bottommost_compression_type(bottommost);
@@ -300,9 +310,12 @@ impl EventListener for BackgroundListener {
         let Err(error) = status.result() else {
             return;
         };
-        let is_compaction = matches!(reason, DBBackgroundErrorReason::KCompaction);
-        if is_compaction && self.0.corrupt_files.report(error.as_ref()) {
-            // The compaction has changed nothing, so writes can continue.
+        let is_harmless = matches!(
+            reason,
+            DBBackgroundErrorReason::KCompaction | DBBackgroundErrorReason::KAsyncFileOpen
+        );
+        if is_harmless && self.0.corrupt_files.report(error.as_ref()) {
+            // The operation has changed nothing, so writes can continue.
             status.reset();
         } else if status.severity() >= StatusSeverity::KFatalError {
             let reason = format!("RocksDB failed in the background: {error}");

@@ -10,14 +10,15 @@
 //! Each level also accepts the writes to its left. Just above the mark ("unchanged"), new rows are accepted only if
 //! they already were, so that admission does not flap.
 //!
-//! The remaining space is for flushes and compactions, and a compaction starts only if its files fit. A reserve file is
+//! The remaining space is for flushes and compactions, and a compaction starts only if its files fit. One that
+//! does not fit runs in steps (`stepwise`), and a table that still falls behind rejects its own writes. A reserve file is
 //! deleted if another process fills the disk, so that tables can still be dropped and the node can start.
 //! Automatic snapshots are deleted, oldest first, before any write is rejected.
 
 use crate::dropping::delete_next;
 use crate::snapshot_catalog::Catalog;
 use crate::state::State;
-use crate::stats::{engine_stats, note_stall};
+use crate::stats::{compaction_backlog, note_stall};
 use crate::write_stall::update_shares;
 use crate::{EngineConfig, corruption};
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -25,6 +26,7 @@ use nix::sys::statvfs::statvfs;
 use quorate_engine::{DiskAdmission, EngineError};
 use std::fs::File;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -76,6 +78,12 @@ impl Space {
         let least = FLUSHED_BYTES_MAX.min(self.size_bytes / 4);
         let usual = (self.size_bytes / 20).clamp(least, MARK_BYTES_MAX);
         config.disk_free_bytes_min.unwrap_or(usual)
+    }
+
+    /// Returns the space that compactions may use. The rest is for flushes.
+    pub(crate) fn for_compactions(self, config: &EngineConfig) -> u64 {
+        self.free_bytes
+            .saturating_sub((self.mark(config) / 4).min(FLUSHED_BYTES_MAX))
     }
 }
 
@@ -151,8 +159,8 @@ pub(crate) fn spawn_watcher(
         .spawn(move || {
             let mut has_limited_tables = false;
             while stop.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                check_space(&state, &mut has_reserve);
-                if note_stall(&state, CHECK_INTERVAL) || has_limited_tables {
+                let is_starved = check_space(&state, &mut has_reserve);
+                if note_stall(&state, CHECK_INTERVAL) || is_starved || has_limited_tables {
                     has_limited_tables = update_shares(&state);
                 }
                 corruption::isolate(&state);
@@ -160,26 +168,27 @@ pub(crate) fn spawn_watcher(
         })
 }
 
-fn check_space(state: &State, has_reserve: &mut bool) {
+/// Sets the admission level. Returns whether a table is starved of space for its compactions.
+fn check_space(state: &State, has_reserve: &mut bool) -> bool {
     let config = &state.config;
     let before = state.health.disk_admission();
-    let (free, mark, for_compactions, admission) = loop {
+    let (free, mark, is_starved, admission) = loop {
         // If the disk is failing, the next write reports it.
         let Ok(space) = Space::of(&config.directory) else {
-            return;
+            return false;
         };
         let (free, mark) = (space.free_bytes, space.mark(config));
-        let for_compactions = free.saturating_sub((mark / 4).min(FLUSHED_BYTES_MAX));
+        let for_compactions = space.for_compactions(config);
         state.shared.allow_compactions(for_compactions);
-        let admission = if is_compaction_starved(state, for_compactions) {
-            DiskAdmission::Nothing
-        } else {
-            next_admission(before, free, mark)
-        };
-        if admission == DiskAdmission::Everything
+        if for_compactions < COMPACTED_BYTES_MAX {
+            state.stepwise.signal.request();
+        }
+        let is_starved = mark_starved_tables(state, for_compactions);
+        let admission = next_admission(before, free, mark);
+        if admission == DiskAdmission::Everything && !is_starved
             || !(delete_next(state) || state.snapshots.evict_oldest())
         {
-            break (free, mark, for_compactions, admission);
+            break (free, mark, is_starved, admission);
         }
     };
     state.health.set_admission(admission);
@@ -203,28 +212,42 @@ fn check_space(state: &State, has_reserve: &mut bool) {
         );
     }
     let reserve = (mark / 2).min(FLUSHED_BYTES_MAX);
-    if admission == DiskAdmission::Nothing {
+    if admission == DiskAdmission::Nothing || is_starved {
         delete_reserve(config);
         *has_reserve = false;
     } else if config.preallocates
         && !*has_reserve
         && free >= resume_threshold(mark).saturating_add(reserve)
-        && !is_compaction_starved(state, for_compactions.saturating_sub(reserve))
     {
         *has_reserve = true;
         if let Err(error) = create_reserve(config, reserve) {
             tracing::warn!(%error, "failed to create the reserve file; if the disk fills up, dropping or truncating tables may fail");
         }
     }
+    is_starved
 }
 
-/// Returns whether level 0 files are accumulating while there may be too little space to compact them.
-fn is_compaction_starved(state: &State, for_compactions: u64) -> bool {
-    for_compactions < COMPACTED_BYTES_MAX && {
-        let stats = engine_stats(state);
-        stats.level0_files_max >= LEVEL0_FILES_NEAR_STALL
-            && stats.compaction_pending_bytes > for_compactions
+/// Marks the tables whose level 0 files accumulate while there is too little space to compact them at once. Returns
+/// whether there are any.
+fn mark_starved_tables(state: &State, for_compactions: u64) -> bool {
+    let is_tight = for_compactions < COMPACTED_BYTES_MAX;
+    let mut is_any_starved = false;
+    for table in state.all_tables() {
+        // A corrupt table is not compacted, and so causes no stall.
+        let is_starved = is_tight && table.corrupt_file().is_none() && {
+            let (level0_files, pending_bytes) = compaction_backlog(state, &table);
+            level0_files >= LEVEL0_FILES_NEAR_STALL && pending_bytes > for_compactions
+        };
+        if !table.queue_share.is_starved.swap(is_starved, Relaxed) && is_starved {
+            let table = table.schema().map(|schema| schema.full_name());
+            tracing::warn!(
+                table,
+                "compactions are short of disk space: rejecting writes to the table until they catch up"
+            );
+        }
+        is_any_starved |= is_starved;
     }
+    is_any_starved
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::log_hold::LogHold;
 use crate::rocks::Shared;
 use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
+use crate::stepwise::Stepwise;
 use crate::table::Table;
 use crate::truncation_file::Truncations;
 use crate::work_queue::Backlog;
@@ -43,6 +44,7 @@ pub(crate) struct State {
     pub(crate) sweep_lock: Mutex<()>,
     /// For the thread that builds and cleans indexes.
     pub(crate) indexer: Signal,
+    pub(crate) stepwise: Stepwise,
     pub(crate) backlog: Backlog,
     /// The engine's incarnation, a random number: see [`quorate_engine::WriteMark`].
     pub(crate) incarnation: u64,

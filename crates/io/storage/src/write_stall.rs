@@ -10,8 +10,8 @@ use crate::stats::compaction_backlog;
 use crate::table::Table;
 use quorate_engine::EngineError;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// The queued bytes of a throttled table. RocksDB starts to throttle at 16 MiB per second.
 const THROTTLED_BYTES_MAX: usize = 1 << 20;
@@ -22,6 +22,8 @@ pub(crate) struct QueueShare {
     bytes_max: AtomicUsize,
     /// Counts only the writes that were queued under a limit.
     bytes: AtomicUsize,
+    /// Whether compactions are behind for lack of disk space.
+    pub(crate) is_starved: AtomicBool,
 }
 
 impl Default for QueueShare {
@@ -29,6 +31,7 @@ impl Default for QueueShare {
         Self {
             bytes_max: AtomicUsize::new(usize::MAX),
             bytes: AtomicUsize::new(0),
+            is_starved: AtomicBool::new(false),
         }
     }
 }
@@ -41,6 +44,11 @@ impl QueueShare {
     pub(crate) fn check(&self) -> Result<(), EngineError> {
         if self.bytes.load(Relaxed) < self.bytes_max.load(Relaxed) {
             return Ok(());
+        }
+        if self.is_starved.load(Relaxed) {
+            return Err(EngineError::DiskFull(
+                "the table's compactions are short of space".to_owned(),
+            ));
         }
         Err(EngineError::Overloaded(
             "the table's compactions are too far behind",
@@ -66,6 +74,7 @@ pub(crate) fn update_shares(state: &State) -> bool {
         let bytes_max = match (level0_files, pending_bytes >> 30) {
             // A corrupt table is not compacted, and so causes no stall.
             _ if table.corrupt_file().is_some() => usize::MAX,
+            _ if table.queue_share.is_starved.load(Relaxed) => 0,
             // Four memtables may still be waiting for their flush.
             (31.., _) | (_, 192..) => 0,
             (20.., _) | (_, 64..) => THROTTLED_BYTES_MAX,
