@@ -49,7 +49,7 @@ async fn count(cluster: &Cluster, number: u8, level: Consistency) -> anyhow::Res
         .len())
 }
 
-async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
+pub(crate) async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     let address = cluster.internode_address(number)?;
     let mut nodes = cluster.direct(number)?.status().await?.nodes.into_iter();
     let node = nodes
@@ -58,7 +58,7 @@ async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     Ok(Uuid::from_slice(&node.host_id)?.to_string())
 }
 
-async fn until_logged(cluster: &Cluster, number: u8, text: &str) -> anyhow::Result<()> {
+pub(crate) async fn until_logged(cluster: &Cluster, number: u8, text: &str) -> anyhow::Result<()> {
     until(text, WITHIN, async || {
         ensure!(
             cluster.log(number)?.contains(text),
@@ -91,6 +91,12 @@ async fn expect_no_quorum(cluster: &Cluster) -> anyhow::Result<()> {
     let (status, reason) = cluster.page(3, "/ready").await?;
     ensure!(status == 503 && reason.contains("fenced"), "{reason}");
     ensure!(cluster.metric(3, FENCED).await? > 0.0);
+    until(
+        "the fenced node answers admin commands",
+        WITHIN,
+        async || cluster.admin(3, &["status"]).await,
+    )
+    .await?;
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Durability tests: acknowledged writes survive crashes and disk faults.
 
+mod bad_disks;
 mod batches;
 mod clean_stop;
 mod clock;

@@ -15,7 +15,7 @@
 //!
 //! | verb | object |
 //! |---|---|
-//! | `status` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build`, `full` (its disk), `conditions` (a list of `fenced`, `disk_stalled`, `corrupt_file`, `clock_ahead`) |
+//! | `status`, `accept-data-loss` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build`, `full` (its disk), `conditions` (a list of `fenced`, `disk_stalled`, `corrupt_file`, `clock_ahead`) |
 //! | `ring` | `tokens`: `token`, `address`, `host_id`, `datacenter`, `rack`, `up`, `state`, `owns` |
 //! | `describecluster`, `recover` | `name`, `partitioner`, `epoch`, `schema_version`, `metadata_replicas`, `epochs`: (`epoch`, `addresses`), `unreachable`, `keyspaces`: name to replication |
 //! | `gossipinfo` | `endpoints`: `host_id`, `generation`, `heartbeat`, `up`, `phi`, `states`: name to value |
@@ -56,6 +56,7 @@
 //! unverified range, and `doctor` if it finds a fault.
 
 mod backup;
+mod data_loss;
 mod diagnostics;
 mod nodetool;
 mod report;
@@ -228,6 +229,18 @@ pub enum Verb {
         #[arg(required = true)]
         host_ids: Vec<Uuid>,
     },
+    /// Let fenced nodes and corrupt tables recover without the data that they are waiting for
+    ///
+    /// Acknowledged writes that only the lost nodes or the corrupt blocks hold are missing afterwards, even at
+    /// QUORUM. The command applies to the recoveries that are in progress on all running nodes.
+    AcceptDataLoss {
+        /// Host IDs of the lost nodes, as shown by `status`
+        #[arg(required_unless_present = "corrupt_rows")]
+        host_ids: Vec<Uuid>,
+        /// Rebuild corrupt tables even where several replicas cannot read the same rows
+        #[arg(long)]
+        corrupt_rows: bool,
+    },
     /// Show, pause, resume or abort the current range movement (streaming)
     #[command(visible_alias = "netstats")]
     Movement {
@@ -394,6 +407,10 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
         .await
         .with_context(|| format!("cannot reach {}", args.host))?;
     let answer = match args.verb {
+        Verb::AcceptDataLoss {
+            ref host_ids,
+            corrupt_rows,
+        } => data_loss::accept(&mut service, &access, host_ids, corrupt_rows).await,
         Verb::Restart { rolling } => {
             restart::restart(&mut service, &args.host, &access, rolling).await
         }

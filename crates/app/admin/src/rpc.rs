@@ -135,7 +135,7 @@ async fn wait_for_movement(
     Ok(now)
 }
 
-fn bytes_of(host_ids: &[Uuid]) -> Vec<Bytes> {
+pub(crate) fn bytes_of(host_ids: &[Uuid]) -> Vec<Bytes> {
     let ids = host_ids.iter();
     ids.map(|id| Bytes::copy_from_slice(id.as_bytes()))
         .collect()
@@ -371,6 +371,7 @@ pub(crate) async fn execute(
             Report::Drained { drained: true }
         }
         Verb::Restart { .. }
+        | Verb::AcceptDataLoss { .. }
         | Verb::Backup(_)
         | Verb::Diagnostics(_)
         | Verb::Staleness(_)

@@ -372,6 +372,13 @@ impl Admin for Node {
             .await
     }
 
+    async fn accept_data_loss(
+        &self,
+        _: Request<proto::AcceptDataLossRequest>,
+    ) -> Result<Response<proto::AcceptDataLossResponse>, Status> {
+        Ok(Response::new(proto::AcceptDataLossResponse {}))
+    }
+
     async fn pause_movement(
         &self,
         request: Request<proto::PauseMovementRequest>,

@@ -194,6 +194,15 @@ impl<W: World> AdminApi<W> {
         }
     }
 
+    /// Lets this node's recovery finish without the data that it is waiting for.
+    pub fn accept_data_loss(
+        &self,
+        request: &proto::AcceptDataLossRequest,
+    ) -> Result<(), AdminError> {
+        let lost = hosts_of(&request.host_ids)?;
+        Ok(self.node.accept_data_loss(&lost, request.corrupt_rows)?)
+    }
+
     /// Raises the cluster's format level to that of this build.
     pub async fn finalize(&self) -> Result<proto::FinalizeResponse, AdminError> {
         let level = self.node.finalize().await?;

@@ -185,6 +185,19 @@ impl<W: World> Node<W> {
         self.0.base.metadata_service.recover_metadata(lost)
     }
 
+    /// Lets the current recovery finish without the `lost` nodes and, if `corrupt_rows`, without the rows that several
+    /// replicas cannot read.
+    ///
+    /// # Errors
+    /// If one of the nodes is running or is not a member.
+    pub fn accept_data_loss(
+        &self,
+        lost: &BTreeSet<HostId>,
+        corrupt_rows: bool,
+    ) -> Result<(), RequestError> {
+        self.0.context.accept_data_loss(lost, corrupt_rows)
+    }
+
     /// Reports that a connection to the node at `at` broke or was refused.
     pub fn suspect(&self, at: &Endpoint, is_refused: bool) {
         self.0.base.gossiper.suspect(at, is_refused);

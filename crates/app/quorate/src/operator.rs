@@ -155,6 +155,16 @@ impl Operator for NodeOperator {
             .map_err(|error| status_of(&error))
     }
 
+    fn accept_data_loss(
+        &self,
+        request: &proto::AcceptDataLossRequest,
+    ) -> Result<proto::AcceptDataLossResponse, Status> {
+        self.0
+            .accept_data_loss(request)
+            .map_err(|error| status_of(&error))?;
+        Ok(proto::AcceptDataLossResponse {})
+    }
+
     async fn abort_movement(&self) -> Result<proto::MovementResponse, Status> {
         self.0
             .abort_movement()

@@ -183,6 +183,7 @@ async fn serve(
             tracing::info!("stopped before startup was complete");
             return Ok(());
         }
+        () = restart_during_startup(&mut command_rx) => return Ok(()),
         reason = node.out_of_service() => return Err(stopped_because(&reason)),
     }
     let config = NativeConfig {
@@ -250,6 +251,19 @@ async fn run_until_stopped(
     }
     servers.close().await;
     ended
+}
+
+/// Completes when an operator restarts a fenced node that does not serve clients yet.
+async fn restart_during_startup(command_rx: &mut mpsc::UnboundedReceiver<ProcessCommand>) {
+    while let Some(command) = command_rx.recv().await {
+        let ProcessCommand::Drain(done) = command else {
+            return;
+        };
+        let reason = "the node serves no clients yet, and can be stopped without draining";
+        // The requester may have disconnected.
+        let _ = done.send(Err(EngineError::Io(reason.to_owned())));
+    }
+    std::future::pending().await
 }
 
 /// Starts the native protocol server. Returns its task and its shutdown signal.
@@ -687,6 +701,12 @@ fn open_engine(
         } else if error.to_string().contains("the commit log is corrupt") {
             " (to skip the corrupt part and fetch its writes from other replicas, start once with \
              --set commit_log_damage=skip)".to_owned()
+        } else if matches!(&error, EngineError::Log(reason) if reason.starts_with("failed to read")) {
+            " (check the disk; to fetch the unflushed writes from other replicas, move the directory \
+             commitlog away and start again)".to_owned()
+        } else if ["Input/output error", "I/O error"].iter().any(|text| error.to_string().contains(text)) {
+            format!(" because the disk failed; start with an empty data directory on a good disk and --replace {host_id} \
+             to stream the data from the other replicas")
         } else {
             String::new()
         };

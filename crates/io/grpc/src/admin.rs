@@ -75,6 +75,11 @@ pub trait Operator: Clone + Send + Sync + 'static {
         &self,
         request: proto::RecoverRequest,
     ) -> impl Future<Output = Result<proto::DescribeClusterResponse, Status>> + Send;
+    /// Lets recovery finish without the data that it is waiting for.
+    fn accept_data_loss(
+        &self,
+        request: &proto::AcceptDataLossRequest,
+    ) -> Result<proto::AcceptDataLossResponse, Status>;
     /// Pauses or resumes the current movement.
     fn pause_movement(
         &self,
@@ -261,6 +266,16 @@ impl<F: Frontend, O: Operator> Admin for AdminService<F, O> {
     ) -> Result<Response<proto::MovementResponse>, Status> {
         self.audited("PauseMovement", request, |message| {
             self.operator.pause_movement(message.is_paused)
+        })
+        .await
+    }
+
+    async fn accept_data_loss(
+        &self,
+        request: Request<proto::AcceptDataLossRequest>,
+    ) -> Result<Response<proto::AcceptDataLossResponse>, Status> {
+        self.audited("AcceptDataLoss", request, |message| {
+            ready(self.operator.accept_data_loss(&message))
         })
         .await
     }

@@ -68,6 +68,7 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
                 }
             }),
         }),
+        PeerRequest::ReadFenced(command) => RequestBody::ReadFenced(command),
         PeerRequest::Compare(command) => RequestBody::Compare(command),
         PeerRequest::Read(command) => RequestBody::Read(command),
         PeerRequest::ReadDigest(command) => RequestBody::ReadDigest(command),
@@ -150,6 +151,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
                 }
             },
         },
+        RequestBody::ReadFenced(command) => PeerRequest::ReadFenced(command),
         RequestBody::Compare(command) => PeerRequest::Compare(command),
         RequestBody::Read(command) => PeerRequest::Read(command),
         RequestBody::ReadDigest(command) => PeerRequest::ReadDigest(command),

@@ -98,6 +98,8 @@ pub enum PeerRequest {
     /// Executes a read command for anti-entropy repair, and returns the digest and end position of
     /// one page.
     Compare(Bytes),
+    /// Like `Read`, but counts towards no quorum, so a fenced replica may answer it.
+    ReadFenced(Bytes),
     /// Requests the repair state of a table's token range, during anti-entropy repair.
     Range {
         /// The table.
@@ -257,7 +259,7 @@ impl PeerRequest {
                 |reply| matches!(reply, PeerReply::Done | PeerReply::Counted)
             }
             Self::Lwt(_) => |reply| matches!(reply, PeerReply::Lwt(_)),
-            Self::Read(_) => |reply| matches!(reply, PeerReply::Data(_)),
+            Self::Read(_) | Self::ReadFenced(_) => |reply| matches!(reply, PeerReply::Data(_)),
             Self::ReadDigest(_) => |reply| matches!(reply, PeerReply::Digest(_)),
             Self::Compare(_) => |reply| matches!(reply, PeerReply::Compared(..)),
             Self::Range { .. } => |reply| matches!(reply, PeerReply::Range(_)),

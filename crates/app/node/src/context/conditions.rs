@@ -16,7 +16,7 @@ pub enum Condition {
     Fenced,
     /// Its commit log or metadata log has made no progress for longer than the write timeout.
     DiskStalled,
-    /// A table has a corrupt file.
+    /// A table has a corrupt file, or is being rebuilt.
     CorruptFile,
     /// Its clock is far ahead of its peers', so it purges and expires nothing.
     ClockAhead,
@@ -79,7 +79,9 @@ impl<W: World> NodeContext<W> {
         match condition {
             Condition::Fenced => self.fence().is_raised(),
             Condition::DiskStalled => self.is_disk_stalled(),
-            Condition::CorruptFile => !self.engine().corrupt_tables().is_empty(),
+            Condition::CorruptFile => {
+                !self.engine().corrupt_tables().is_empty() || self.fence().table().is_some()
+            }
             Condition::ClockAhead => self.is_clock_ahead(),
         }
     }
@@ -127,6 +129,7 @@ impl<W: World> NodeContext<W> {
 
     /// Updates the results of [`Self::is_impaired`] and [`Self::read_last`] from gossip.
     pub(crate) fn refresh_impaired(&self) {
+        self.refresh_table_fences();
         let metadata = self.current_metadata();
         let gossip = self.gossip();
         let unhealthy = metadata.nodes.keys().copied().filter(|host| {

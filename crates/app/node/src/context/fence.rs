@@ -3,11 +3,18 @@
 //! A fenced node refuses replica requests, and all coordinators, including itself, treat it as down.
 //! `services/recovery.rs` repairs it and lifts the fence.
 //!
+//! The fence of a rebuild covers only one table (`tables.rs`). `blocked.rs` has the rules for a recovery that waits for
+//! lost data.
+//!
 //! # Invariants
 //!
-//! * **FN1** A fenced node answers no client read, write, increment or Paxos round as a replica.
+//! * **FN1** A fenced node answers no client read, write, increment or Paxos round as a replica of a table that the
+//!   fence covers. The only exception is for requests at level ONE after a power failure.
 //! * **FN2** After a restart, a node answers a peer's reads and Paxos rounds only once it has checked its
 //!   [`Lineage`] against the progress that this peer remembers.
+
+mod blocked;
+mod tables;
 
 use super::NodeContext;
 use crate::World;
@@ -15,6 +22,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use quorate_cluster::Level;
 use quorate_data::{ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
 use quorate_gossip::{Generation, Lineage, Progress};
@@ -29,16 +37,20 @@ use tokio::sync::Notify;
 
 /// The blob with the encoded [`Lineage`].
 const LINEAGE_BLOB: &str = "lineage";
-/// The blob with the reason for the fence. It is empty if there is none.
+/// The blob with the reason for the fence. It is empty if there is none. `tables.rs` adds a prefix.
 const FENCE_BLOB: &str = "fence";
+/// The first format level at which a fence can be limited to a table, or admit requests at level ONE.
+pub(crate) const PARTIAL_FENCES: Level = Level(5);
 
 /// The state of the fence.
 #[derive(Debug)]
 pub(crate) struct Fence {
     /// Identifies this run in the lineage.
     pub(crate) incarnation: u64,
-    /// Copies `State::cause.is_some()` for the request paths.
+    /// Whether the whole node is fenced.
     is_raised: AtomicBool,
+    /// Whether any node is rebuilding a table. Requests lock the state only then.
+    has_table_fences: AtomicBool,
     /// Incremented after `is_raised` is set.
     times_raised: AtomicU64,
     /// The peers that **FN2** admits; `None` in the node's first run.
@@ -51,6 +63,11 @@ pub(crate) struct Fence {
 #[derive(Debug)]
 struct State {
     cause: Option<Cause>,
+    /// The table that this node is rebuilding. A wider fence does not clear it, because the table may be empty.
+    table: Option<TableId>,
+    /// The tables that peers are rebuilding.
+    peer_tables: BTreeMap<HostId, TableId>,
+    blocked: blocked::Blocked,
     /// Counts the events that invalidate a recovery in progress.
     attempt: u64,
     /// The ranges that this attempt has yet to repair, or `None` for all.
@@ -68,8 +85,10 @@ struct State {
 pub(crate) enum Cause {
     /// Any write or vote may be missing.
     LostWrites(String),
-    /// One corrupt table is being fetched again.
+    /// One corrupt table is being fetched again, below [`PARTIAL_FENCES`].
     Rebuild(String),
+    /// This corrupt table is being fetched again, and the others are served.
+    Table(TableId, String),
 }
 
 /// A failure to record that recovery is complete.
@@ -83,7 +102,9 @@ pub(crate) enum FenceError {
 
 impl Cause {
     pub(crate) fn description(&self) -> &str {
-        let (Self::LostWrites(description) | Self::Rebuild(description)) = self;
+        let (Self::LostWrites(description)
+        | Self::Rebuild(description)
+        | Self::Table(_, description)) = self;
         description
     }
 }
@@ -116,6 +137,7 @@ impl Fence {
             .unwrap_or_else(|error| Some(error.to_string().into()))
             .filter(|reason| !reason.is_empty());
         let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
+        let (table, stored) = tables::decode(stored);
         // A node that belongs to no cluster has acknowledged nothing.
         let reason = world
             .engine()
@@ -128,14 +150,21 @@ impl Fence {
         Ok(Self {
             incarnation,
             is_raised: AtomicBool::new(reason.is_some()),
-            times_raised: AtomicU64::new(reason.is_some().into()),
+            has_table_fences: AtomicBool::new(table.is_some()),
+            times_raised: AtomicU64::new((reason.is_some() || table.is_some()).into()),
             checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
             state: Mutex::new(State {
                 attempt: 0,
                 unrepaired: None,
                 losses: u64::from(reason.is_some()),
                 withholds_votes: reason.is_some(),
-                cause: reason.map(Cause::LostWrites),
+                cause: reason.map(Cause::LostWrites).or_else(|| {
+                    table
+                        .map(|table| Cause::Table(table, format!("table {table} is being rebuilt")))
+                }),
+                table,
+                peer_tables: BTreeMap::new(),
+                blocked: blocked::Blocked::default(),
                 lineage,
                 contradicted: Generation::NONE,
             }),
@@ -143,6 +172,7 @@ impl Fence {
         })
     }
 
+    /// Returns whether the whole node is fenced.
     pub(crate) fn is_raised(&self) -> bool {
         self.is_raised.load(Ordering::Acquire)
     }
@@ -167,13 +197,23 @@ impl Fence {
         let mut state = lock(&self.state);
         let has_lost_writes = matches!(cause, Cause::LostWrites(_));
         if has_lost_writes || state.cause.is_none() {
-            log_fence(cause.description());
+            if let Cause::Table(table, reason) = &cause {
+                tracing::warn!(
+                    reason,
+                    "a table is fenced: this node counts towards none of its quorums until it is rebuilt"
+                );
+                state.table = Some(*table);
+                self.has_table_fences.store(true, Ordering::Release);
+            } else {
+                log_fence(cause.description());
+                self.is_raised.store(true, Ordering::Release);
+            }
             state.cause = Some(cause);
             state.attempt += 1;
-            state.unrepaired = None;
+            // A corrupt table is complete until it is discarded.
+            state.unrepaired = (!has_lost_writes).then(BTreeMap::new);
             state.losses += u64::from(has_lost_writes);
             state.withholds_votes |= has_lost_writes;
-            self.is_raised.store(true, Ordering::Release);
             self.times_raised.fetch_add(1, Ordering::Release);
             self.work.notify_one();
         }
@@ -196,7 +236,7 @@ impl Fence {
     /// Returns whether the fence is raised and recovery has yet to repair any part of a range.
     pub(crate) fn is_recovering(&self, table: TableId, range: TokenRange) -> bool {
         let state = lock(&self.state);
-        state.cause.is_some()
+        (self.is_raised() || state.table == Some(table))
             && state.unrepaired.as_ref().is_none_or(|tables| {
                 let mut ranges = tables.get(&table).into_iter().flatten();
                 ranges.any(|other| other.intersection(range).is_some())
@@ -253,12 +293,8 @@ impl Fence {
 
     /// Makes the fence survive a restart.
     pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
-        let reason = self
-            .cause()
-            .map(|(cause, _)| cause.description().to_owned());
-        world
-            .persist_blob(FENCE_BLOB, reason.unwrap_or_default().into())
-            .await
+        let stored = tables::encode(&lock(&self.state));
+        world.persist_blob(FENCE_BLOB, stored.into()).await
     }
 
     /// Durably records that recovery is complete. `generation` is that of this run.
@@ -290,6 +326,8 @@ impl Fence {
         let mut state = lock(&self.state);
         if state.attempt == attempt {
             state.cause = None;
+            state.table = None;
+            state.blocked.end_recovery();
             self.is_raised.store(false, Ordering::Release);
             tracing::info!("this node is no longer fenced and counts towards quorums again");
         }
@@ -336,8 +374,9 @@ impl<W: World> NodeContext<W> {
                 !fence.withholds_votes()
             }
             PeerRequest::Metadata(_) => !fence.withholds_votes() && fence.has_checked(from),
-            // If several replicas are fenced, they must repair each other.
-            _ if fence.is_raised() => self.is_fenced(from) && is_repair(request),
+            _ if fence.is_raised() || fence.covers_table_of(request) => {
+                self.passes_fence(from, request)
+            }
             PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) | PeerRequest::Hint { .. } => {
                 true
             }
@@ -346,12 +385,27 @@ impl<W: World> NodeContext<W> {
         if is_allowed {
             return Ok(());
         }
-        let message = if fence.is_raised() {
+        let message = if fence.cause().is_some() {
             "the replica is fenced until it has repaired itself"
         } else {
             "the replica has just restarted"
         };
         Err(PeerFailure::new(FailureReason::NodeDown, message))
+    }
+
+    /// Returns whether a request is allowed although the fence covers it.
+    #[cold]
+    fn passes_fence(&self, from: HostId, request: &PeerRequest) -> bool {
+        if matches!(
+            request,
+            PeerRequest::ReadFenced(_) | PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_)
+        ) {
+            return self.serves_level_one(self.me());
+        }
+        // If several replicas are fenced, they must repair each other.
+        is_repair(request)
+            && tables::table_of(request)
+                .is_some_and(|table| self.is_fenced(from) || self.is_rebuilding(from, table))
     }
 }
 

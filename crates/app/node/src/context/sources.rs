@@ -14,7 +14,10 @@ pub(crate) fn source_of<W: World>(context: &NodeContext<W>, host: HostId) -> Sou
         .is_some_and(|movement| movement.dead.contains(&host));
     if !is_reachable(context, host) {
         // The operator has given the node up, so there is no point in waiting for it.
-        if is_dead || context.config().lost_for_good.contains(&host) {
+        if is_dead
+            || context.config().lost_for_good.contains(&host)
+            || context.fence().accepts_loss_of(host)
+        {
             Source::Incomplete
         } else {
             Source::Unreachable
@@ -34,7 +37,7 @@ pub(crate) fn is_reachable<W: World>(context: &NodeContext<W>, host: HostId) -> 
 /// The nodes that recovery is waiting for.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "waiting for {}; if a node is permanently lost, restart this one with --accept-data-loss and the lost node's host ID",
+    "waiting for {}; if a node is permanently lost, run `quorate admin accept-data-loss HOST_ID`, which gives up the writes that only it has",
     .names.join(" and ")
 )]
 pub(crate) struct MissingSources {

@@ -224,11 +224,13 @@ impl<W: World> HintDispatcher<W> {
 
     fn route_of_hint(&self, target: HostId, hint: &Hint) -> HintRoute {
         let metadata = self.current_metadata();
-        let replicas = Mutation::peek(&hint.mutation)
-            .ok()
-            .and_then(|(table, _, token)| metadata.replicas_in(table, token));
+        let partition = Mutation::peek(&hint.mutation).ok();
+        let replicas = partition.and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
             _ if self.has_left(target) => HintRoute::ToOthers,
+            _ if partition.is_some_and(|(table, ..)| self.is_rebuilding(target, table)) => {
+                HintRoute::Later
+            }
             Some(set) if set.gaining().chain(set.losing()).next().is_some() => HintRoute::Later,
             Some(set) if !set.is_natural(target) => HintRoute::ToOthers,
             // The target reports a corrupt hint, or a hint for a dropped table.

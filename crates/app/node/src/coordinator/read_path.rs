@@ -298,15 +298,23 @@ impl<W: World> Reader<W> {
             requirement = Some(self.requirement(request, replicas, command.target.tokens())?);
         }
         // R3 Plan: data from one replica, digests from the others.
-        let is_up = self.liveness_check();
-        let mut plan = self.plan_read(
+        let is_up = self.liveness_for(command.table);
+        let mut uses_fenced = false;
+        let mut plan = match self.plan_read(
             request,
             level,
             keyspace,
             replicas,
             is_up,
             requirement.as_ref(),
-        )?;
+        ) {
+            Ok(plan) => plan,
+            Err(unavailable) => {
+                uses_fenced = true;
+                self.plan_fenced_read(request, keyspace, replicas)
+                    .ok_or(unavailable)?
+            }
+        };
         if let Some(requirement) = &requirement {
             plan.widen(requirement);
         }
@@ -326,7 +334,7 @@ impl<W: World> Reader<W> {
         } else {
             None
         };
-        let (running, local) = InFlightRead::begin(self, request, machine, effects);
+        let (running, local) = InFlightRead::begin(self, request, machine, effects, uses_fenced);
         Ok(StartedRead {
             running,
             local,
@@ -399,6 +407,40 @@ impl<W: World> Reader<W> {
                 .unplanned(request.metadata.epoch, request.level, replicas, is_up);
         }
         plan
+    }
+
+    /// Plans a plain read at level ONE on a fenced replica that offers it.
+    #[cold]
+    fn plan_fenced_read(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+    ) -> Option<ReadPlan> {
+        if request.freshness.is_required()
+            || !matches!(
+                request.level,
+                ConsistencyLevel::One | ConsistencyLevel::LocalOne
+            )
+        {
+            return None;
+        }
+        let hosts = replicas.natural.iter().map(|replica| replica.host_id);
+        std::iter::once(self.me())
+            .chain(hosts)
+            .filter(|host| self.serves_level_one(*host))
+            .find_map(|host| {
+                // The plan has no spare replica, because fenced ones refuse digests and read repair.
+                ReadPlan::new(
+                    request.level,
+                    &keyspace.replication,
+                    replicas,
+                    &self.identity().datacenter,
+                    |other| other == host,
+                    |_: &Replica| 0,
+                )
+                .ok()
+            })
     }
 
     /// Returns the delay before a speculative retry, or `None` if there is to be none.

@@ -441,8 +441,16 @@ impl<W: World> Writer<W> {
             Requirement::Level(level) => (level, replicas),
             Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
         };
-        let (strategy, is_up) = (&keyspace.replication, self.liveness_check());
-        WritePlan::new(level, strategy, &replicas, datacenter, is_up)
+        let (strategy, is_up) = (&keyspace.replication, self.liveness_for(table.id));
+        let mut plan = WritePlan::new(level, strategy, &replicas, datacenter, is_up);
+        if plan.is_err()
+            && matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalOne)
+            && !table.is_counter()
+        {
+            let serves = |host| self.serves_level_one(host);
+            plan = WritePlan::new(level, strategy, &replicas, datacenter, serves).or(plan);
+        }
+        plan
     }
 
     /// Starts to deliver a decided LWT to all replicas, with hints for those that are down. The LWT read its rows at

@@ -351,7 +351,9 @@ impl<W: World> Gossiper<W> {
         if conditions.contains(&Condition::CorruptFile) {
             self.fence().work.notify_one();
         }
-        let names: Vec<&str> = conditions.into_iter().map(Condition::name).collect();
+        let details = self.condition_details();
+        let mut names: Vec<&str> = conditions.into_iter().map(Condition::name).collect();
+        names.extend(details.iter().map(String::as_str));
         let names = names.join(" ");
         let effects = {
             let mut gossip = self.gossip();

@@ -704,6 +704,10 @@ impl<W: World> MetadataService<W> {
             {
                 let record = metadata.backups.snapshots.get(&snapshot.epoch);
                 if is_fenced
+                    || snapshot
+                        .tables
+                        .iter()
+                        .any(|(table, _)| self.fence().covers(*table))
                     || record.is_some_and(|record| self.config().skips_snapshot(record.cause))
                 {
                     snapshot.tables.clear();

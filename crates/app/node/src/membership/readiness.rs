@@ -3,6 +3,7 @@
 //! Each node gossips the peers that it considers down or holds hints for. A started node is ready when no live peer
 //! lists it.
 
+use crate::context::fence::Cause;
 use crate::context::{NodeContext, STARTING};
 use crate::membership::gossip::Gossiper;
 use crate::{Condition, World};
@@ -122,7 +123,10 @@ impl<W: World> ReadinessProbe<W> {
     /// The reason why it is not ready.
     pub(crate) fn readiness(&self) -> Result<(), NotReady> {
         let readiness = &self.inner().readiness;
-        let fence = self.fence().cause();
+        let fence = self
+            .fence()
+            .cause()
+            .filter(|(cause, _)| !matches!(cause, Cause::Table(..)));
         let waits_for = self.waits_for().load_full();
         if let Some(reason) = waits_for.filter(|reason| **reason != STARTING || fence.is_none()) {
             return Err(NotReady::Waiting(reason));
@@ -131,9 +135,11 @@ impl<W: World> ReadinessProbe<W> {
             if self.gossip().is_superseded() {
                 return Err(NotReady::Superseded);
             }
-            return Err(NotReady::Fenced {
-                cause: cause.description().to_owned(),
-            });
+            let mut cause = cause.description().to_owned();
+            if let Some(reason) = self.fence().blocked_by() {
+                cause.extend(["; ", &reason]);
+            }
+            return Err(NotReady::Fenced { cause });
         }
         let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
             return Err(NotReady::NotServing);

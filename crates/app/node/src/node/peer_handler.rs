@@ -454,6 +454,10 @@ impl<W: World> PeerHandler<W> {
                 range,
                 command,
             } => self.range_for(from, (table, epoch), range, command).await,
+            PeerRequest::ReadFenced(command) => self
+                .read_for(from, command, timeout)
+                .await
+                .map_or_else(failed, |(_, reply)| PeerReply::Data(reply.encode())),
             PeerRequest::Compare(command) => self
                 .compare_for(from, command, timeout)
                 .await

@@ -397,15 +397,18 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// Waits until recovery has lifted the fence, if there is one.
+    /// Waits until recovery has lifted the fence of the node, if there is one, or the node may serve level ONE.
     async fn wait_until_unfenced(&self) {
+        if self.fence().is_raised() {
+            // Recovery can take hours or need an operator, so admit admin commands, with the newest roles within reach.
+            self.metadata_service().catch_up().await;
+            self.waits_for().store(None);
+        }
         let mut seen = self.last_change();
-        while let Some((cause, _)) = self.fence().cause().filter(|_| !self.has_left(self.me())) {
-            let message = format!(
-                "this node is fenced and is repairing itself: {}",
-                cause.description()
-            );
-            self.waits_for().store(Some(Arc::new(message)));
+        while self.fence().is_raised()
+            && !self.has_left(self.me())
+            && !self.serves_level_one(self.me())
+        {
             seen = self.change_after(seen).await;
         }
     }

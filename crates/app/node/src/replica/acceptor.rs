@@ -406,7 +406,7 @@ fn admit<W: World>(
     instance: &PaxosInstance,
     epoch: Epoch,
 ) -> Result<AdmittedPlan, Refusal> {
-    if replica.fence().is_raised() {
+    if replica.fence().covers(instance.table) {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
     }
     let range = || TokenRange::only(Token::of_key(&instance.key));

@@ -230,7 +230,7 @@ impl<W: World> Worker<W> {
         upload: &mut Option<upload::Upload>,
     ) -> Result<(), BackupError> {
         let context = self.context();
-        if job.is_paused || context.fence().is_raised() || context.has_left(context.me()) {
+        if job.is_paused || context.fence().cause().is_some() || context.has_left(context.me()) {
             return Ok(());
         }
         let summary = match &job.task {

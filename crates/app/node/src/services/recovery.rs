@@ -6,17 +6,19 @@
 //!   that a quorum acknowledged.
 //! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared, and only the
 //!   writes after that watermark are kept. Older rows may have been deleted by tombstones that no longer exist.
-//! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges.
+//! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges, or after all
+//!   other replicas have taken over its rows (`handover.rs`).
 //! * **RC4** A node waits for a fenced peer only in a range that the peer has yet to repair, and every node empties its
 //!   own copy before it waits. Recoveries therefore cannot wait for each other in a cycle.
 
 mod error;
+mod handover;
 mod sources;
 mod watermark;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::Cause;
+use crate::context::fence::{Cause, PARTIAL_FENCES};
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::{MetadataService, VoteRecovery, engine_snapshots};
 use crate::replica::LocalReplica;
@@ -38,6 +40,8 @@ use std::time::Duration;
 
 /// The pause after a step that failed or has to wait.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The ratio of the pause after a postponed rebuild to the time that the attempt took, in which it read the table.
+const POSTPONE_FACTOR: u32 = 4;
 
 /// The state of the recovery task.
 pub(crate) struct Recovery<W: World> {
@@ -115,19 +119,58 @@ impl<W: World> Recovery<W> {
             service: service.clone(),
             last_logged: None,
         };
+        let mut postponed = BTreeMap::new();
         loop {
-            let corrupt = service.engine().corrupt_tables();
-            if let Some((_, attempt)) = service.fence().cause() {
-                recovery.recover_everything(attempt).await;
-            } else if let Some(table) = corrupt
-                .into_iter()
-                .find(|table| recovery.can_rebuild(*table))
-            {
-                recovery.rebuild(table).await;
-            } else {
-                service.fence().work.notified().await;
+            match service.fence().cause() {
+                Some((Cause::Table(table, _), attempt)) => {
+                    recovery.resume_rebuild(table, attempt).await
+                }
+                Some((_, attempt)) => recovery.recover_everything(attempt).await,
+                None => {
+                    recovery.rebuild_corrupt_tables(&mut postponed).await;
+                    // Each gossip round notifies while a table is corrupt.
+                    service.fence().work.notified().await;
+                }
             }
         }
+    }
+
+    /// Rebuilds the corrupt tables that can be rebuilt now. `postponed` has the earliest time for another attempt.
+    async fn rebuild_corrupt_tables(&mut self, postponed: &mut BTreeMap<TableId, Monotonic>) {
+        let service = self.service.clone();
+        postponed.retain(|table, until| {
+            *until > service.now() && !service.fence().accepts_loss_in(*table)
+        });
+        for table in service.engine().corrupt_tables() {
+            let is_due = self.can_rebuild(table)
+                || !postponed.contains_key(&table) && self.can_hand_over(table);
+            let started_at = service.now();
+            if is_due
+                && service.fence().cause().is_none()
+                && let Err(reason) = self.rebuild(table).await
+            {
+                service.log_wait(
+                    &mut self.last_logged,
+                    format!(
+                        "cannot rebuild table {} yet: {reason}",
+                        name_of(&service, table)
+                    ),
+                );
+                let pause = service.now().since(started_at) * POSTPONE_FACTOR;
+                postponed.insert(table, service.now().after(pause.max(RETRY_PAUSE)));
+            }
+        }
+        service
+            .fence()
+            .limit_accepted_loss_to(&service.engine().corrupt_tables());
+    }
+
+    /// Continues a rebuild that a restart has interrupted.
+    async fn resume_rebuild(&mut self, table: TableId, attempt: u64) {
+        self.service.gossiper().wait_for_gossip().await;
+        self.service.metadata_service().catch_up().await;
+        self.repair(vec![table], &[], attempt).await;
+        self.finish(attempt).await;
     }
 
     async fn recover_everything(&mut self, attempt: u64) {
@@ -153,9 +196,11 @@ impl<W: World> Recovery<W> {
             .recover_metadata_votes(&mut votes)
             .await
         {
+            self.note_missing_sources();
             self.wait(reason).await;
         }
         service.fence().restore_votes(attempt);
+        service.fence().set_blocked_by(None);
         // Only now is the metadata known to be current.
         service.outlast_live_write_timeout().await;
         let staging = service.current_metadata().staging_schemas();
@@ -184,33 +229,51 @@ impl<W: World> Recovery<W> {
         }
     }
 
-    async fn rebuild(&mut self, table: TableId) {
+    async fn rebuild(&mut self, table: TableId) -> Result<(), RecoveryError> {
         let service = self.service.clone();
-        self.salvage(table).await;
+        if self.can_rebuild(table) {
+            self.salvage(table).await;
+        }
+        // This check precedes the fence too, so that a rebuild that has to wait does not keep taking the replica away.
+        self.prepare_discard(table).await?;
         if !service.engine().corrupt_tables().contains(&table) {
             // The table was truncated or dropped meanwhile.
-            return;
+            return Ok(());
         }
-        let name = service
-            .peek()
-            .table_by_id(table)
-            .map(|table| table.full_name());
-        let reason = format!("table {} has a corrupt file", name.unwrap_or_default());
-        service.gossiper().raise_fence(Cause::Rebuild(reason));
-        let Some((Cause::Rebuild(_), attempt)) = service.fence().cause() else {
-            return;
+        let reason = format!("table {} has a corrupt file", name_of(&service, table));
+        let cause = if service.peek().level >= PARTIAL_FENCES {
+            Cause::Table(table, reason)
+        } else {
+            Cause::Rebuild(reason)
+        };
+        service.gossiper().raise_fence(cause);
+        let Some((Cause::Rebuild(_) | Cause::Table(..), attempt)) = service.fence().cause() else {
+            return Ok(());
         };
         self.outlast_writes().await;
         service.outlast_live_write_timeout().await;
-        if !self.can_rebuild(table) {
-            tracing::warn!("postponing the rebuild because another replica has become unhealthy");
+        if let Err(reason) = self.prepare_discard(table).await {
             service.fence().lift(attempt);
             service.gossiper().publish_conditions();
-            return service.world().sleep(RETRY_PAUSE).await;
+            return Err(reason);
         }
         self.persist_fence().await;
+        let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
+        if service.fence().set_unrepaired(attempt, everything)
+            && let Err(reason) = self.discard(table).await
+        {
+            // The repair tries again.
+            self.wait(reason).await;
+        }
         self.repair(vec![table], &[], attempt).await;
         self.finish(attempt).await;
+        Ok(())
+    }
+
+    /// Offers requests at level ONE, if the rules of the fence allow that.
+    fn note_missing_sources(&self) {
+        self.service.fence().note_missing_sources();
+        self.service.gossiper().publish_conditions();
     }
 
     async fn persist_fence(&mut self) {
@@ -248,22 +311,35 @@ impl<W: World> Recovery<W> {
             }
             let mut obstacle = None;
             for table in self.service.engine().corrupt_tables() {
-                if pending.contains_key(&table) && self.can_rebuild(table) {
-                    obstacle = self.discard(table).await.err().or(obstacle);
-                    pending.insert(table, self.ranges_of(table));
+                if !pending.contains_key(&table) {
+                    continue;
+                }
+                match self.prepare_discard(table).await {
+                    Ok(()) => {
+                        obstacle = self.discard(table).await.err().or(obstacle);
+                        pending.insert(table, self.ranges_of(table));
+                    }
+                    // The repair reports the replicas that it needs.
+                    Err(RecoveryError::NoRecipients) => {}
+                    Err(reason) => obstacle = Some(reason),
                 }
             }
             for (table, ranges) in &mut pending {
-                obstacle = self.repair_ranges(*table, ranges).await.err().or(obstacle);
+                let outcome = self.repair_ranges(*table, ranges).await;
+                obstacle = obstacle.or(outcome.err());
             }
             pending.retain(|_, ranges| !ranges.is_empty());
             if let Some(reason) = obstacle {
+                if matches!(reason, RecoveryError::SourcesUnreachable(_)) {
+                    self.note_missing_sources();
+                }
                 self.wait(reason).await;
             }
         }
     }
 
     async fn discard(&self, table: TableId) -> Result<(), RecoveryError> {
+        self.service.fence().prepare_to_delete_rows();
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
         self.service
             .replica()
@@ -310,7 +386,7 @@ impl<W: World> Recovery<W> {
             let mut left_of_part = None;
             let mut outcome = Ok(());
             if set.contains(self.service.me()) {
-                let hosts = Sources::of(&self.service, &set).choose()?;
+                let hosts = Sources::of(&self.service, table, &set).choose()?;
                 let session = self.session(table, metadata.epoch, hosts);
                 part = watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
@@ -355,7 +431,7 @@ impl<W: World> Recovery<W> {
             if !set.contains(self.service.me()) {
                 continue;
             }
-            let others = Sources::of(&self.service, &set).healthy();
+            let others = Sources::of(&self.service, table, &set).healthy();
             let mut session = self.session(table, metadata.epoch, others);
             session.read_only.push(self.service.me());
             if let Err(failure) = session.repair_readable_parts(range).await {
@@ -411,16 +487,26 @@ impl<W: World> Recovery<W> {
             let mut sets = metadata.ranges_of(table).into_iter().map(|(_, set)| set);
             sets.all(|set| {
                 !set.contains(self.service.me())
-                    || Sources::of(&self.service, &set).allow_discarding()
+                    || Sources::of(&self.service, table.id, &set).allow_discarding()
             })
         })
     }
 
     async fn wait(&mut self, reason: impl Display) {
+        self.service
+            .fence()
+            .set_blocked_by(Some(reason.to_string()));
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
         self.service.log_wait(&mut self.last_logged, message);
         self.service.world().sleep(RETRY_PAUSE).await;
     }
+}
+
+fn name_of<W: World>(context: &NodeContext<W>, table: TableId) -> String {
+    context
+        .peek()
+        .table_by_id(table)
+        .map_or_else(|| table.to_string(), |table| table.full_name())
 }
 
 #[cfg(test)]

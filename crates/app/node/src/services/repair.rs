@@ -211,7 +211,8 @@ impl<W: World> RepairService<W> {
             let Some((part, set)) = first_part(&metadata, table.id, left) else {
                 break;
             };
-            let plan = repair.plan_session(&set, self.liveness_check(), |host| self.is_full(host));
+            let plan =
+                repair.plan_session(&set, self.liveness_for(table.id), |host| self.is_full(host));
             let gc_grace_secs = plan
                 .advances_watermark
                 .then(|| self.replica().grace_secs(table));

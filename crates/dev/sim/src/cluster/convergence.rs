@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use quorate_cluster::Metadata;
-use quorate_node::Node;
+use quorate_node::{Condition, Node};
 use quorate_request::Frontend;
 use quorate_types::sync::lock;
 use std::time::Duration;
@@ -59,6 +59,12 @@ pub(crate) fn check_converged(cluster: &Cluster) -> Result<(), String> {
             return Err(format!("ranges move: {movement:?}"));
         }
         for other in members.iter().copied() {
+            if node
+                .conditions_of(cluster.host(other))
+                .contains(&Condition::CorruptFile)
+            {
+                return Err(format!("node {other} is rebuilding a table"));
+            }
             if !node.is_up(cluster.host(other)) {
                 return Err(format!("node {index} thinks node {other} down"));
             }

@@ -18,6 +18,7 @@ pub(super) fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::Hint { mutation, .. } => ("hint", of(mutation)),
         PeerRequest::Repair { mutation, .. } => ("repair", of(mutation)),
         PeerRequest::Range { command, .. } => (range_command_kind(command), 0),
+        PeerRequest::ReadFenced(bytes) => ("read fenced", of(bytes)),
         PeerRequest::Compare(bytes) => ("compare", of(bytes)),
         PeerRequest::Read(bytes) => ("read", of(bytes)),
         PeerRequest::ReadDigest(bytes) if bytes.is_empty() => ("probe", 0),

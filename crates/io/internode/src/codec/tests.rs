@@ -152,6 +152,7 @@ fn plain_requests() -> Vec<PeerRequest> {
         about_range(RangeCommand::GetState),
         about_range(RangeCommand::Flush),
         about_range(RangeCommand::SetWatermark(WATERMARK)),
+        PeerRequest::ReadFenced(value.clone()),
         PeerRequest::Compare(value.clone()),
         PeerRequest::Hint {
             mutation: value.clone(),

@@ -268,7 +268,7 @@ impl<W: World> Reader<W> {
                 && requirement.is_met_by(&[me])
                 && !self.silence().contains(me)
                 && !self.read_last().contains(&me)
-                && !self.fence().is_raised()
+                && !self.fence().covers(table)
             {
                 // This node will be the first choice, so the other estimates are not needed.
                 return Ok(requirement);

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, try_join_all};
 use quorate_cluster::ReplicaSet;
 use quorate_coordinator::read::{Effect, Input, Read};
-use quorate_coordinator::{Answer, DigestVerdict};
+use quorate_coordinator::{Answer, DigestVerdict, Guarantees};
 use quorate_data::{DataReply, Mutation, ReadCommand, ReplyTrailer};
 use quorate_internode::{PeerReply, PeerRequest, RequestOwner};
 use quorate_lag::ReplicaLag;
@@ -40,6 +40,8 @@ pub(super) struct InFlightRead<W: World> {
 
 struct Progress {
     machine: Read,
+    /// Whether the replica is fenced, so that the read guarantees nothing.
+    uses_fenced: bool,
     /// The encoded command, once it has been sent to a peer.
     encoded: Option<Bytes>,
     /// The round of the state machine to which `encoded` belongs.
@@ -68,6 +70,8 @@ impl Progress {
             }
         } else if digest_only {
             PeerRequest::ReadDigest(command)
+        } else if self.uses_fenced {
+            PeerRequest::ReadFenced(command)
         } else {
             PeerRequest::Read(command)
         }
@@ -89,6 +93,7 @@ impl<W: World> InFlightRead<W> {
         request: &ReadRequest,
         machine: Read,
         effects: Vec<Effect>,
+        uses_fenced: bool,
     ) -> (Arc<Self>, Option<LocalRead>) {
         let running = Arc::new(Self {
             reader: reader.clone(),
@@ -99,6 +104,7 @@ impl<W: World> InFlightRead<W> {
             is_delayed: AtomicBool::new(false),
             progress: Mutex::new(Progress {
                 machine,
+                uses_fenced,
                 encoded: None,
                 round: 0,
                 speculated: None,
@@ -230,8 +236,12 @@ impl<W: World> InFlightRead<W> {
             Ok(reply) if !request.wants_receipt => Ok((reply, None)),
             Ok(reply) => {
                 let mut receipt = Box::new(describe());
-                receipt.guarantees =
-                    receipt::guarantees(&self.reader, request, replicas, &self.lock().machine);
+                let progress = self.lock();
+                receipt.guarantees = if progress.uses_fenced {
+                    Guarantees::eventual()
+                } else {
+                    receipt::guarantees(&self.reader, request, replicas, &progress.machine)
+                };
                 Ok((reply, Some(receipt)))
             }
             Err(AttemptError::Failed(error)) => {

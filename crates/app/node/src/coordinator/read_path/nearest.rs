@@ -52,7 +52,7 @@ impl<W: World> Reader<W> {
                 request.level,
                 keyspace,
                 replicas,
-                self.liveness_check(),
+                self.liveness_for(command.table),
                 None,
             )?;
             block_for = block_for.max(plan.contacts.len() as u32);
@@ -182,7 +182,7 @@ impl<W: World> Search<'_, W> {
             }
             let mut hosts = fresh.clone();
             for (_, replicas) in &self.pieces {
-                let is_up = self.reader.liveness_check();
+                let is_up = self.reader.liveness_for(self.request.table.id);
                 let is_there = |host| is_up(host) && !failures.contains_key(&host);
                 match self.reader.plan_read(
                     self.request,

@@ -104,7 +104,7 @@ impl<W: World> Writer<W> {
                 request.metadata.epoch,
                 request.level,
                 &replicas,
-                self.liveness_check(),
+                self.liveness_for(partition.0),
             )
         }
     }

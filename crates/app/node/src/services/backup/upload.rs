@@ -1,8 +1,8 @@
 //! This node's share of a backup: the ranges of which it is the first live replica and that no part covers yet.
 
 use super::{BackupError, RETRY_PAUSE, Worker};
+use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
-use crate::{Condition, World};
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
 use quorate_cluster::{Metadata, ReplicaSet, SavedTable, Selection};
 use quorate_data::{DataReply, Position, ReadTarget, Slice};
@@ -167,7 +167,7 @@ impl<W: World> Worker<W> {
         table: &SavedTable,
         replicas: &ReplicaSet,
     ) -> Result<Vec<HostId>, BackupError> {
-        let (context, is_up) = (self.context(), self.context().liveness_check());
+        let (context, is_up) = (self.context(), self.context().liveness_for(table.id));
         let (live, down): (Vec<_>, Vec<_>) = replicas
             .natural
             .iter()
@@ -176,7 +176,7 @@ impl<W: World> Worker<W> {
         let intact = live
             .iter()
             .copied()
-            .filter(|host| !context.has_condition(*host, Condition::CorruptFile))
+            .filter(|host| !context.is_corrupt(*host, table.id))
             .collect();
         let sufficient = [intact, live]
             .into_iter()
@@ -261,7 +261,7 @@ impl<W: World> Worker<W> {
             .filter(|_| is_undivided && is_current(&metadata, table));
         let replicas = replicas.ok_or(BackupError::Interrupted)?;
         let hosts = self.sources(table, &replicas)?;
-        if !hosts.contains(&self.context().me()) || self.context().fence().is_raised() {
+        if !hosts.contains(&self.context().me()) || self.context().fence().covers(table.id) {
             return Err(BackupError::Interrupted);
         }
         let all_replicas = hosts.len() == replicas.natural.len();

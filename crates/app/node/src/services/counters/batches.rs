@@ -313,11 +313,11 @@ async fn count<W: World>(
         }
         PreviousShards::Read(rows)
     };
-    // If this node has lost the partition meanwhile, the rows may have been cleared before they were read.
+    // If this node has lost or fenced the partition meanwhile, the rows may have been cleared before they were read.
     let replicas = service
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
-    if !replicas.is_some_and(|set| set.is_natural(service.me())) {
+    if !replicas.is_some_and(|set| set.is_natural(service.me())) || service.fence().covers(*table) {
         let refused = || IncrementResult::Refused(Refusal::NotReplica);
         return Ok(requests.iter().map(|_| refused()).collect());
     }

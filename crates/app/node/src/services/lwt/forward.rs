@@ -214,7 +214,7 @@ impl<W: World> LwtCall<'_, W> {
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let voters = Voters::of(&self.request.metadata, &self.request.instance)?;
-        let is_up = lwt.liveness_check();
+        let is_up = lwt.liveness_for(self.request.instance.table);
         let live = || {
             let live = voters.replicas.iter();
             let live = live.filter(|one| is_up(one.host_id));

@@ -126,8 +126,12 @@ impl<W: World> Rounds<W> {
         let Ok(voters) = Voters::of(&lwt.current_metadata(), &self.instance) else {
             return;
         };
-        let is_healthy =
-            |host| lwt.is_peer_up(host) && !lwt.is_impaired(host) && !lwt.silence().contains(host);
+        let is_healthy = |host| {
+            lwt.is_peer_up(host)
+                && !lwt.is_impaired(host)
+                && !lwt.silence().contains(host)
+                && !lwt.is_rebuilding(host, self.instance.table)
+        };
         if voters.should_hand_over(lwt.me(), competitor, is_healthy) {
             for one in requests {
                 one.answer(|state| state.hand_over(competitor));
@@ -142,7 +146,7 @@ impl<W: World> Rounds<W> {
         let table = metadata.table_by_id(self.instance.table);
         let table =
             table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let (me, is_up, latencies) = (lwt.me(), lwt.liveness_check(), lwt.latencies());
+        let (me, is_up, latencies) = (lwt.me(), lwt.liveness_for(table.id), lwt.latencies());
         let proximity = |one: &Replica| Proximity {
             is_impaired: lwt.is_impaired(one.host_id) || lwt.silence().contains(one.host_id),
             is_remote: one.datacenter != lwt.identity().datacenter,

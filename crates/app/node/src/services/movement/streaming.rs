@@ -131,7 +131,7 @@ impl<W: World> MovementService<W> {
         command: &ReadCommand,
     ) -> Result<DataReply, MovementError> {
         let mut failed = MovementError::NoSource;
-        let is_up = self.liveness_check();
+        let is_up = self.liveness_for(command.table);
         let mut sources: Vec<_> = sources
             .iter()
             .filter(|source| is_up(source.host_id))

@@ -15,6 +15,14 @@ pub(super) enum RecoveryError {
     /// A fenced source still has rows whose tombstones may have been purged (**RC2**).
     #[error("waiting for {name} to discard outdated rows")]
     SourceOutdated { name: String, part: TokenRange },
+    /// Discarding a corrupt table could lose writes (**RC3**).
+    #[error(
+        "several replicas cannot read the same rows, and no other is known to have all of them; to give up the writes that only they have, run `quorate admin accept-data-loss --corrupt-rows`"
+    )]
+    SharedCorruption,
+    /// The other replicas cannot take over the rows of a corrupt table (**RC3**).
+    #[error("another replica is down, full or rebuilding the table")]
+    NoRecipients,
     #[error("{}", .0.message)]
     Replica(PeerFailure),
     #[error(transparent)]

@@ -1,29 +1,46 @@
 //! Chooses the replicas that a range is repaired from.
 
 use super::error::RecoveryError;
+use crate::World;
 use crate::context::NodeContext;
 use crate::context::sources::{is_reachable, source_of};
-use crate::{Condition, World};
 use quorate_cluster::ReplicaSet;
 use quorate_coordinator::{Source, sources_cover_quorums, sources_suffice};
-use quorate_types::HostId;
+use quorate_types::{HostId, TableId, TokenRange};
 
 /// The other current replicas of a range.
 pub(super) struct Sources<'a, W: World> {
     context: &'a NodeContext<W>,
     set: &'a ReplicaSet,
+    table: TableId,
 }
 
 impl<'a, W: World> Sources<'a, W> {
-    pub(super) const fn of(context: &'a NodeContext<W>, set: &'a ReplicaSet) -> Self {
-        Self { context, set }
+    pub(super) const fn of(
+        context: &'a NodeContext<W>,
+        table: TableId,
+        set: &'a ReplicaSet,
+    ) -> Self {
+        Self {
+            context,
+            set,
+            table,
+        }
+    }
+
+    fn classify(&self, host: HostId) -> Source {
+        match source_of(self.context, host) {
+            Source::Healthy if self.context.is_rebuilding(host, self.table) => Source::Incomplete,
+            source => source,
+        }
     }
 
     /// Returns the replicas to compare with, or the reason to wait. Fenced ones are used only if necessary.
     pub(super) fn choose(&self) -> Result<Vec<HostId>, RecoveryError> {
-        let classify = |host| source_of(self.context, host);
-        let sources: Vec<(HostId, Source)> =
-            self.others().map(|host| (host, classify(host))).collect();
+        let sources: Vec<(HostId, Source)> = self
+            .others()
+            .map(|host| (host, self.classify(host)))
+            .collect();
         let having = |wanted: Source| {
             let matching = sources.iter().filter(move |(_, source)| *source == wanted);
             matching.map(|(host, _)| *host)
@@ -51,17 +68,17 @@ impl<'a, W: World> Sources<'a, W> {
     pub(super) fn healthy(&self) -> Vec<HostId> {
         let others = self.others();
         others
-            .filter(|host| source_of(self.context, *host) == Source::Healthy)
+            .filter(|host| self.classify(*host) == Source::Healthy)
             .collect()
     }
 
-    /// Returns whether replicas that are healthy and have no corrupt file hold every quorum write that has another copy.
+    /// Returns whether replicas that are healthy and whose table is intact hold every quorum write that has another copy.
     pub(super) fn allow_discarding(&self) -> bool {
         let classify = |host| {
-            if self.context.has_condition(host, Condition::CorruptFile) {
+            if self.context.is_corrupt(host, self.table) {
                 Source::Unreachable
             } else {
-                source_of(self.context, host)
+                self.classify(host)
             }
         };
         let are_enough = |replicas, quorum, sources: &[Source]| {
@@ -70,6 +87,34 @@ impl<'a, W: World> Sources<'a, W> {
                 || sources_cover_quorums(replicas, quorum, sources)
         };
         self.others().next().is_some() && self.satisfy(are_enough, classify)
+    }
+
+    /// Returns the other replicas if all of them can take this node's readable rows now.
+    pub(super) fn recipients(&self) -> Option<Vec<HostId>> {
+        let context = self.context;
+        let is_recovering = context.fence().is_recovering(self.table, TokenRange::FULL);
+        let mut recipients = Vec::new();
+        for host in self.others() {
+            match self.classify(host) {
+                Source::Healthy => {}
+                // Fenced nodes cannot wait for each other to heal.
+                Source::Incomplete if is_recovering => {}
+                Source::Incomplete | Source::Unreachable => return None,
+            }
+            if !is_reachable(context, host) {
+                continue;
+            }
+            // Two replicas that gave their rows to each other must not both discard them, so the lower id goes first.
+            // A peer that is not fenced waits for this recovery.
+            let goes_first = host < context.me()
+                && context.is_corrupt(host, self.table)
+                && (!is_recovering || self.classify(host) == Source::Incomplete);
+            if goes_first || context.is_full(host) {
+                return None;
+            }
+            recipients.push(host);
+        }
+        (!recipients.is_empty()).then_some(recipients)
     }
 
     fn others(&self) -> impl Iterator<Item = HostId> {

@@ -55,6 +55,7 @@ pub(super) async fn adopt<W: World>(
             continue;
         }
         if host == comparer.me() {
+            comparer.fence().prepare_to_delete_rows();
             let handed_over =
                 send_recent_writes(session, range, keeper, newest.purge_before_secs).await;
             match handed_over {

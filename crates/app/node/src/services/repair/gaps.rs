@@ -184,7 +184,7 @@ impl<W: World> RepairService<W> {
             return true;
         };
         let plan = RangeRepair::new(part)
-            .plan_session(&set, self.liveness_check(), |host| self.is_full(host));
+            .plan_session(&set, self.liveness_for(table), |host| self.is_full(host));
         if !plan.advances_watermark {
             return false;
         }

@@ -31,7 +31,9 @@ use quorate_repair::{
     PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, PaxosPage, PaxosPager, RowPager,
     repaired_part, throttle_pause,
 };
-use quorate_types::{Deadline, Epoch, HostId, NowInSeconds, TableId, Token, TokenRange};
+use quorate_types::{
+    Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token, TokenRange,
+};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,6 +84,17 @@ impl<W: World> RepairSession<'_, W> {
         gc_grace_secs: Option<u32>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
+        let me = self.comparer.me();
+        if self.trigger != RepairTrigger::Requested
+            && self.hosts.contains(&me)
+            && self.comparer.is_rebuilding(me, self.table)
+        {
+            // Peers refuse in the same way. An emptied table must not count as a copy of the range.
+            return Err(PeerFailure::new(
+                FailureReason::NodeDown,
+                "the table is being rebuilt",
+            ));
+        }
         let baseline = self.exchange_watermarks(range).await?;
         let is_unchanged =
             self.trigger == RepairTrigger::Background && self.is_unchanged(&baseline);

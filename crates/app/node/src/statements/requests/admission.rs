@@ -59,6 +59,12 @@ impl<W: World> Executor<W> {
         if self.is_serving() {
             return Ok(());
         }
+        if self.fence().is_raised() {
+            return Err(RequestError::Bootstrapping(
+                "the node is fenced and accepts no requests until it has repaired itself"
+                    .to_owned(),
+            ));
+        }
         Err(RequestError::Bootstrapping(
             "the node is starting or shutting down and does not accept requests".to_owned(),
         ))

@@ -1,8 +1,8 @@
 //! Anti-entropy repair of a range in which a replica has corrupt blocks.
 
 use super::RepairSession;
+use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::{Condition, World};
 use quorate_repair::Bisection;
 use quorate_types::{HostId, TokenRange};
 use std::collections::VecDeque;
@@ -16,9 +16,7 @@ impl<W: World> RepairSession<'_, W> {
         may_skip: impl Fn(HostId) -> bool,
     ) -> Result<(), PeerFailure> {
         let mut corrupt = self.hosts.clone();
-        corrupt.retain(|host| {
-            may_skip(*host) && self.comparer.has_condition(*host, Condition::CorruptFile)
-        });
+        corrupt.retain(|host| may_skip(*host) && self.comparer.is_corrupt(*host, self.table));
         let Some(range) = left.filter(|_| !corrupt.is_empty()) else {
             return self.repair(left, None).await.map(drop);
         };
@@ -29,6 +27,20 @@ impl<W: World> RepairSession<'_, W> {
                 if outcome.as_ref().is_err_and(PeerFailure::is_corruption) {
                     outcome = self.without(*skipped).repair(&mut Some(part), None).await;
                 }
+            }
+            let fence = self.comparer.fence();
+            if outcome.as_ref().is_err_and(PeerFailure::is_corruption)
+                && fence.covers(self.table)
+                && fence.accepts_loss_in(self.table)
+            {
+                let mut hosts = self.hosts.clone();
+                hosts.retain(|host| !corrupt.contains(host));
+                let intact = Self {
+                    hosts,
+                    read_only: self.read_only.clone(),
+                    ..*self
+                };
+                outcome = intact.repair(&mut Some(part), None).await;
             }
             outcome?;
         }

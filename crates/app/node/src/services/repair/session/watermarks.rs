@@ -50,7 +50,7 @@ impl<W: World> RepairSession<'_, W> {
     /// Fails if the pages that were just read may lack tombstones for the rows of a recovering replica (**RC2**).
     pub(super) async fn recheck_watermarks(&self, range: TokenRange) -> Result<(), PeerFailure> {
         // Fenced replicas answer only fenced nodes.
-        if self.comparer.fence().is_raised() {
+        if self.comparer.fence().covers(self.table) {
             check_recovering_replicas(&self.ask_about(range, RangeCommand::GetState).await?)?;
         }
         Ok(())

@@ -113,7 +113,7 @@ impl<W: World> Executor<W> {
             && let (1, Some(token)) = (tokens.len(), tokens.first())
             && let Some(replicas) = replicas_of(request, table, *token)
         {
-            let is_up = self.liveness_check();
+            let is_up = self.liveness_for(table.id);
             for replica in replicas.all() {
                 let state = if is_up(replica.host_id) { "up" } else { "down" };
                 description.add(

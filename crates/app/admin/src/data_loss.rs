@@ -1,0 +1,53 @@
+//! `accept-data-loss`: tells every recovering node to stop waiting for lost data.
+
+use crate::report::Report;
+use crate::rpc::{self, Service};
+use crate::terminal;
+use quorate_client::{Access, proto};
+use tonic::Status;
+use uuid::Uuid;
+
+/// Sends the request to the nodes that are fenced or have a corrupt file, and returns the cluster's status.
+pub(crate) async fn accept(
+    service: &mut Service,
+    access: &Access,
+    lost: &[Uuid],
+    corrupt_rows: bool,
+) -> Result<Report, Status> {
+    let request = proto::AcceptDataLossRequest {
+        host_ids: rpc::bytes_of(lost),
+        corrupt_rows,
+    };
+    let status = service
+        .status(proto::StatusRequest::default())
+        .await?
+        .into_inner();
+    let is_recovering = |condition: &String| condition == "fenced" || condition == "corrupt_file";
+    let addresses: Vec<&String> = status
+        .nodes
+        .iter()
+        .filter(|node| node.up && node.conditions.iter().any(is_recovering))
+        .map(|node| &node.client_address)
+        .collect();
+    if addresses.is_empty() {
+        return Err(Status::failed_precondition(
+            "no running node is fenced or has a corrupt file",
+        ));
+    }
+    // The connected node comes first, because its advertised address may be unreachable from here.
+    service.accept_data_loss(request.clone()).await?;
+    for address in addresses {
+        let mut node = rpc::connect(address, access.clone())
+            .await
+            .map_err(|error| {
+                Status::unavailable(format!(
+                    "cannot reach {address}: {error}; repeat the command on that node"
+                ))
+            })?;
+        node.accept_data_loss(request.clone()).await?;
+        terminal::note(&format!(
+            "{address} now recovers without the lost data; acknowledged writes may be missing"
+        ));
+    }
+    Ok(Report::status(status, None))
+}

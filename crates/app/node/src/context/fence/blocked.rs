@@ -1,0 +1,129 @@
+//! The rules for a recovery that waits for data that may never return.
+//!
+//! With periodic sync, one power failure can fence every node, and one dead machine then blocks them all. That mode
+//! allows the loss of recent writes, so such nodes still serve level ONE. Quorums need the operator's consent.
+
+use super::tables::words_of;
+use super::{Fence, PARTIAL_FENCES};
+use crate::World;
+use crate::context::NodeContext;
+use quorate_engine::Engine;
+use quorate_types::sync::lock;
+use quorate_types::{HostId, RequestError, TableId};
+use std::collections::BTreeSet;
+
+/// The word among a fenced node's gossiped conditions that offers requests at level ONE.
+pub(super) const SERVES_ONE: &str = "serves_one";
+
+/// The obstacles of the current recovery, and the losses that the operator has accepted.
+#[derive(Debug, Default)]
+pub(super) struct Blocked {
+    reason: Option<String>,
+    has_lacked_sources: bool,
+    has_deleted_rows: bool,
+    lost_hosts: BTreeSet<HostId>,
+    lossy_tables: Vec<TableId>,
+}
+
+impl Blocked {
+    /// Resets the state, except for the tables that are rebuilt next.
+    pub(super) fn end_recovery(&mut self) {
+        *self = Self {
+            lossy_tables: std::mem::take(&mut self.lossy_tables),
+            ..Self::default()
+        };
+    }
+}
+
+impl Fence {
+    /// Returns the reason for the latest wait of the current recovery.
+    pub(crate) fn blocked_by(&self) -> Option<String> {
+        lock(&self.state).blocked.reason.clone()
+    }
+
+    pub(crate) fn set_blocked_by(&self, reason: Option<String>) {
+        lock(&self.state).blocked.reason = reason;
+    }
+
+    pub(crate) fn note_missing_sources(&self) {
+        lock(&self.state).blocked.has_lacked_sources = true;
+    }
+
+    /// Ends requests at level ONE, because recovery is about to delete rows that it will fetch again.
+    pub(crate) fn prepare_to_delete_rows(&self) {
+        lock(&self.state).blocked.has_deleted_rows = true;
+    }
+
+    pub(crate) fn accepts_loss_of(&self, host: HostId) -> bool {
+        lock(&self.state).blocked.lost_hosts.contains(&host)
+    }
+
+    pub(crate) fn accepts_loss_in(&self, table: TableId) -> bool {
+        lock(&self.state).blocked.lossy_tables.contains(&table)
+    }
+
+    /// Withdraws the consent for tables that have healed, so that it does not apply to a later fault.
+    pub(crate) fn limit_accepted_loss_to(&self, corrupt: &[TableId]) {
+        lock(&self.state)
+            .blocked
+            .lossy_tables
+            .retain(|table| corrupt.contains(table));
+    }
+}
+
+impl<W: World> NodeContext<W> {
+    /// Returns whether a node is fenced, but serves requests at level ONE that no other replica can.
+    pub(crate) fn serves_level_one(&self, host: HostId) -> bool {
+        let gossip = self.gossip();
+        if host != self.me() {
+            return gossip.is_up(host)
+                && gossip
+                    .endpoint(host)
+                    .is_some_and(|state| words_of(state).any(|word| word == SERVES_ONE));
+        }
+        let state = lock(&self.fence().state);
+        state.blocked.has_lacked_sources
+            && !state.blocked.has_deleted_rows
+            && state.table.is_none()
+            && !self.config().log_syncs_before_ack
+            && !gossip.is_superseded()
+            && self.peek().level >= PARTIAL_FENCES
+    }
+
+    /// See [`crate::Node::accept_data_loss`].
+    pub(crate) fn accept_data_loss(
+        &self,
+        lost: &BTreeSet<HostId>,
+        corrupt_rows: bool,
+    ) -> Result<(), RequestError> {
+        for host in lost {
+            if self.has_left(*host) {
+                return Err(RequestError::Invalid(format!(
+                    "node {host} is not in the cluster"
+                )));
+            }
+            if *host == self.me() || self.gossip().is_up(*host) {
+                return Err(RequestError::Invalid(format!(
+                    "node {host} is up, so its data is not lost"
+                )));
+            }
+        }
+        let mut tables = self.engine().corrupt_tables();
+        let mut state = lock(&self.fence().state);
+        if state.cause.is_some() {
+            state.blocked.lost_hosts.extend(lost);
+            tables.extend(state.unrepaired.iter().flatten().map(|(table, _)| *table));
+        } else if tables.is_empty() {
+            return Ok(());
+        }
+        if corrupt_rows {
+            state.blocked.lossy_tables = tables;
+        }
+        tracing::warn!(
+            ?lost,
+            corrupt_rows,
+            "an operator accepted the loss of data: recovery will not wait for it"
+        );
+        Ok(())
+    }
+}

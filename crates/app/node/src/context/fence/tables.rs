@@ -1,0 +1,191 @@
+//! Fences that cover one table. All coordinators treat the node as down for that table only.
+//!
+//! A node names its corrupt and fenced tables among its gossiped conditions, as `corrupt:ID` and `rebuilding:ID`.
+
+use super::blocked::SERVES_ONE;
+use super::{Cause, Fence, PARTIAL_FENCES, State};
+use crate::context::NodeContext;
+use crate::{Condition, World};
+use quorate_data::{Mutation, ReadCommand};
+use quorate_engine::Engine;
+use quorate_gossip::{ApplicationState, EndpointState};
+use quorate_internode::PeerRequest;
+use quorate_types::sync::lock;
+use quorate_types::{HostId, TableId};
+use std::sync::atomic::Ordering;
+
+const CORRUPT: &str = "corrupt:";
+const REBUILDING: &str = "rebuilding:";
+/// A node with more corrupt tables gossips `corrupt:*`, and counts as corrupt in all.
+const NAMED_TABLES_MAX: usize = 64;
+
+/// Returns the stored form of a fence: a line for the fenced table, if any, and the reason for a fence of the node.
+pub(super) fn encode(state: &State) -> String {
+    let reason = match &state.cause {
+        None | Some(Cause::Table(..)) => "",
+        Some(cause) => cause.description(),
+    };
+    state.table.map_or_else(
+        || reason.to_owned(),
+        |table| format!("{REBUILDING}{table}\n{reason}"),
+    )
+}
+
+/// Reads the result of [`encode`]. Any other text fences the whole node.
+pub(super) fn decode(stored: Option<String>) -> (Option<TableId>, Option<String>) {
+    if let Some((line, reason)) = stored.as_ref().and_then(|text| text.split_once('\n'))
+        && let Some(table) = parse_table(line, REBUILDING)
+    {
+        return (Some(table), (!reason.is_empty()).then(|| reason.to_owned()));
+    }
+    (None, stored)
+}
+
+fn parse_table(word: &str, prefix: &str) -> Option<TableId> {
+    word.strip_prefix(prefix)?.parse().ok().map(TableId)
+}
+
+/// Returns the words of a node's gossiped conditions.
+pub(super) fn words_of(state: &EndpointState) -> impl Iterator<Item = &str> {
+    state
+        .value(ApplicationState::Conditions)
+        .unwrap_or_default()
+        .split(' ')
+}
+
+/// Returns the table that a request reads or writes. The Paxos acceptor checks the fence itself.
+#[cold]
+pub(super) fn table_of(request: &PeerRequest) -> Option<TableId> {
+    match request {
+        PeerRequest::Mutate(mutation)
+        | PeerRequest::MutateChecked(mutation)
+        | PeerRequest::Hint { mutation, .. }
+        | PeerRequest::Repair { mutation, .. }
+        | PeerRequest::Increment { mutation, .. }
+        | PeerRequest::PromiseIncrement { mutation, .. } => {
+            Mutation::peek(mutation).ok().map(|(table, ..)| table)
+        }
+        PeerRequest::Read(command)
+        | PeerRequest::ReadDigest(command)
+        | PeerRequest::ReadFenced(command)
+        | PeerRequest::Compare(command)
+        | PeerRequest::ReadWithLag { command, .. } => {
+            Some(ReadCommand::decode(command.clone()).ok()?.table)
+        }
+        PeerRequest::Range { table, .. } => Some(*table),
+        _ => None,
+    }
+}
+
+impl Fence {
+    #[inline]
+    fn has_table_fences(&self) -> bool {
+        self.has_table_fences.load(Ordering::Acquire)
+    }
+
+    /// Returns the table that this node is rebuilding.
+    #[cold]
+    pub(crate) fn table(&self) -> Option<TableId> {
+        lock(&self.state).table
+    }
+
+    /// Returns whether this node is fenced as a whole or for this table.
+    #[inline]
+    pub(crate) fn covers(&self, table: TableId) -> bool {
+        self.is_raised() || self.has_table_fences() && self.table() == Some(table)
+    }
+
+    #[inline]
+    pub(super) fn covers_table_of(&self, request: &PeerRequest) -> bool {
+        self.has_table_fences()
+            && self
+                .table()
+                .is_some_and(|table| table_of(request) == Some(table))
+    }
+}
+
+impl<W: World> NodeContext<W> {
+    /// Returns whether a node has fenced this table to rebuild it.
+    #[inline]
+    pub(crate) fn is_rebuilding(&self, host: HostId, table: TableId) -> bool {
+        self.fence().has_table_fences() && self.fenced_table_of(host) == Some(table)
+    }
+
+    #[cold]
+    fn fenced_table_of(&self, host: HostId) -> Option<TableId> {
+        let state = lock(&self.fence().state);
+        if host == self.me() {
+            state.table
+        } else {
+            state.peer_tables.get(&host).copied()
+        }
+    }
+
+    /// Like [`Self::liveness_check`], for the requests to one table.
+    #[inline]
+    pub(crate) fn liveness_for(&self, table: TableId) -> impl Fn(HostId) -> bool {
+        let is_up = self.liveness_check();
+        move |host| is_up(host) && !self.is_rebuilding(host, table)
+    }
+
+    /// Returns whether a node may have a corrupt file in this table.
+    pub(crate) fn is_corrupt(&self, host: HostId, table: TableId) -> bool {
+        if host == self.me() {
+            return self.engine().corrupt_tables().contains(&table);
+        }
+        self.gossip().endpoint(host).is_some_and(|state| {
+            let names_tables = words_of(state)
+                .any(|word| word.starts_with(CORRUPT) || word.starts_with(REBUILDING));
+            Condition::CorruptFile.is_in(state) && !names_tables
+                || words_of(state).any(|word| {
+                    word == format!("{CORRUPT}*") || parse_table(word, CORRUPT) == Some(table)
+                })
+        })
+    }
+
+    /// Returns the words that this node gossips after the names of its conditions.
+    pub(crate) fn condition_details(&self) -> Vec<String> {
+        if self.peek().level < PARTIAL_FENCES {
+            return Vec::new();
+        }
+        let corrupt = self.engine().corrupt_tables();
+        let mut words = if corrupt.len() > NAMED_TABLES_MAX {
+            vec![format!("{CORRUPT}*")]
+        } else {
+            corrupt
+                .iter()
+                .map(|table| format!("{CORRUPT}{table}"))
+                .collect()
+        };
+        words.extend(
+            self.fence()
+                .table()
+                .map(|table| format!("{REBUILDING}{table}")),
+        );
+        words.extend(
+            self.serves_level_one(self.me())
+                .then(|| SERVES_ONE.to_owned()),
+        );
+        words
+    }
+
+    /// Updates the result of [`Self::is_rebuilding`] from gossip.
+    pub(crate) fn refresh_table_fences(&self) {
+        let gossip = self.gossip();
+        let mut state = lock(&self.fence().state);
+        state.peer_tables = gossip
+            .peers()
+            .filter(|(host, ..)| !self.has_left(*host))
+            .filter_map(|(host, peer, _)| {
+                Some((
+                    host,
+                    words_of(peer).find_map(|word| parse_table(word, REBUILDING))?,
+                ))
+            })
+            .collect();
+        let has_any = state.table.is_some() || !state.peer_tables.is_empty();
+        self.fence()
+            .has_table_fences
+            .store(has_any, Ordering::Release);
+    }
+}

@@ -1,0 +1,125 @@
+//! Makes it safe to discard a corrupt table while other replicas of it are corrupt or fenced too (**RC3**).
+//!
+//! A quorum write may then have its only readable copy here, so all replicas are first brought in sync wherever they
+//! can read. Where one of them cannot, the others still hold every quorum write. Where this node and another both cannot,
+//! a third must be known from its replica lag to lack nothing, or the operator must accept the loss.
+
+use super::error::RecoveryError;
+use super::sources::Sources;
+use super::{Recovery, watermark};
+use crate::World;
+use crate::services::repair::session::RepairSession;
+use quorate_data::ReadTarget;
+use quorate_repair::{first_part, remainder};
+use quorate_types::{HostId, TableId, TokenRange};
+
+impl<W: World> Recovery<W> {
+    /// Returns whether every range of a table has its other replicas ready to take this node's rows.
+    pub(super) fn can_hand_over(&self, table: TableId) -> bool {
+        let metadata = self.service.current_metadata();
+        metadata.table_by_id(table).is_some_and(|schema| {
+            metadata.ranges_of(schema).iter().all(|(_, set)| {
+                !set.contains(self.service.me())
+                    || Sources::of(&self.service, table, set)
+                        .recipients()
+                        .is_some()
+            })
+        })
+    }
+
+    /// Succeeds once the other replicas can restore the table.
+    pub(super) async fn prepare_discard(&self, table: TableId) -> Result<(), RecoveryError> {
+        if self.can_rebuild(table) {
+            return Ok(());
+        }
+        let service = &self.service;
+        let mut left = Some(TokenRange::FULL);
+        if !self.can_hand_over(table) {
+            return Err(RecoveryError::NoRecipients);
+        }
+        while let Some(rest) = left {
+            let metadata = service.current_metadata();
+            let Some((mut range, set)) = first_part(&metadata, table, rest) else {
+                break;
+            };
+            if set.contains(service.me()) {
+                let others = Sources::of(service, table, &set)
+                    .recipients()
+                    .ok_or(RecoveryError::NoRecipients)?;
+                let session = self.session(table, metadata.epoch, others);
+                if service.fence().is_recovering(table, range) {
+                    range = watermark::adopt(&session, range).await?;
+                }
+                for part in session.repair_readable_parts(range).await? {
+                    self.hand_over_suspect(&session, part).await?;
+                }
+            }
+            left = remainder(rest, range, None);
+        }
+        // The comparisons can reveal corruption in a replica that must go first.
+        self.can_hand_over(table)
+            .then_some(())
+            .ok_or(RecoveryError::NoRecipients)
+    }
+
+    /// Brings the replicas that can read a part in sync, and checks that they suffice without this node.
+    async fn hand_over_suspect(
+        &self,
+        session: &RepairSession<'_, W>,
+        part: TokenRange,
+    ) -> Result<(), RecoveryError> {
+        let service = &self.service;
+        let mut readers = Vec::new();
+        for host in &session.hosts {
+            if can_read(session, *host, part).await? {
+                readers.push(*host);
+            }
+        }
+        let unreadable = session.hosts.len() - readers.len();
+        let readable = RepairSession {
+            hosts: readers,
+            read_only: Vec::new(),
+            ..*session
+        };
+        readable.repair(&mut Some(part), None).await?;
+        // The fence is older than this bound, so a replica within it has every write that this node acknowledged.
+        let bound = service.config().write_timeout;
+        service.want_bound(session.table, bound / 2);
+        let is_current = |host| {
+            service
+                .peer_lag(host, session.table)
+                .is_some_and(|lag| lag < bound)
+        };
+        let is_readable_here = readable.hosts.contains(&service.me());
+        let is_safe = readable.hosts.iter().any(|host| {
+            *host != service.me()
+                && (unreadable <= 1 || unreadable == 2 && !is_readable_here && is_current(*host))
+        });
+        if is_safe || service.fence().accepts_loss_in(session.table) {
+            Ok(())
+        } else {
+            Err(RecoveryError::SharedCorruption)
+        }
+    }
+}
+
+async fn can_read<W: World>(
+    session: &RepairSession<'_, W>,
+    host: HostId,
+    part: TokenRange,
+) -> Result<bool, RecoveryError> {
+    let mut command = session.command(ReadTarget::Range(part));
+    loop {
+        match session
+            .comparer
+            .replica()
+            .read_from(host, &command, session.deadline())
+            .await
+        {
+            Ok(page) if page.stopped_at.is_none() => return Ok(true),
+            Ok(page) => command.after = page.stopped_at,
+            Err(failure) if failure.is_corruption() => return Ok(false),
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Disk faults, alone and in pairs, affect only the tables that are in doubt.
+
+use crate::fencing::{host_id, until_logged};
+use anyhow::{Context, ensure};
+use quorate_client::proto::Consistency;
+use quorate_client::proto::Consistency::{All, One, Quorum};
+use quorate_tests::{Cluster, Random, Setup, paths_below, preloading_program, until, with_cluster};
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const ROWS: usize = 40;
+const WITHIN: Duration = Duration::from_mins(1);
+
+/// Fails each read of the byte at `OFFSET` in the file that `TRIGGER` links to.
+const BAD_SECTOR: &str = "#define _GNU_SOURCE
+#include <errno.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+ssize_t pread(int fd, void *to, size_t n, off_t at) {
+    struct stat bad, file;
+    if (!stat(TRIGGER, &bad) && !fstat(fd, &file) && file.st_ino == bad.st_ino && at <= OFFSET && OFFSET < at + n) {
+        errno = EIO;
+        return -1;
+    }
+    return syscall(SYS_pread64, fd, to, n, at);
+}
+ssize_t pread64(int fd, void *to, size_t n, off64_t at) { return pread(fd, to, n, at); }
+";
+
+fn setup() -> Setup {
+    Setup::nodes(3)
+        .set("num_tokens=1")
+        .set("write_timeout_ms=4000")
+}
+
+async fn run(cluster: &Cluster, number: u8, text: &str, level: Consistency) -> anyhow::Result<()> {
+    cluster
+        .direct(number)?
+        .execute(text, Vec::new(), level)
+        .await?;
+    Ok(())
+}
+
+/// Creates a table whose values have about 20 bytes for each of `numbers`.
+async fn fill(cluster: &Cluster, table: &str, numbers: usize) -> anyhow::Result<()> {
+    let keyspace = "CREATE KEYSPACE IF NOT EXISTS shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
+    run(cluster, 1, keyspace, One).await?;
+    run(
+        cluster,
+        1,
+        &format!("CREATE TABLE shop.{table} (k int PRIMARY KEY, v text)"),
+        One,
+    )
+    .await?;
+    let node = cluster.direct(1)?;
+    let mut random = Random::new(Random::seed());
+    for key in 0..ROWS {
+        let value: String = (0..numbers).map(|_| random.number().to_string()).collect();
+        let insert = format!("INSERT INTO shop.{table} (k, v) VALUES ({key}, '{value}')");
+        node.execute(&insert, Vec::new(), All).await?;
+    }
+    Ok(())
+}
+
+async fn expect_rows(
+    cluster: &Cluster,
+    number: u8,
+    table: &str,
+    level: Consistency,
+) -> anyhow::Result<()> {
+    let select = format!("SELECT k FROM shop.{table}");
+    let rows = until("the table is readable", WITHIN, async || {
+        Ok(cluster
+            .direct(number)?
+            .read_all_pages(&select, level, 1_000)
+            .await?
+            .len())
+    });
+    assert_eq!(rows.await?, ROWS);
+    Ok(())
+}
+
+async fn stop_at_largest_file(cluster: &mut Cluster, number: u8) -> anyhow::Result<PathBuf> {
+    cluster.stop(number).await?;
+    paths_below(&cluster.data_directory(number)?.join("rocksdb"))
+        .into_iter()
+        .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
+        .max_by_key(|path| path.metadata().map_or(0, |file| file.len()))
+        .context("there is no SST file")
+}
+
+async fn corrupt_largest_file(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
+    let path = stop_at_largest_file(cluster, number).await?;
+    let mut bytes = fs::read(&path)?;
+    let middle = bytes.len() / 2;
+    *bytes.get_mut(middle).context("the file is empty")? ^= 0x10;
+    fs::write(&path, bytes)?;
+    cluster.start(number)?;
+    cluster.wait_until_ready().await
+}
+
+/// Reads a table at ALL, so that every replica finds its corrupt block.
+async fn touch(cluster: &Cluster, table: &str) {
+    drop(run(cluster, 1, &format!("SELECT k FROM shop.{table}"), All).await);
+}
+
+fn heals_bad_sector(offset: &str) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let trigger = directory.path().join("bad");
+    let program = preloading_program(
+        directory.path(),
+        &trigger,
+        &BAD_SECTOR.replace("OFFSET", offset),
+    )?;
+    with_cluster(setup(), async |cluster| {
+        fill(cluster, "logs", 50).await?;
+        std::os::unix::fs::symlink(stop_at_largest_file(cluster, 3).await?, &trigger)?;
+        cluster.install(3, Some(program))?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        touch(cluster, "logs").await;
+        until_logged(cluster, 3, "no longer fenced").await?;
+        expect_rows(cluster, 3, "logs", One).await?;
+        expect_rows(cluster, 3, "logs", All).await
+    })
+}
+
+#[test]
+fn a_table_with_an_unreadable_block_is_rebuilt() -> anyhow::Result<()> {
+    heals_bad_sector("bad.st_size / 2")
+}
+
+#[test]
+fn a_table_with_an_unreadable_footer_is_rebuilt() -> anyhow::Result<()> {
+    heals_bad_sector("bad.st_size - 1")
+}
+
+fn two_corrupt_nodes_heal(tables: [&str; 2]) -> anyhow::Result<()> {
+    let [first, second] = tables;
+    with_cluster(setup(), async |cluster| {
+        fill(cluster, first, 50).await?;
+        corrupt_largest_file(cluster, 2).await?;
+        if first != second {
+            fill(cluster, second, 80).await?;
+        }
+        corrupt_largest_file(cluster, 3).await?;
+        for table in tables {
+            touch(cluster, table).await;
+        }
+        for (number, table) in (2..).zip(tables) {
+            until_logged(cluster, number, "quarantined").await?;
+            expect_rows(cluster, number, table, All).await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn two_nodes_rebuild_different_tables() -> anyhow::Result<()> {
+    two_corrupt_nodes_heal(["logs", "orders"])
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn two_nodes_rebuild_the_same_block() -> anyhow::Result<()> {
+    two_corrupt_nodes_heal(["logs", "logs"])
+}
+
+#[test]
+fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        fill(cluster, "orders", 1).await?;
+        fill(cluster, "logs", 50).await?;
+        corrupt_largest_file(cluster, 3).await?;
+        touch(cluster, "logs").await;
+        until_logged(cluster, 3, "is fenced").await?;
+        // A paused source still counts as up, so the rebuild begins but cannot end.
+        cluster.pause(2)?;
+        until_logged(cluster, 3, "quarantined").await?;
+        cluster.kill(2)?;
+        expect_rows(cluster, 1, "orders", Quorum).await?;
+        cluster.kill(3)?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        for number in [1, 3] {
+            expect_rows(cluster, number, "orders", Quorum).await?;
+            run(
+                cluster,
+                number,
+                "UPDATE shop.orders SET v = '' WHERE k = 1 IF EXISTS",
+                Quorum,
+            )
+            .await?;
+            expect_rows(cluster, number, "logs", One).await?;
+            expect_no_quorum(cluster, number).await?;
+        }
+        cluster.start(2)?;
+        expect_rows(cluster, 3, "logs", All).await
+    })
+}
+
+async fn expect_no_quorum(cluster: &Cluster, number: u8) -> anyhow::Result<()> {
+    let read = run(cluster, number, "SELECT k FROM shop.logs", Quorum).await;
+    let error = format!(
+        "{:#}",
+        read.err()
+            .context("a fenced replica counted towards a quorum")?
+    );
+    ensure!(
+        error.contains("Cannot achieve consistency level"),
+        "{error}"
+    );
+    Ok(())
+}
+
+#[test]
+fn survivors_of_a_power_failure_serve_one_and_can_accept_the_loss() -> anyhow::Result<()> {
+    with_cluster(setup().set("commit_log_sync=periodic"), async |cluster| {
+        fill(cluster, "logs", 1).await?;
+        let running = host_id(cluster, 2).await?;
+        let lost = host_id(cluster, 3).await?;
+        for number in [1, 2] {
+            cluster.admin(number, &["flush"]).await?;
+        }
+        cluster.kill_all()?;
+        for number in [1, 2] {
+            fs::remove_dir_all(cluster.data_directory(number)?.join("commitlog"))?;
+            cluster.start(number)?;
+        }
+        for number in [1, 2] {
+            expect_rows(cluster, number, "logs", One).await?;
+            run(
+                cluster,
+                number,
+                "UPDATE shop.logs SET v = '' WHERE k = 1",
+                One,
+            )
+            .await?;
+            expect_no_quorum(cluster, number).await?;
+            ensure!(
+                cluster
+                    .admin(number, &["status"])
+                    .await?
+                    .contains("is fenced")
+            );
+        }
+        let refusal = cluster.admin(1, &["accept-data-loss", &running]).await;
+        ensure!(refusal.is_err_and(|error| error.to_string().contains("is up")));
+        cluster.admin(1, &["accept-data-loss", &lost]).await?;
+        expect_rows(cluster, 2, "logs", Quorum).await
+    })
+}
