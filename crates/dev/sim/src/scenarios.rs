@@ -4,6 +4,7 @@
 
 mod availability;
 mod consistency;
+mod disk_faults;
 mod machine_faults;
 mod restores;
 
@@ -83,6 +84,10 @@ pub enum Scenario {
     TruncateIsAbandoned,
     /// A node joins while a replica that lacks rows has a full disk.
     JoinBesideFullDisk,
+    /// Any number of nodes have corrupt files, in the same or different tables, with a crash or a lost commit log.
+    CorruptFiles,
+    /// Any number of nodes lose their commit log in a power failure, and another never returns.
+    PowerFailure,
     /// A replica of a view is down for longer than the view's gc_grace.
     ViewReplicaIsAway,
     /// A datacenter returns after its metadata replica has been replaced.
@@ -197,7 +202,7 @@ impl Scenario {
             disk: crate::disk_profile::DiskProfile::HEALTHY,
             disaster: None,
             barrier_interval: REQUEST_TIMEOUT,
-            periodic_sync: false,
+            periodic_sync: self == Self::PowerFailure,
             tuned: None,
             ..Plan::draw(seed)
         };
@@ -234,6 +239,8 @@ impl Scenario {
             Self::MinorityFails => runner.minority_fails().await,
             Self::SessionsOutlastRestarts => runner.sessions_outlast_restarts().await,
             Self::JoinBesideStalledDisk => runner.join_beside_stalled_disk().await,
+            Self::CorruptFiles => runner.corrupt_files().await,
+            Self::PowerFailure => runner.power_failure().await,
             Self::ViewReplicaIsAway => runner.view_replica_is_away().await,
             Self::DatacenterReturns => runner.datacenter_returns().await,
             Self::BackupOfStaleReplica => runner.backup_of_stale_replica().await,
