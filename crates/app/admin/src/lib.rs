@@ -233,6 +233,7 @@ pub enum Verb {
     ///
     /// Acknowledged writes that only the lost nodes or the corrupt blocks hold are missing afterwards, even at
     /// QUORUM. The command applies to the recoveries that are in progress on all running nodes.
+    #[command(name = "accept-data-loss")]
     AcceptDataLoss {
         /// Host IDs of the lost nodes, as shown by `status`
         #[arg(required_unless_present = "corrupt_rows")]

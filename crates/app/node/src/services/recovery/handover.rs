@@ -13,6 +13,9 @@ use quorate_data::ReadTarget;
 use quorate_repair::{first_part, remainder};
 use quorate_types::{HostId, TableId, TokenRange};
 
+/// Peers report a table's lag only in the barriers that follow a request for it.
+const LAG_CHECKS: u32 = 12;
+
 impl<W: World> Recovery<W> {
     /// Returns whether every range of a table has its other replicas ready to take this node's rows.
     pub(super) fn can_hand_over(&self, table: TableId) -> bool {
@@ -82,24 +85,38 @@ impl<W: World> Recovery<W> {
             ..*session
         };
         readable.repair(&mut Some(part), None).await?;
-        // The fence is older than this bound, so a replica within it has every write that this node acknowledged.
-        let bound = service.config().write_timeout;
-        service.want_bound(session.table, bound / 2);
-        let is_current = |host| {
-            service
-                .peer_lag(host, session.table)
-                .is_some_and(|lag| lag < bound)
-        };
-        let is_readable_here = readable.hosts.contains(&service.me());
-        let is_safe = readable.hosts.iter().any(|host| {
-            *host != service.me()
-                && (unreadable <= 1 || unreadable == 2 && !is_readable_here && is_current(*host))
-        });
-        if is_safe || service.fence().accepts_loss_in(session.table) {
+        let mut others = readable.hosts;
+        let is_readable_here = others.contains(&service.me());
+        others.retain(|host| *host != service.me());
+        if service.fence().accepts_loss_in(session.table)
+            || unreadable <= 1 && !others.is_empty()
+            || unreadable == 2
+                && !is_readable_here
+                && self.is_any_current(&others, session.table).await
+        {
             Ok(())
         } else {
             Err(RecoveryError::SharedCorruption)
         }
+    }
+
+    /// Returns whether one of the replicas has every write that this node acknowledged before its fence.
+    async fn is_any_current(&self, hosts: &[HostId], table: TableId) -> bool {
+        let service = &self.service;
+        // The fence is at least this old.
+        let bound = service.config().write_timeout;
+        service.want_bound(table, bound / 2);
+        for _ in 0..LAG_CHECKS {
+            if hosts.iter().any(|host| {
+                service
+                    .peer_lag(*host, table)
+                    .is_some_and(|lag| lag < bound)
+            }) {
+                return true;
+            }
+            service.world().sleep(bound / 4).await;
+        }
+        false
     }
 }
 

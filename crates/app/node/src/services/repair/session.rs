@@ -137,7 +137,8 @@ impl<W: World> RepairSession<'_, W> {
             let page = match read.await {
                 Ok(page) => page,
                 Err(failure) => {
-                    if pager.on_failure() {
+                    // A smaller page would reach the same corrupt block.
+                    if !failure.is_corruption() && pager.on_failure() {
                         continue;
                     }
                     return Err(failure);
