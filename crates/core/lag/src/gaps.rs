@@ -81,6 +81,12 @@ impl Gaps {
         if ranges.is_empty() {
             return;
         }
+        debug_assert!(
+            self.0
+                .iter()
+                .all(|(older, _)| older.sequence <= opening.sequence),
+            "DW4: an earlier repair could close {opening:?}"
+        );
         let Some((newest, merged)) = self.0.get_mut(GAPS_MAX - 1) else {
             return self.0.push((opening, ranges));
         };
@@ -101,6 +107,12 @@ impl Gaps {
             if opening.sequence <= sequence || ProtocolBug::OldRepairClosesGap.is_injected() {
                 *ranges = ranges.without(closed);
             }
+            debug_assert!(
+                !ranges.is_empty()
+                    || opening.sequence <= sequence
+                    || ProtocolBug::OldRepairClosesGap.is_injected(),
+                "DW4: the repair at {sequence} closes {opening:?}"
+            );
             !ranges.is_empty()
         });
     }

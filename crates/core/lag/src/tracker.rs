@@ -134,6 +134,18 @@ impl LagTracker {
                 sent
             };
             member.watermark = previous.max(Some(watermark));
+            debug_assert!(
+                member.watermark <= previous.max(Some(sent))
+                    || ProtocolBug::WatermarkAtReply.is_injected(),
+                "DW1: {:?} passes the barrier sent at {sent:?}",
+                member.watermark
+            );
+            debug_assert!(
+                reply.epoch <= self.epoch || ProtocolBug::BarrierIgnoresEpoch.is_injected(),
+                "DW2: a reply of {:?} counts at {:?}",
+                reply.epoch,
+                self.epoch
+            );
         }
         for (table, lag) in reply.lags {
             if reply.epoch >= self.layout
@@ -155,8 +167,29 @@ impl LagTracker {
         }
         for (_, (table, range)) in reply.losses.ranges {
             self.open(opening, table, range);
+            debug_assert!(
+                self.is_held_back(table, range, previous),
+                "DW3: no gap holds {range:?} of {table:?} at {previous:?}"
+            );
         }
         reply.backlog.is_none()
+    }
+
+    /// Returns whether gaps keep the shared parts of a range from passing `watermark`.
+    fn is_held_back(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        watermark: Option<Monotonic>,
+    ) -> bool {
+        self.tables.get(&table).is_none_or(|table| {
+            table.shared.within(range).all(|part| {
+                table
+                    .gaps
+                    .overlapping(part)
+                    .any(|gap| gap.watermark <= watermark)
+            })
+        })
     }
 
     const fn opening(

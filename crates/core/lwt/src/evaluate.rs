@@ -260,6 +260,11 @@ impl<'r> Evaluation<'r> {
     fn on_conditions_hold(&mut self, check: &ConditionCheck, mutation: Mutation) -> Evaluated {
         match check.status {
             RequestStatus::New => {
+                debug_assert!(
+                    self.evaluated.iter().all(|(id, _)| *id != check.id),
+                    "CD1: {:?} gets two outcomes in one round",
+                    check.id
+                );
                 self.table.apply(&mutation);
                 let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key.clone());
                 self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
@@ -267,7 +272,15 @@ impl<'r> Evaluation<'r> {
                 Evaluated::Reply(RoundReply::Applied)
             }
             // The request was rejected earlier, but its conditions hold now.
-            RequestStatus::Final(_) => Evaluated::Answer(Answer::RetryWithNewId),
+            RequestStatus::Final(outcome) => {
+                debug_assert_eq!(
+                    outcome,
+                    LwtOutcome::Refused,
+                    "CD1: {:?} would be applied again under a new id",
+                    check.id
+                );
+                Evaluated::Answer(Answer::RetryWithNewId)
+            }
             // While that rejection is only re-proposed, another proposal may still be chosen.
             RequestStatus::Reproposed(_) | RequestStatus::Forgotten => {
                 Evaluated::Reply(RoundReply::Deferred)

@@ -159,6 +159,10 @@ impl LeaderState {
             micros: before + ids.len().max(1) as u64,
             proposer: me,
         };
+        debug_assert!(
+            ids.iter().all(|id| id.micros < ballot.micros),
+            "CD3: {ballot:?} is not later than all of {ids:?}"
+        );
         Ok(RoundBallot { ballot, before })
     }
 

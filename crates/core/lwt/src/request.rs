@@ -157,8 +157,21 @@ impl RequestState {
 
     /// Ends the request with an answer that may include its progress.
     pub fn finish(&mut self, answer: impl FnOnce(RoundReport) -> Answer) -> Answer {
+        let answer = answer(std::mem::take(&mut self.report));
+        debug_assert!(
+            matches!(self.stage, Stage::Queued | Stage::Over)
+                || !matches!(
+                    answer,
+                    Answer::NotApplied(_)
+                        | Answer::Unavailable { .. }
+                        | Answer::Overloaded
+                        | Answer::NotLeader(_)
+                ),
+            "CD2: {answer:?} denies a request at stage {:?}",
+            self.stage
+        );
         self.stage = Stage::Over;
-        answer(std::mem::take(&mut self.report))
+        answer
     }
 
     /// Ends the request with the reply of a successful round, unless it needs another round.

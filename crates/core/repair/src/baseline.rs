@@ -173,6 +173,12 @@ impl Baseline {
         purge_delay: Duration,
         now: NowInSeconds,
     ) -> Option<WatermarkReport> {
+        debug_assert_eq!(
+            self.check_incarnations(flushed),
+            Ok(()),
+            "CM2: the watermark of {:?} would cover data that may be lost",
+            self.range
+        );
         let delay_secs = purge_delay.as_secs() + 1;
         let is_pending = |ReplicaState { watermark, .. }: &ReplicaState| {
             watermark.purge_before_secs > 0 && u64::from(watermark.age_secs) <= delay_secs

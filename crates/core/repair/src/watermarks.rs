@@ -198,7 +198,14 @@ impl RepairWatermarks {
     ) {
         let delay_secs = self.delay_secs;
         self.change(table, range, |watermarks| {
-            watermarks.with(watermark, now, delay_secs)
+            let updated = watermarks.with(watermark, now, delay_secs);
+            debug_assert!(
+                watermark.is_older_than(delay_secs, now)
+                    || updated.at(now, delay_secs).purge_before_secs
+                        == watermarks.at(now, delay_secs).purge_before_secs,
+                "PF1: {watermark:?} takes effect at {now:?}, before its delay has passed"
+            );
+            updated
         });
     }
 
@@ -206,6 +213,12 @@ impl RepairWatermarks {
     pub fn remove(&mut self, table: TableId, ranges: &[TokenRange]) {
         for range in ranges {
             self.change(table, *range, |_| RangeWatermarks::default());
+            debug_assert!(
+                self.tables.get(&table).is_none_or(|pieces| pieces
+                    .iter()
+                    .all(|piece| piece.range.intersection(*range).is_none())),
+                "PF2: a part of {range:?} keeps its watermark"
+            );
         }
     }
 
