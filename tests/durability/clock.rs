@@ -1,4 +1,4 @@
-//! A node whose clock is far ahead does not put its timestamps on the requests of other coordinators.
+//! A node whose clock is wrong uses the time of its peers.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -80,8 +80,11 @@ fn a_clock_that_is_ahead_gives_no_future_timestamps_to_lwts_and_counters() -> an
             cluster.direct(3)?,
             "INSERT INTO shop.t (k) VALUES (-1) IF NOT EXISTS",
         );
-        let rejected = node.execute(lwt, Vec::new(), Consistency::Quorum).await;
-        ensure!(rejected.is_err(), "an LWT from the future was applied");
+        node.execute(lwt, Vec::new(), Consistency::Quorum).await?;
+        // The row survives this deletion if the LWT had a future timestamp.
+        let in_an_hour = (std::time::UNIX_EPOCH.elapsed()? + Duration::from_hours(1)).as_micros();
+        let delete = format!("DELETE FROM shop.t USING TIMESTAMP {in_an_hour} WHERE k = -1");
+        node.execute(&delete, Vec::new(), Consistency::All).await?;
         // Every quorum now includes node 3, which therefore stores a bound on its promises.
         cluster.stop(2).await?;
         cluster.wait_until_ready().await?;
@@ -92,5 +95,70 @@ fn a_clock_that_is_ahead_gives_no_future_timestamps_to_lwts_and_counters() -> an
         cluster.start(3)?;
         cluster.wait_until_ready().await?;
         expect_current_timestamps(cluster, 20..40).await
+    })
+}
+
+#[test]
+fn a_clock_that_is_behind_loses_no_lease_increment_or_deletion() -> anyhow::Result<()> {
+    const KEYS: usize = 10;
+    let directory = tempfile::tempdir()?;
+    let behind = directory.path().join("behind");
+    let program = preloading_program(directory.path(), &behind, &CLOCK_AHEAD.replace("+=", "-="))?;
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let client = cluster.client().await?;
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+            "CREATE TABLE shop.leases (k int PRIMARY KEY)",
+            "CREATE TABLE shop.t (k int PRIMARY KEY)",
+            "CREATE TABLE shop.n (k int PRIMARY KEY, c counter)",
+        ] {
+            client.execute(statement, ()).await?;
+        }
+        // The wrong clock then has as many votes as the right one.
+        cluster.stop(2).await?;
+        cluster.stop(3).await?;
+        fs::write(&behind, "")?;
+        cluster.install(3, Some(program))?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+
+        let (right, slow) = (cluster.direct(1)?, cluster.direct(3)?);
+        for (node, statement) in [
+            (&right, "INSERT INTO shop.t (k) VALUES (?)"),
+            (&right, "DELETE FROM shop.n WHERE k = ?"),
+            (
+                &slow,
+                "INSERT INTO shop.leases (k) VALUES (?) IF NOT EXISTS USING TTL 3600",
+            ),
+            (&slow, "DELETE FROM shop.t WHERE k = ?"),
+            (&slow, "UPDATE shop.n SET c = c + 1 WHERE k = ?"),
+        ] {
+            for key in 0..KEYS {
+                node.execute(
+                    &statement.replace('?', &key.to_string()),
+                    Vec::new(),
+                    Consistency::Quorum,
+                )
+                .await?;
+            }
+        }
+        for (table, expected) in [("leases", KEYS), ("n", KEYS), ("t", 0)] {
+            let select = format!("SELECT k FROM shop.{table}");
+            let rows = right
+                .read_all_pages(&select, Consistency::Quorum, 100)
+                .await?
+                .len();
+            ensure!(
+                rows == expected,
+                "{table} has {rows} rows instead of {expected}"
+            );
+        }
+        ensure!(
+            cluster
+                .metric(3, "quorate_condition{condition=\"clock_behind\"}")
+                .await?
+                > 0.0
+        );
+        Ok(())
     })
 }

@@ -275,3 +275,12 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateClockAhead",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: ClockBehind
+    interval: 30m
+    input_series:
+      - {series: 'quorate_condition{condition="clock_behind",instance="bad"}', values: 1x1}
+      - {series: 'quorate_condition{condition="clock_behind",instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateClockBehind",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

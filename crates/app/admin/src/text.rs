@@ -332,6 +332,7 @@ fn explain(condition: &str) -> &str {
         "corrupt_file" => {
             "has a corrupt table file: it rebuilds the table once enough healthy replicas are up"
         }
+        "clock_behind" => "has a clock that is behind the cluster: its tombstone GC is paused",
         "clock_ahead" => "has a clock that is ahead of the cluster: its tombstone GC is paused",
         other => other,
     }

@@ -139,6 +139,7 @@ impl<W: World> NodeContext<W> {
             live: live_settings::LiveSettings::new(&config, &metadata),
             lag: lag::Lag::new(identity.host_id, fence.incarnation),
             runs: runs::Runs::default(),
+            peer_clocks: PeerClocks::new(&world),
             history: history::History::new(&world, identity.host_id),
             superseded_log: superseded_log::SupersededLog::default(),
             tasks: tasks::TaskRegistry::new(identity.host_id),
@@ -154,7 +155,6 @@ impl<W: World> NodeContext<W> {
             full_peers: ArcSwap::default(),
             conditions: Conditions::default(),
             clock: HybridClock::new(),
-            peer_clocks: PeerClocks::default(),
             latencies: Mutex::new(LatencyTracker::new()),
             requests: Requests::default(),
             metrics: Metrics::default(),
@@ -310,7 +310,7 @@ impl<W: World> NodeContext<W> {
     }
 
     pub(crate) fn unix_millis(&self) -> u64 {
-        u64::try_from(self.0.world.unix_micros() / 1_000).unwrap_or(0)
+        u64::try_from(self.unix_micros() / 1_000).unwrap_or(0)
     }
 
     /// Returns the time at which a request that starts now evaluates TTLs.

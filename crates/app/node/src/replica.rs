@@ -13,6 +13,7 @@ pub(crate) mod cleanup;
 mod diversion;
 mod lag;
 mod load;
+mod participation;
 pub(crate) mod storage_error;
 mod superseded;
 mod trailer;

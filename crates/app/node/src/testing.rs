@@ -208,8 +208,11 @@ impl TestCluster {
             if node.me() != host(number) {
                 let liveness = node.context().liveness();
                 liveness.set(host(number), up, node.now());
-                node.context()
-                    .observe_peer_clock(host(number), up.then(|| node.world().unix_micros()));
+                if up {
+                    node.context()
+                        .observe_peer_clock(host(number), node.world().unix_micros());
+                    node.context().update_cluster_time();
+                }
             }
         }
     }

@@ -261,6 +261,10 @@ impl Monitor {
                 "; the clock is ahead of the cluster, so tombstone GC is paused",
             ),
             (
+                node.conditions_of(me).contains(&Condition::ClockBehind),
+                "; the clock is behind the cluster, so tombstone GC is paused",
+            ),
+            (
                 self.memory.get().is_some_and(|memory| memory.is_short()),
                 "; memory is low, so writes are rejected",
             ),

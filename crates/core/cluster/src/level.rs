@@ -53,6 +53,8 @@ impl Level {
     pub const BACKUPS: Self = Self(4);
     /// The first level at which Paxos state is purged.
     pub const PAXOS_PURGE: Self = Self(4);
+    /// The first level at which a node records when it last took part in a repair.
+    pub const REPAIR_PARTICIPATION: Self = Self(5);
     /// The first level with the `consistency` table option, replica lag and the reads that depend on it.
     pub const CONSISTENCY: Self = Self(4);
     /// The first level at which nodes store and exchange the clocks of finished runs.

@@ -5,26 +5,14 @@
 //! * **HC1** No two calls of [`HybridClock::next`] give the same timestamp.
 //! * **HC2** A timestamp is never behind one that was observed before, whatever the wall clock does.
 //!
+//! Both hold between calls of [`HybridClock::rewind`].
+//!
 //! With observed timestamps alone, a node with a slow clock would fall behind whenever it receives no messages. The
 //! clock therefore also follows the fastest wall clock among its peers ([`HybridClock::follow`]). A write that
 //! begins after another was acknowledged gets the later timestamp on any coordinator, to within the message delay.
 
 use quorate_types::WriteTimestamp;
 use std::sync::atomic::{AtomicI64, Ordering};
-
-/// A wall clock that is ahead of the cluster by more than this must not expire data.
-const AHEAD_MAX_MICROS: i64 = 30_000_000;
-
-/// Returns the median of all wall clocks if `own` is far ahead of it. Of two middle values, the earlier counts.
-pub fn cluster_time_if_ahead(
-    own_micros: i64,
-    peers_micros: impl Iterator<Item = i64>,
-) -> Option<i64> {
-    let mut all: Vec<i64> = peers_micros.chain([own_micros]).collect();
-    all.sort_unstable();
-    let median = all.get((all.len() - 1) / 2).copied();
-    median.filter(|median| own_micros.saturating_sub(*median) > AHEAD_MAX_MICROS)
-}
 
 /// Generates write timestamps. Shared by all requests of a node without a lock.
 #[derive(Debug)]
@@ -77,11 +65,20 @@ impl HybridClock {
         self.ahead.store(ahead_micros.max(0), Ordering::Relaxed);
     }
 
+    /// Returns to `wall_micros` if the clock leads it by more than `lead_max`. A node that began with a wrong time
+    /// would otherwise issue future timestamps until it restarts.
+    pub fn rewind(&self, wall_micros: i64, lead_max: i64) {
+        if self.last.load(Ordering::Relaxed) > wall_micros.saturating_add(lead_max) {
+            self.last.store(wall_micros, Ordering::Relaxed);
+        }
+    }
+
     /// Observes another node's timestamp, so that later local timestamps exceed it. A timestamp more than
-    /// `trusted_micros` ahead of the wall clock is ignored: a single broken clock must not move the whole cluster
+    /// `trusted_micros` ahead of the followed clock is ignored: a single broken clock must not move the whole cluster
     /// into the future.
     pub fn observe(&self, timestamp: WriteTimestamp, wall_micros: i64, trusted_micros: i64) {
-        if timestamp.micros() <= wall_micros.saturating_add(trusted_micros) {
+        let followed = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
+        if timestamp.micros() <= followed.saturating_add(trusted_micros) {
             self.last.fetch_max(timestamp.micros(), Ordering::Relaxed);
         }
     }
@@ -98,15 +95,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_clock_ahead_of_the_median_is_distrusted() {
-        const HOUR: i64 = 3_600_000_000;
-        let check = |own, peers: &[i64]| cluster_time_if_ahead(own, peers.iter().copied());
-        assert_eq!(check(HOUR, &[]), None);
-        assert_eq!(check(HOUR, &[0]), Some(0));
-        assert_eq!(check(0, &[HOUR]), None);
-        assert_eq!(check(HOUR, &[0, 5]), Some(5));
-        assert_eq!(check(HOUR, &[0, HOUR]), None);
-        assert_eq!(check(AHEAD_MAX_MICROS, &[0, 0]), None);
+    fn rewind_ends_only_a_large_lead() {
+        let clock = HybridClock::new();
+        clock.next(1_000);
+        clock.rewind(900, 100);
+        assert_eq!(clock.next(900).micros(), 1_001);
+        clock.rewind(900, 100);
+        assert_eq!(clock.next(900).micros(), 901);
     }
 
     #[test]

@@ -9,7 +9,9 @@
 
 mod batch;
 mod block_for;
+mod claim;
 mod clock;
+mod cluster_time;
 mod error_budget;
 mod hint;
 mod latency;
@@ -25,7 +27,9 @@ pub mod write;
 
 pub use batch::batch_log_replicas;
 pub use block_for::{BlockFor, Tally, one_partition_only};
-pub use clock::{HybridClock, cluster_time_if_ahead};
+pub use claim::ClaimQuorum;
+pub use clock::HybridClock;
+pub use cluster_time::{ClockFault, ClockTrust, ClockVote, ClusterTime};
 pub use error_budget::ErrorBudget;
 pub use hint::{HintPolicy, HintRefusal, is_past_gc_grace};
 pub use latency::LatencyTracker;

@@ -92,6 +92,16 @@ impl Lineage {
         }
     }
 
+    /// Returns the generations of the runs before the current one.
+    pub fn earlier_generations(&self) -> Vec<Generation> {
+        self.runs
+            .iter()
+            .rev()
+            .skip(1)
+            .map(|run| run.generation)
+            .collect()
+    }
+
     /// Returns whether the data directory has everything that was written up to a report.
     pub fn contains(&self, report: Progress) -> bool {
         let is_reported = |run: &&Progress| run.incarnation == report.incarnation;

@@ -13,6 +13,7 @@
 
 mod baseline;
 mod bisection;
+mod handover;
 mod history;
 mod pages;
 mod paxos_pages;
@@ -28,6 +29,7 @@ pub use baseline::{
     watermark_to_distribute,
 };
 pub use bisection::Bisection;
+pub use handover::{DirectoryHistory, PARTICIPATION_INTERVAL_SECS};
 pub use history::{COMPARISON_AGE_MAX, ComparisonHistory};
 pub use pages::{PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, RowPager, throttle_pause};
 pub use paxos_pages::{PaxosPage, PaxosPager};

@@ -202,7 +202,7 @@ impl<W: World> Admin<W> {
         self.engine().close().await?;
         self.save_lag_state().await;
         self.gossiper().peer_progress().close(self.gossiper()).await;
-        if let Err(error) = self.counter_service().counters().close(self.world()).await {
+        if let Err(error) = self.counter_service().counters().close::<W>(self).await {
             // The next start then uses a new shard id.
             tracing::warn!(
                 error = error.to_string(),

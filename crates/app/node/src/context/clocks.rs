@@ -1,53 +1,117 @@
-//! Clocks: write timestamps, the offsets of the peers' wall clocks, and the time used for expiry.
+//! Clocks: the cluster time, write timestamps, and the time used for expiry.
 //!
-//! The timestamps of this node must not fall behind those of its peers.
+//! Use [`NodeContext::unix_micros`] for every time that is stored or sent. [`World::unix_micros`] is the machine's wall
+//! clock, which may be wrong, and serves only to measure that clock.
 
 use super::NodeContext;
 use crate::World;
-use quorate_coordinator::cluster_time_if_ahead;
+use quorate_coordinator::{ClockFault, ClockTrust, ClockVote, ClusterTime};
+use quorate_gossip::{ApplicationState, EndpointState, Generation, WallSeconds};
 use quorate_internode::MessageHeader;
 use quorate_types::sync::lock;
-use quorate_types::{HostId, Monotonic, NowInSeconds, WriteTimestamp};
+use quorate_types::{HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A peer's clock is followed only if it is at most this far ahead, so that one broken clock cannot move the
+/// A peer's timestamp is observed only if it is at most this far ahead, so that one broken clock cannot move the
 /// whole cluster into the future.
 const CLOCK_SKEW_TRUSTED: Duration = Duration::from_millis(500);
+/// The lead of the hybrid clock at which it is rewound, in microseconds. Beyond it, LWT leaders would reject its ids.
+const LEAD_MAX: i64 = 10_000_000;
+/// The same for a node whose clock is known to be wrong. Following the fastest peer explains no larger lead.
+const OUTVOTED_LEAD_MAX: i64 = 3_000_000;
+/// The change of the cluster time, in microseconds, above which it counts as a step.
+const STEP_MIN: u64 = 1_000_000;
+/// The value of `PeerClocks::offset` while the wall clock is read directly.
+const WALL_CLOCK: i64 = i64::MIN;
+/// The names under which a node gossips its trust among its conditions. Release 0.4.0 relays and ignores them.
+const TRUST_NAMES: [(ClockTrust, &str); 3] = [
+    (ClockTrust::Sole, "time_sole"),
+    (ClockTrust::Corrected, "time_corrected"),
+    (ClockTrust::Confirmed, "time_confirmed"),
+];
 
-/// The wall clocks of the peers, as of their last gossip message.
-#[derive(Debug, Default)]
+/// The clocks of the peers, and the cluster time that results from them.
+#[derive(Debug)]
 pub(crate) struct PeerClocks {
-    /// Microseconds by which each is ahead of this node's wall clock.
-    ahead: Mutex<BTreeMap<HostId, i64>>,
-    /// Microseconds by which each is ahead of this node's monotonic clock, which does not jump.
-    offsets: Mutex<BTreeMap<HostId, i64>>,
+    time: Mutex<ClusterTime>,
+    /// Copies [`ClusterTime::offset`] for the request paths.
+    offset: AtomicI64,
+    /// Copies [`ClusterTime::is_disputed`] for the request paths.
+    is_disputed: AtomicBool,
+    started: Monotonic,
 }
 
 impl PeerClocks {
-    fn ahead(&self) -> MutexGuard<'_, BTreeMap<HostId, i64>> {
-        lock(&self.ahead)
+    pub(super) fn new<W: World>(world: &W) -> Self {
+        Self {
+            time: Mutex::new(ClusterTime::new(wall_offset(world))),
+            offset: AtomicI64::new(WALL_CLOCK),
+            is_disputed: AtomicBool::new(false),
+            started: world.monotonic(),
+        }
     }
 
-    /// Returns the largest difference between a peer's clock and this node's.
+    fn time(&self) -> MutexGuard<'_, ClusterTime> {
+        lock(&self.time)
+    }
+
+    /// Returns the largest difference between a peer's time and this node's wall clock.
     pub(crate) fn farthest(&self) -> Duration {
-        let ahead = self.ahead();
-        let farthest = ahead.values().map(|ahead| ahead.unsigned_abs()).max();
-        Duration::from_micros(farthest.unwrap_or(0))
+        self.time().largest_skew()
     }
 }
 
-/// Converts a monotonic time to microseconds since 1970. It uses the current wall clock, which may have been
-/// corrected since `at`.
-pub(crate) fn wall_time_of<W: World>(world: &W, at: Monotonic) -> i64 {
-    let ago = world.monotonic().since(at).as_micros();
-    let ago = i64::try_from(ago).unwrap_or(i64::MAX);
-    world.unix_micros().saturating_sub(ago)
+/// Returns the wall clock minus the monotonic clock. A thread that is preempted between the two readings gets too
+/// small a result, so the largest of three counts.
+fn wall_offset<W: World>(world: &W) -> i64 {
+    let read = || {
+        world
+            .unix_micros()
+            .saturating_sub_unsigned(world.monotonic().0)
+    };
+    read().max(read()).max(read())
+}
+
+/// Returns the trust that a node has gossiped.
+fn trust_in(state: &EndpointState) -> ClockTrust {
+    let names = state
+        .value(ApplicationState::Conditions)
+        .unwrap_or_default();
+    TRUST_NAMES
+        .into_iter()
+        .find(|(_, name)| names.split(' ').any(|other| other == *name))
+        .map_or(ClockTrust::Unconfirmed, |(trust, _)| trust)
 }
 
 impl<W: World> NodeContext<W> {
+    /// Returns the cluster time in microseconds since 1970.
+    pub(crate) fn unix_micros(&self) -> i64 {
+        match self.peer_clocks().offset.load(Ordering::Relaxed) {
+            WALL_CLOCK => self.world().unix_micros(),
+            offset => offset.saturating_add_unsigned(self.now().0),
+        }
+    }
+
+    /// Converts a monotonic time to the cluster time, which may have been corrected since `at`.
+    pub(crate) fn unix_micros_at(&self, at: Monotonic) -> i64 {
+        let ago = self.now().0.saturating_sub(at.0);
+        self.unix_micros().saturating_sub_unsigned(ago)
+    }
+
+    /// Returns the cluster time at which this run began.
+    pub(crate) fn started_micros(&self) -> i64 {
+        self.unix_micros_at(self.peer_clocks().started)
+    }
+
+    /// Returns the machine's uncorrected wall clock in milliseconds since 1970.
+    pub(crate) fn wall_millis(&self) -> u64 {
+        u64::try_from(self.world().unix_micros() / 1_000).unwrap_or(0)
+    }
+
     /// Returns the header, with epoch and clock, that is sent with every message.
     pub(crate) fn message_header(&self) -> MessageHeader {
         MessageHeader {
@@ -58,12 +122,12 @@ impl<W: World> NodeContext<W> {
 
     /// Returns a unique write timestamp that is later than every timestamp this node has observed.
     pub(crate) fn next_timestamp(&self) -> WriteTimestamp {
-        self.inner().clock.next(self.world().unix_micros())
+        self.inner().clock.next(self.unix_micros())
     }
 
     /// Returns the creation time for a write in milliseconds since 1970, by the hybrid clock.
     pub(crate) fn write_millis(&self) -> u64 {
-        let shown = self.inner().clock.read(self.world().unix_micros());
+        let shown = self.inner().clock.read(self.unix_micros());
         u64::try_from(shown.micros() / 1_000).unwrap_or(0)
     }
 
@@ -80,29 +144,60 @@ impl<W: World> NodeContext<W> {
         let clock = &self.inner().clock;
         if timestamp > clock.latest() {
             let trusted = CLOCK_SKEW_TRUSTED.as_micros() as i64;
-            clock.observe(timestamp, self.world().unix_micros(), trusted);
+            clock.observe(timestamp, self.unix_micros(), trusted);
         }
     }
 
-    /// Returns the current time by the wall clocks of the peers that are still members.
-    fn peer_times(&self) -> Vec<i64> {
-        let offsets = lock(&self.inner().peer_clocks.offsets);
-        let members = offsets.iter().filter(|(host, _)| !self.has_left(**host));
-        members
-            .map(|(_, offset)| offset.saturating_add_unsigned(self.now().0))
-            .collect()
+    /// Returns the fault of this node's wall clock.
+    pub(crate) fn clock_fault(&self) -> Option<ClockFault> {
+        self.peer_clocks().time().fault()
     }
 
-    /// Returns whether this node's wall clock is far ahead of the cluster's.
-    pub(crate) fn is_clock_ahead(&self) -> bool {
-        cluster_time_if_ahead(self.world().unix_micros(), self.peer_times().into_iter()).is_some()
+    /// Returns whether this node's wall clock is known to show the cluster time.
+    pub(crate) fn is_clock_confirmed(&self) -> bool {
+        matches!(
+            self.peer_clocks().time().vote().trust,
+            ClockTrust::Sole | ClockTrust::Confirmed
+        )
     }
 
-    /// Returns the time by which background work expires data, in microseconds since 1970: this node's wall
-    /// clock, unless that is far ahead of the cluster's.
+    /// Returns the time to gossip, in microseconds since 1970.
+    pub(crate) fn gossiped_micros(&self) -> i64 {
+        self.peer_clocks()
+            .time()
+            .vote()
+            .offset
+            .saturating_add_unsigned(self.now().0)
+    }
+
+    /// Returns the name under which the trust in [`Self::gossiped_micros`] is gossiped.
+    pub(crate) fn clock_trust_name(&self) -> Option<&'static str> {
+        let own = self.peer_clocks().time().vote().trust;
+        TRUST_NAMES
+            .into_iter()
+            .find_map(|(trust, name)| (trust == own).then_some(name))
+    }
+
+    /// Fails while the time is disputed. By the wrong time, a write would be lost or a lease granted twice.
+    #[inline]
+    pub(crate) fn check_time_is_known(&self) -> Result<(), RequestError> {
+        if self.peer_clocks().is_disputed.load(Ordering::Relaxed) {
+            let message = "the clocks of the live nodes differ by more than 30 seconds, and neither time has a majority; correct the wrong clock or start another node";
+            return Err(RequestError::Overloaded(message.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Returns the time by which background work expires data, in microseconds since 1970: the cluster time, or the
+    /// earlier one of a dispute.
     pub(crate) fn expiry_micros(&self) -> i64 {
-        let own = self.world().unix_micros();
-        cluster_time_if_ahead(own, self.peer_times().into_iter()).unwrap_or(own)
+        if !self.peer_clocks().is_disputed.load(Ordering::Relaxed) {
+            return self.unix_micros();
+        }
+        self.peer_clocks()
+            .time()
+            .expiry_offset()
+            .saturating_add_unsigned(self.now().0)
     }
 
     /// Returns [`Self::expiry_micros`] in milliseconds.
@@ -115,61 +210,87 @@ impl<W: World> NodeContext<W> {
         NowInSeconds(u32::try_from(self.expiry_millis() / 1_000).unwrap_or(u32::MAX))
     }
 
-    /// Returns the time for tombstone GC, or `None` if the clock is ahead or no peer has confirmed it yet.
-    pub(crate) fn purge_time(&self) -> Option<NowInSeconds> {
-        let now = self.now_in_seconds();
-        let metadata = self.current_metadata();
-        let is_alone = metadata
+    fn has_no_peers(&self) -> bool {
+        self.peek()
             .present_nodes()
-            .all(|node| node.host_id == self.me());
-        let is_confirmed = !self.peer_times().is_empty() && !self.is_clock_ahead();
-        (is_alone || is_confirmed).then_some(now)
+            .all(|node| node.host_id == self.me())
     }
 
-    /// Returns the median of all wall clocks, or `None` if there are peers but none has reported its clock yet.
+    /// Returns the time for tombstone GC, or `None` if the clock is wrong or no peer has confirmed it yet.
+    pub(crate) fn purge_time(&self) -> Option<NowInSeconds> {
+        let is_allowed = self.has_no_peers() || self.peer_clocks().time().allows_purging();
+        is_allowed.then(|| self.now_in_seconds())
+    }
+
+    /// Returns [`Self::expiry_time`], or `None` if there are peers but none has reported its clock yet.
     pub(crate) fn cluster_time(&self) -> Option<NowInSeconds> {
-        let mut times = self.peer_times();
-        if times.is_empty() && self.current_metadata().present_nodes().count() > 1 {
-            return None;
-        }
-        times.push(self.world().unix_micros());
-        times.sort_unstable();
-        let median = times.get((times.len() - 1) / 2)?;
-        u32::try_from(median / 1_000_000).ok().map(NowInSeconds)
+        let is_known = self.has_no_peers() || self.peer_clocks().time().has_readings();
+        is_known.then(|| self.expiry_time())
     }
 
-    /// Returns whether at least half of the peers' wall clocks are close to this node's, or `None` like [`Self::cluster_time`].
+    /// Returns whether the wall clock is close to an undisputed cluster time, or `None` like [`Self::cluster_time`].
     pub(crate) fn is_clock_within(&self, tolerance_secs: u32) -> Option<bool> {
-        self.cluster_time()?;
-        let (own, times) = (self.world().unix_micros(), self.peer_times());
-        let close = times
-            .iter()
-            .filter(|time| time.abs_diff(own) / 1_000_000 <= tolerance_secs.into());
-        Some(2 * close.count() >= times.len())
+        let error = (self.wall_millis() / 1_000).abs_diff(self.cluster_time()?.0.into());
+        Some(error <= tolerance_secs.into() && self.check_time_is_known().is_ok())
     }
 
-    /// Records the time that a peer's wall clock showed just now. `None` means that the peer is down.
-    pub(crate) fn observe_peer_clock(&self, host: HostId, wall_micros: Option<i64>) {
-        // Ignore the clocks of nodes that never joined.
-        if !self.current_metadata().nodes.contains_key(&host) {
-            return;
-        }
-        let mut peers = self.inner().peer_clocks.ahead();
-        let mut offsets = lock(&self.inner().peer_clocks.offsets);
-        if let Some(theirs) = wall_micros {
-            offsets.insert(host, theirs.saturating_sub_unsigned(self.now().0));
-            let ahead = theirs.saturating_sub(self.world().unix_micros());
-            peers.insert(host, ahead);
+    /// Records the time that a peer has gossiped just now, together with its state.
+    pub(crate) fn observe_peer_clock(&self, host: HostId, micros: i64) {
+        // Gossip discards the state of a node that starts this far ahead, so its trust would be that of an earlier run.
+        let is_plausible = Generation(micros.unsigned_abs() / 1_000_000)
+            .is_plausible(WallSeconds(self.unix_millis() / 1_000));
+        let trust = match self.gossip().endpoint(host) {
+            Some(state) if is_plausible => trust_in(state),
+            _ => ClockTrust::Unconfirmed,
+        };
+        let now = self.now();
+        let offset = micros.saturating_sub_unsigned(now.0);
+        self.peer_clocks()
+            .time()
+            .observe(host, ClockVote { offset, trust }, now);
+    }
+
+    /// Compares the wall clock with those of the peers, and updates the cluster time. Returns whether that made a step.
+    pub(crate) fn update_cluster_time(&self) -> bool {
+        let metadata = self.current_metadata();
+        let mut members: BTreeMap<HostId, bool> = {
+            let gossip = self.gossip();
+            metadata
+                .present_nodes()
+                .map(|node| (node.host_id, gossip.is_up(node.host_id)))
+                .collect()
+        };
+        let is_alone = members.remove(&self.me()).is_some() && members.is_empty();
+        let clocks = self.peer_clocks();
+        let mut time = clocks.time();
+        let previous = time.offset();
+        let was_outvoted = time.is_outvoted();
+        let wall = wall_offset(self.world());
+        if is_alone {
+            time.update_alone(wall);
+            clocks.offset.store(WALL_CLOCK, Ordering::Relaxed);
         } else {
-            peers.remove(&host);
-            // An isolated node keeps one reference, so that it still notices a jump of its own clock.
-            if offsets.len() > 1 {
-                offsets.remove(&host);
-            }
+            time.update(wall, &members, self.now());
+            clocks.offset.store(time.offset(), Ordering::Relaxed);
+            let lead_max = if time.is_outvoted() {
+                OUTVOTED_LEAD_MAX
+            } else {
+                LEAD_MAX
+            };
+            self.clock().rewind(self.unix_micros(), lead_max);
         }
-        let trusted = CLOCK_SKEW_TRUSTED.as_micros() as i64;
-        let fastest = peers.values().filter(|ahead| **ahead <= trusted).max();
-        self.inner().clock.follow(fastest.copied().unwrap_or(0));
+        clocks
+            .is_disputed
+            .store(time.is_disputed(), Ordering::Relaxed);
+        self.clock().follow(time.fastest_lead());
+        if time.is_outvoted() && !was_outvoted {
+            let ahead_ms = wall.saturating_sub(time.offset()) / 1_000;
+            tracing::warn!(
+                ahead_ms,
+                "this machine's clock differs from the cluster's; using the time of the peers"
+            );
+        }
+        time.offset().abs_diff(previous) > STEP_MIN
     }
 
     /// Returns a unique version 1 UUID. Its time comes from the hybrid clock, which never repeats, and its

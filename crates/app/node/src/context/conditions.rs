@@ -3,6 +3,7 @@
 use super::NodeContext;
 use crate::World;
 use arc_swap::{ArcSwap, Guard};
+use quorate_coordinator::ClockFault;
 use quorate_engine::{DiskAdmission, Engine};
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::sync::lock;
@@ -18,17 +19,20 @@ pub enum Condition {
     DiskStalled,
     /// A table has a corrupt file, or is being rebuilt.
     CorruptFile,
-    /// Its clock is far ahead of its peers', so it purges and expires nothing.
+    /// Its clock is far ahead of its peers', so it purges nothing.
     ClockAhead,
+    /// Its clock is far behind its peers', so it purges nothing.
+    ClockBehind,
 }
 
 impl Condition {
     /// All conditions.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Fenced,
         Self::DiskStalled,
         Self::CorruptFile,
         Self::ClockAhead,
+        Self::ClockBehind,
     ];
 
     /// Returns the name used in gossip, metrics and the admin API.
@@ -38,6 +42,7 @@ impl Condition {
             Self::DiskStalled => "disk_stalled",
             Self::CorruptFile => "corrupt_file",
             Self::ClockAhead => "clock_ahead",
+            Self::ClockBehind => "clock_behind",
         }
     }
 
@@ -82,7 +87,8 @@ impl<W: World> NodeContext<W> {
             Condition::CorruptFile => {
                 !self.engine().corrupt_tables().is_empty() || self.fence().table().is_some()
             }
-            Condition::ClockAhead => self.is_clock_ahead(),
+            Condition::ClockAhead => self.clock_fault() == Some(ClockFault::Ahead),
+            Condition::ClockBehind => self.clock_fault() == Some(ClockFault::Behind),
         }
     }
 

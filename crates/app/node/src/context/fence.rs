@@ -253,6 +253,11 @@ impl Fence {
         !matches!(state.cause, Some(Cause::LostWrites(_)))
     }
 
+    /// Returns the generations of the earlier runs of this data directory.
+    pub(crate) fn earlier_generations(&self) -> Vec<Generation> {
+        lock(&self.state).lineage.earlier_generations()
+    }
+
     /// Returns whether the lineage has been checked against what `peer` remembers (**FN2**).
     pub(crate) fn has_checked(&self, peer: HostId) -> bool {
         let checked = self.checked_peers.load();

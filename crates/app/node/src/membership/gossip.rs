@@ -117,17 +117,19 @@ impl<W: World> Gossiper<W> {
         }
     }
 
-    /// Gossips until every member is up, so that the first request finds its replicas. The wait is limited,
-    /// because some members may really be down.
+    /// Gossips until every member is up, so that the first request finds its replicas, and until the clock is
+    /// confirmed. The wait is limited, because some members may really be down and the clock may be wrong.
     pub(crate) async fn wait_for_gossip(&self) {
         let ends = self
             .now()
             .after(STARTUP_GOSSIP_INTERVAL * 10 + self.config().gossip_interval * 2);
+        self.compare_clocks();
         while self.now() < ends {
             let metadata = self.current_metadata();
             if metadata
                 .present_nodes()
                 .all(|node| self.gossip().is_up(node.host_id))
+                && self.is_clock_confirmed()
             {
                 return;
             }
@@ -151,6 +153,7 @@ impl<W: World> Gossiper<W> {
     }
 
     pub(crate) fn gossip_round(&self) {
+        self.compare_clocks();
         self.publish_missed_peers();
         self.refresh_full_peers();
         self.publish_conditions();
@@ -176,7 +179,8 @@ impl<W: World> Gossiper<W> {
         wall_micros: i64,
         message: Message,
     ) {
-        self.observe_peer_clock(host, Some(wall_micros));
+        // Only these messages bring the sender's state up to date, which says how far its time can be trusted.
+        let has_state = matches!(message, Message::Ack { .. } | Message::Ack2 { .. });
         // Replies go to the address that this node advertises. Other messages go to any address at which it
         // was seen.
         if message == Message::Echo {
@@ -194,6 +198,22 @@ impl<W: World> Gossiper<W> {
         let effects = self.gossip().receive(now, wall, from, message);
         self.clear_routes();
         self.execute_gossip_effects(effects, Some((host, from)));
+        if has_state {
+            self.observe_peer_clock(host, wall_micros);
+            self.compare_clocks();
+        }
+    }
+
+    /// Updates the cluster time, and publishes a change of the trust in it at once.
+    fn compare_clocks(&self) {
+        let trust = self.clock_trust_name();
+        if self.update_cluster_time() {
+            // Absences were dated by the old time.
+            self.inner().listener.may_have_missed_writes(self);
+        }
+        if self.clock_trust_name() != trust {
+            self.publish_conditions();
+        }
     }
 
     /// Reports that a connection to the node at `at` broke or was refused.
@@ -235,18 +255,14 @@ impl<W: World> Gossiper<W> {
                     let request = PeerRequest::Gossip {
                         progress: Some(Box::new(progress)),
                         from: self.identity().internode.clone(),
-                        wall_micros: self.world().unix_micros(),
+                        wall_micros: self.gossiped_micros(),
                         message,
                     };
                     // The host id is left open, because gossip discovers which node is at an address.
                     self.world()
                         .send(&self.destination_at(to), self.message_header(), request);
                 }
-                Effect::Up(host) => self.update_peer_liveness(host),
-                Effect::Down(host) => {
-                    self.observe_peer_clock(host, None);
-                    self.update_peer_liveness(host);
-                }
+                Effect::Up(host) | Effect::Down(host) => self.update_peer_liveness(host),
                 Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
                 Effect::StateChanged(host, state) => self.on_peer_state_changed(host, state),
                 Effect::Impostor { from, generation } => {
@@ -352,9 +368,12 @@ impl<W: World> Gossiper<W> {
             self.fence().work.notify_one();
         }
         let details = self.condition_details();
-        let mut names: Vec<&str> = conditions.into_iter().map(Condition::name).collect();
+        let mut names: Vec<&str> = conditions.iter().copied().map(Condition::name).collect();
+        let problems = names.join(" ");
         names.extend(details.iter().map(String::as_str));
+        names.extend(self.clock_trust_name());
         let names = names.join(" ");
+        let mut previous = Condition::ALL.to_vec();
         let effects = {
             let mut gossip = self.gossip();
             let mine = gossip.endpoint(self.me());
@@ -365,14 +384,17 @@ impl<W: World> Gossiper<W> {
             {
                 return;
             }
-            gossip.set(ApplicationState::Conditions, names.clone());
+            previous.retain(|condition| mine.is_some_and(|mine| condition.is_in(mine)));
+            gossip.set(ApplicationState::Conditions, names);
             gossip.broadcast()
         };
         drop(publishing);
-        if names.is_empty() {
-            tracing::info!("this node is healthy again");
-        } else {
-            tracing::warn!(conditions = names, "this node is unhealthy");
+        if previous != conditions {
+            if conditions.is_empty() {
+                tracing::info!("this node is healthy again");
+            } else {
+                tracing::warn!(conditions = problems, "this node is unhealthy");
+            }
         }
         self.execute_gossip_effects(effects, None);
         self.refresh_impaired();

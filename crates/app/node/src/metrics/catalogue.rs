@@ -96,7 +96,7 @@ catalogue! {
         LEVEL: Gauge "quorate_level" ["of"] "Format level (version of the disk and wire formats) of the cluster and of this build. They differ until an upgrade is finalized.";
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for this node's membership state: Joining, Normal, Leaving or Left.";
         READY: Gauge "quorate_ready" [] "1 if /ready returns 200: this node is serving, and the next node may be restarted.";
-        CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file or clock_ahead.";
+        CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file, clock_ahead or clock_behind.";
         PEERS: Gauge "quorate_peers" ["state"] "Number of other nodes that this node sees as up or down.";
         WITHOUT_QUORUM: Gauge "quorate_ranges_without_quorum" ["keyspace"] "Token ranges that are unavailable at LOCAL_QUORUM in this datacenter because too many replicas are down.";
         AT_RISK: Gauge "quorate_ranges_at_risk" ["keyspace"] "Token ranges with three or more replicas in this datacenter that lose LOCAL_QUORUM if one more node fails.";
@@ -242,8 +242,16 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_condition{condition=\"clock_ahead\"} == 1",
         lasting: "1m",
         pages: true,
-        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The writes that this node coordinates get future timestamps, so newer writes cannot overwrite them.",
-        cure: "Stop the node, correct its clock, and start it again.",
+        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The node uses the time of its peers, and pauses tombstone GC.",
+        cure: "Correct the clock of the machine.",
+    },
+    Alert {
+        name: "ClockBehind",
+        when: "quorate_condition{condition=\"clock_behind\"} == 1",
+        lasting: "1m",
+        pages: true,
+        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster. The node uses the time of its peers, and pauses tombstone GC.",
+        cure: "Correct the clock of the machine.",
     },
     Alert {
         name: "Fenced",
@@ -386,7 +394,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_clock_skew_seconds > 0.5",
         lasting: "5m",
         pages: false,
-        meaning: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. Writes through the node that is ahead can override later writes.",
+        meaning: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers.",
         cure: "Check time synchronization on the nodes, for example with `chronyc tracking`.",
     },
     Alert {

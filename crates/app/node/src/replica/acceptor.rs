@@ -18,7 +18,6 @@ mod stored;
 use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::replica::admission::AdmittedPlan;
 use bytes::Bytes;
@@ -181,7 +180,7 @@ impl Acceptor {
         // Cap the promise bound of the previous run. If the clock once ran ahead, ids from that time would no longer be
         // accepted anyway. The start time is computed from the current clock, because a clock that was behind at
         // startup may have been corrected since.
-        let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
+        let begun = u64::try_from(replica.unix_micros_at(self.begun)).unwrap_or(0);
         let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
         let before = self.promise_bound.at_start().min(last_id);
         // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
@@ -389,12 +388,12 @@ impl PromiseTable {
     }
 }
 
-/// Returns the wall clock time in microseconds since 1970.
+/// Returns the cluster time in microseconds since 1970.
 pub(crate) fn unix_micros<W: World>(context: &NodeContext<W>) -> u64 {
-    u64::try_from(context.world().unix_micros()).unwrap_or(0)
+    u64::try_from(context.unix_micros()).unwrap_or(0)
 }
 
-/// Like [`unix_micros`], but returns the cluster's time if this node's clock is far ahead. A promise bound that
+/// Like [`unix_micros`], but returns the earlier time of a dispute. A promise bound that
 /// followed a wrong clock would give future timestamps to the LWTs of all partitions after a restart.
 pub(crate) fn cluster_micros<W: World>(context: &NodeContext<W>) -> u64 {
     u64::try_from(context.expiry_micros()).unwrap_or(0)

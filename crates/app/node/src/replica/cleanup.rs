@@ -51,6 +51,7 @@ impl<W: World> LocalReplica<W> {
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
             self.inner().acceptor.ranges_have_moved(self).await?;
+            self.record_participation().await;
         }
         let Some(movement) = &metadata.movement else {
             return Ok(());

@@ -33,6 +33,8 @@ pub(crate) struct RepairState {
     failures: Mutex<BTreeMap<(TableId, Token), String>>,
     /// Whether a write of the watermarks is scheduled.
     is_persist_scheduled: AtomicBool,
+    /// The time that `participation.rs` last stored in this run. The lock is held during the write.
+    pub(super) participation: tokio::sync::Mutex<u32>,
 }
 
 impl RepairState {
@@ -47,6 +49,7 @@ impl RepairState {
             history: Mutex::default(),
             failures: Mutex::default(),
             is_persist_scheduled: AtomicBool::new(false),
+            participation: tokio::sync::Mutex::new(0),
         })
     }
 
@@ -243,7 +246,10 @@ impl<W: World> LocalReplica<W> {
         let now = self.now_in_seconds();
         match command {
             RangeCommand::GetState => {}
-            RangeCommand::Flush => self.engine().flush(Some(table)).await?,
+            RangeCommand::Flush => {
+                self.engine().flush(Some(table)).await?;
+                self.record_participation().await;
+            }
             RangeCommand::SetWatermark(message) => {
                 let watermark = message.accept(now)?;
                 self.repair_state()

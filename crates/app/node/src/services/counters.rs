@@ -20,6 +20,7 @@
 //! * **CO4** A leader that may have missed a deletion continues a shard only after it has fetched the tombstones of a
 //!   majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments.
 
+mod attempts;
 mod batches;
 mod cache;
 mod catch_up;
@@ -28,7 +29,6 @@ mod receipt;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::clocks::wall_time_of;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::AttemptError;
 use crate::context::peer_calls::PeerFailure;
@@ -44,9 +44,7 @@ use batches::{BatchQueues, IncrementRequest, IncrementResult};
 use bytes::Bytes;
 use cache::ShardCache;
 use errors::IncrementError;
-use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
-use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Replica};
 use quorate_coordinator::{Answer, Receipt};
 use quorate_data::counter::Increments;
@@ -187,10 +185,10 @@ impl Counters {
 
     /// Returns the time, in microseconds since 1970, before which the records of operation ids may have been
     /// lost.
-    fn remembers_since<W: World>(&self, world: &W) -> i64 {
+    fn remembers_since<W: World>(&self, context: &NodeContext<W>) -> i64 {
         let lost_at = match self.records {
             Records::All => i64::MIN,
-            Records::SinceStart(begun) => wall_time_of(world, begun),
+            Records::SinceStart(begun) => context.unix_micros_at(begun),
             Records::None => i64::MAX,
         };
         let lost_at = lost_at.max(self.lost_writes_at.load(Ordering::Acquire));
@@ -198,15 +196,15 @@ impl Counters {
     }
 
     /// Stores the shard id at a clean shutdown, when every shard that was sent is durable locally.
-    pub(crate) async fn close<W: World>(&self, world: &W) -> Result<(), BlobError> {
-        let forgets_until = self.remembers_since(world).saturating_add(AGE_MAX_MICROS);
-        if world.unix_micros() < forgets_until {
+    pub(crate) async fn close<W: World>(&self, context: &NodeContext<W>) -> Result<(), BlobError> {
+        let forgets_until = self.remembers_since(context).saturating_add(AGE_MAX_MICROS);
+        if context.unix_micros() < forgets_until {
             // An earlier shutdown was unclean, and clients may still retry operations whose records were lost
             // then.
             return Ok(());
         }
         let shard = Bytes::copy_from_slice(&self.shard.load()[..]);
-        world.persist_blob(SHARD_BLOB, shard).await
+        context.world().persist_blob(SHARD_BLOB, shard).await
     }
 
     /// Starts a new shard id, because this node has lost shards that other replicas may hold (**CO3**).
@@ -225,10 +223,10 @@ impl Counters {
     }
 
     /// Starts new shards and distrusts the records of earlier operations, after a loss of data.
-    pub(crate) fn assume_lost_writes<W: World>(&self, world: &W) {
-        self.renew_shard_id(world);
+    pub(crate) fn assume_lost_writes<W: World>(&self, context: &NodeContext<W>) {
+        self.renew_shard_id(context.world());
         self.lost_writes_at
-            .store(world.unix_micros(), Ordering::Release);
+            .store(context.unix_micros(), Ordering::Release);
     }
 
     /// Notes that this node was out of contact and may have missed deletions (**CO4**).
@@ -323,20 +321,18 @@ impl Counters {
         operation: Option<Operation>,
     ) -> Result<Option<Box<Receipt>>, AttemptError> {
         let required = planned.plan.block_for.total();
-        let (attempt, applied_on) = match operation {
-            None => (None, None),
-            Some(operation) if operation.is_repeated => {
-                // Boxed because it is rare and its future is large.
-                let asked = Box::pin(self.ask_replicas(service, request, &planned, operation));
-                let (attempt, applied_on) = asked.await?;
-                (Some(attempt), applied_on)
-            }
-            Some(Operation { id, .. }) => {
-                let (operation, ballot) = (id, None);
-                (Some(Attempt { operation, ballot }), None)
+        let admission = match operation {
+            None => None,
+            // Boxed because its future is large.
+            Some(operation) => {
+                Some(Box::pin(service.admit_attempt(request, &planned, operation)).await?)
             }
         };
-        let leaders = leaders(service, request, &planned, applied_on);
+        let attempt = admission.as_ref().map(|admission| admission.attempt);
+        let admitted = admission
+            .as_ref()
+            .map(|admission| admission.leaders.as_slice());
+        let leaders = leaders(service, request, &planned, admitted);
         let mut is_refused = false;
         for leader in leaders {
             if leader.host_id == service.me() {
@@ -404,49 +400,6 @@ impl Counters {
             alive: 0,
             datacenter: None,
         }))
-    }
-
-    /// Asks all replicas whether an operation was applied, and makes them promise to reject its earlier
-    /// attempts. Returns the new attempt, and the replica that has already applied the operation, if any.
-    async fn ask_replicas<W: World>(
-        &self,
-        service: &CounterService<W>,
-        request: &WriteRequest,
-        planned: &PlannedWrite,
-        operation: Operation,
-    ) -> Result<(Attempt, Option<HostId>), RequestError> {
-        let attempt = Attempt {
-            operation: operation.id,
-            ballot: Some(service.next_timestamp().micros()),
-        };
-        let ask = |replica: &Arc<Replica>| {
-            let (host, mutation) = (replica.host_id, planned.hint.mutation.clone());
-            async move {
-                if host == service.me() {
-                    let promised = self
-                        .promise(service, mutation, attempt, request.deadline)
-                        .await;
-                    return (host, promised);
-                }
-                let message = PeerRequest::PromiseIncrement { mutation, attempt };
-                let asked = service.ask_peer(host, message, request.deadline).await;
-                (host, asked.map(|reply| reply == PeerReply::Counted))
-            }
-        };
-        let mut answers: FuturesUnordered<_> = planned.plan.contacts.iter().map(ask).collect();
-        let mut have_all_promised = planned.plan.down.is_empty();
-        while let Some((host, answer)) = answers.next().await {
-            match answer {
-                Ok(true) => return Ok((attempt, Some(host))),
-                Ok(false) => {}
-                Err(_) => have_all_promised = false,
-            }
-        }
-        if have_all_promised {
-            Ok((attempt, None))
-        } else {
-            Err(unknown(request, planned.plan.block_for.total()))
-        }
     }
 
     /// Returns whether an operation was applied on this node. If not, no earlier attempt at it will be.
@@ -536,13 +489,13 @@ impl Counters {
     }
 }
 
-/// Returns the live replicas that can lead an increment, healthy and local ones first. If the replica `applied_on` has
-/// already applied the operation, no other one can lead it.
+/// Returns the live replicas that can lead an increment, healthy and local ones first. With an idempotency key, only
+/// the `admitted` ones can.
 fn leaders<'p, W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
     planned: &'p PlannedWrite,
-    applied_on: Option<HostId>,
+    admitted: Option<&[HostId]>,
 ) -> Vec<&'p Arc<Replica>> {
     let here = &service.identity().datacenter;
     let replicas = request
@@ -553,7 +506,7 @@ fn leaders<'p, W: World>(
         let has_shards = replicas
             .as_ref()
             .is_some_and(|set| set.is_natural(replica.host_id));
-        has_shards && applied_on.is_none_or(|host| host == replica.host_id)
+        has_shards && admitted.is_none_or(|hosts| hosts.contains(&replica.host_id))
     };
     let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();
     leaders.sort_by_key(|replica| {
@@ -681,7 +634,7 @@ async fn count<W: World>(
     attempt: Option<Attempt>,
 ) -> Result<Option<(EncodedMutation, PendingChange)>, RequestError> {
     // A retried operation may have been applied here, in which case no other node can lead it.
-    if service.is_full(service.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
+    if service.is_full(service.me()) && attempt.is_none_or(attempts::is_first) {
         return Ok(None);
     }
     let increment = &planned.mutation;

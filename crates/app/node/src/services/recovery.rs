@@ -5,7 +5,7 @@
 //! * **RC1** The fence is lifted only after every range has been compared with enough replicas to find each write
 //!   that a quorum acknowledged.
 //! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared, and only the
-//!   writes after that watermark are kept. Older rows may have been deleted by tombstones that no longer exist.
+//!   writes that the repair cannot have seen are kept. Other rows may have been deleted by tombstones that no longer exist.
 //! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges, or after all
 //!   other replicas have taken over its rows (`handover.rs`).
 //! * **RC4** A node waits for a fenced peer only in a range that the peer has yet to repair, and every node empties its
@@ -452,7 +452,7 @@ impl<W: World> Recovery<W> {
         service
             .counter_service()
             .counters()
-            .assume_lost_writes(service.world());
+            .assume_lost_writes::<W>(&service);
         service.fence().lift(attempt);
         service.gossiper().publish_conditions();
     }

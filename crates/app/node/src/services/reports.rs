@@ -117,7 +117,7 @@ impl<W: World> LocalReporter<W> {
     pub(crate) fn empty_report(&self) -> Report {
         Report {
             node: self.shown_address(self.me()),
-            collected_millis: self.unix_millis(),
+            collected_millis: self.wall_millis(),
             ..Report::default()
         }
     }

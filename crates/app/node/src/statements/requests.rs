@@ -453,7 +453,7 @@ impl<W: World> Executor<W> {
                 "The page size cannot be 0".to_owned(),
             ));
         }
-        let wall = self.world().unix_micros();
+        let wall = self.unix_micros();
         let timestamp = match options.timestamp {
             Some(given) => given,
             None => self.clock().next(wall),
@@ -485,7 +485,9 @@ impl<W: World> Executor<W> {
             metadata,
             level: summary.level,
             started: summary.started,
-            now: options.now.unwrap_or_else(|| self.now_in_seconds()),
+            now: options.now.unwrap_or_else(|| {
+                NowInSeconds(u32::try_from(wall.max(0) / 1_000_000).unwrap_or(u32::MAX))
+            }),
             // A retry with the same operation id uses the same time.
             now_millis: options
                 .operation

@@ -88,17 +88,18 @@ fn clock(node: &NodeReport, findings: &mut Findings) {
         .clock_offset_ms
         .filter(|ms| ms.abs() - node.clock_error_ms > CLOCK_SKEW_SECS * 1e3);
     let amount = offset.map_or_else(|| "far".to_owned(), |ms| latency((ms.abs() * 1e3) as u64));
-    let message = if offset.is_some_and(|ms| ms < 0.0) {
+    let is_far_behind = has_condition(node, "clock_behind");
+    let message = if is_far_behind || offset.is_some_and(|ms| ms < 0.0) {
         format!(
-            "The clock is {amount} behind the cluster. Writes through this node can lose to earlier writes."
+            "The clock is {amount} behind the cluster. The node depends on its peers for the time."
         )
     } else {
         format!(
-            "The clock is {amount} ahead of the cluster. Writes through this node can override later writes."
+            "The clock is {amount} ahead of the cluster. The node depends on its peers for the time."
         )
     };
-    if has_condition(node, "clock_ahead") {
-        let advice = "Stop the node, correct the clock of its machine, and start it again.";
+    if is_far_behind || has_condition(node, "clock_ahead") {
+        let advice = "Correct the clock of that machine.";
         findings
             .critical("clock_skew", &node.address, message)
             .fix(advice, "sudo chronyc makestep");

@@ -116,7 +116,7 @@ impl<W: World> ReportService<W> {
 
     pub(super) async fn call(&self, host: HostId, request: Bytes, timeout: Duration) -> NodeReply {
         let local = self.local();
-        let (sent, sent_millis) = (local.now(), local.unix_millis());
+        let (sent, sent_millis) = (local.now(), local.wall_millis());
         let json = if host == local.me() {
             self.answer(request, LONG_TIMEOUT)
                 .await

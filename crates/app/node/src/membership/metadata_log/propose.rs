@@ -172,7 +172,7 @@ impl<W: World> MetadataService<W> {
         } else {
             metadata.metadata_replicas.clone()
         };
-        let micros = u64::try_from(self.world().unix_micros()).unwrap_or(0);
+        let micros = u64::try_from(self.unix_micros()).unwrap_or(0);
         let ballot = Ballot::after(*seen, micros, self.me());
         let needed = acceptors.len() as u32 / 2 + 1;
         let mut proposer = Proposer::new(slot, ballot, acceptors, entry);

@@ -79,7 +79,7 @@ impl<W: World> MetadataService<W> {
         require(&sources)?;
 
         let slot = metadata.epoch.next();
-        let micros = u64::try_from(self.world().unix_micros()).unwrap_or(0);
+        let micros = u64::try_from(self.unix_micros()).unwrap_or(0);
         let prepare = Request::Prepare {
             slot,
             ballot: Ballot::after(state.highest_ballot, micros, self.me()),

@@ -363,8 +363,7 @@ fn decide<W: World>(
         let Some(attempt) = request.attempt() else {
             return Decision::Count;
         };
-        let Ok(named_at) = operation::check_id(attempt.operation, service.world().unix_micros())
-        else {
+        let Ok(named_at) = operation::check_id(attempt.operation, service.unix_micros()) else {
             return Decision::Refuse(Refusal::KeyOutOfRange);
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
@@ -375,7 +374,7 @@ fn decide<W: World>(
         match request {
             _ if record.counted == Some(request.digest()) => Decision::WasCounted,
             _ if record.counted.is_some() => Decision::KeyReused,
-            _ if named_at < service.inner().counters.remembers_since(service.world()) => {
+            _ if named_at < service.inner().counters.remembers_since::<W>(service) => {
                 Decision::Refuse(Refusal::RecordLost)
             }
             IncrementRequest::Count(..) if attempt.is_latest(&record) => Decision::Count,

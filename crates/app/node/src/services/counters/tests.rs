@@ -260,6 +260,45 @@ fn late_attempt_of_an_operation_is_not_counted_after_another_attempt() {
 }
 
 #[test]
+fn keyed_increment_needs_a_majority_and_no_retry_flag() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        let one = ConsistencyLevel::One;
+        for through in [1, 2, 3] {
+            let operation = Some(operation(cluster, through as u8));
+            let (second, third) = (1 + through % 3, 1 + (through + 1) % 3);
+            cluster.set_up(second, false);
+            cluster.set_up(third, false);
+            let alone = cluster.execute_named(through, ADD, one, operation).await;
+            assert!(
+                matches!(
+                    alone,
+                    Err(RequestError::Unavailable {
+                        required: 2,
+                        alive: 1,
+                        ..
+                    })
+                ),
+                "{alone:?}"
+            );
+            cluster.set_up(second, true);
+            cluster
+                .execute_named(through, ADD, ConsistencyLevel::Quorum, operation)
+                .await
+                .unwrap();
+            cluster.set_up(through, false);
+            cluster.set_up(third, true);
+            cluster
+                .execute_named(third, ADD, one, operation)
+                .await
+                .unwrap();
+            cluster.set_up(through, true);
+            assert_eq!(value(cluster).await, Some(i64::from(through)), "OP4");
+        }
+    });
+}
+
+#[test]
 fn operation_id_is_accepted_only_for_counter_increments() {
     with_nodes(1, async |cluster| {
         create_counters(cluster);
@@ -289,15 +328,18 @@ fn leader_that_may_have_lost_an_operation_record_does_not_decide_it() {
         let first = &node.counter_service().inner().counters;
         assert_eq!(first.records, Records::All, "nothing was promised yet");
         let killed = Counters::open(&world).await.unwrap();
-        assert!(killed.remembers_since(&world) > world.unix_micros(), "OP3");
-        killed.close(&world).await.unwrap();
+        assert!(
+            killed.remembers_since(node.context()) > world.unix_micros(),
+            "OP3"
+        );
+        killed.close(node.context()).await.unwrap();
         let clean = Counters::open(&world).await.unwrap();
         assert!(
-            clean.remembers_since(&world) > world.unix_micros(),
+            clean.remembers_since(node.context()) > world.unix_micros(),
             "too early"
         );
         cluster.sleep(Duration::from_secs(311)).await;
-        clean.close(&world).await.unwrap();
+        clean.close(node.context()).await.unwrap();
         let clean = Counters::open(&world).await.unwrap();
         assert_eq!(clean.records, Records::All);
     });
@@ -345,7 +387,7 @@ fn shard_id_is_kept_only_after_a_clean_shutdown() {
         let world = node.world();
         let first = Counters::open(world).await.unwrap();
         cluster.sleep(Duration::from_secs(311)).await;
-        first.close(world).await.unwrap();
+        first.close(node.context()).await.unwrap();
         let second = Counters::open(world).await.unwrap();
         assert_eq!(first.shard.load_full(), second.shard.load_full());
         // Open again without any shutdown.

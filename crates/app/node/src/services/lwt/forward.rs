@@ -34,6 +34,7 @@ impl<W: World> LwtService<W> {
         kind: RequestKind,
         statements: &Statements,
     ) -> Result<(Outcome, Option<Box<Receipt>>), RequestError> {
+        self.check_time_is_known()?;
         let mut call = LwtCall {
             lwt: self,
             request,

@@ -5,7 +5,7 @@ use super::LwtService;
 use super::request::QueuedRequest;
 use super::round::Rounds;
 use crate::World;
-use crate::replica::acceptor::{ID_AHEAD_MAX_MICROS, cluster_micros, unix_micros};
+use crate::replica::acceptor::{ID_AHEAD_MAX_MICROS, cluster_micros};
 use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
 use quorate_cluster::Metadata;
@@ -73,12 +73,7 @@ impl<W: World> LwtService<W> {
         request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     ) -> Answer {
-        // Computing the cluster's time takes a lock, and only an impaired node needs it.
-        let now = if self.is_impaired(self.me()) {
-            cluster_micros(self)
-        } else {
-            unix_micros(self)
-        };
+        let now = cluster_micros(self);
         if request.id.micros > now.saturating_add(ID_AHEAD_MAX_MICROS) {
             // The request id is in the future, so the request's ballots and write timestamps would be too. If the cause
             // is that this node's clock is behind, another leader may accept the request.

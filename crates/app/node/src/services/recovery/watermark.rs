@@ -6,11 +6,14 @@ use crate::context::peer_calls::PeerFailure;
 use crate::services::repair::session::RepairSession;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_data::reconcile::normalize;
-use quorate_data::{CorruptFragment, Entry, EntryKind, Mutation, ReadTarget, Tombstone};
+use quorate_data::{
+    CellState, CorruptFragment, Entry, EntryKind, Mutation, ReadTarget, Row, Tombstone,
+};
 use quorate_internode::RangeCommand;
 use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// Partitions that are sent at the same time.
 const WRITES_AT_ONCE: usize = 64;
@@ -56,8 +59,7 @@ pub(super) async fn adopt<W: World>(
         }
         if host == comparer.me() {
             comparer.fence().prepare_to_delete_rows();
-            let handed_over =
-                send_recent_writes(session, range, keeper, newest.purge_before_secs).await;
+            let handed_over = send_recent_writes(session, range, keeper, newest).await;
             match handed_over {
                 // The rest of a corrupt range is unreadable either way.
                 Err(failure) if !failure.is_corruption() => return Err(failure.into()),
@@ -76,9 +78,17 @@ async fn send_recent_writes<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
     keeper: HostId,
-    purge_before_secs: u32,
+    missed: WatermarkReport,
 ) -> Result<(), PeerFailure> {
     let comparer = session.comparer;
+    let metadata = comparer.current_metadata();
+    let grace_secs = metadata
+        .table_by_id(session.table)
+        .map_or(0, |table| comparer.replica().grace_secs(table));
+    let history = comparer.replica().directory_history();
+    let Some(timestamps) = history.timestamps_to_hand_over(missed, grace_secs) else {
+        return Ok(());
+    };
     let mut command = session.command(ReadTarget::Copy(range));
     loop {
         let read_at = comparer.expiry_time();
@@ -88,7 +98,7 @@ async fn send_recent_writes<W: World>(
             let recent = partition
                 .entries
                 .into_iter()
-                .map(|entry| written_since(entry, purge_before_secs));
+                .map(|entry| written_within(entry, &timestamps));
             let recent: Result<Vec<Entry>, _> = recent.filter_map(Result::transpose).collect();
             partition.entries = recent.map_err(PeerFailure::corrupt)?;
             if !partition.entries.is_empty() {
@@ -117,21 +127,30 @@ async fn send_recent_writes<W: World>(
         .map(drop)
 }
 
-/// Returns the part of an entry whose write timestamps are in or after a second.
-fn written_since(entry: Entry, second: u32) -> Result<Option<Entry>, CorruptFragment> {
+/// Returns the part of an entry whose write timestamps are in a range. Later tombstones are kept too.
+fn written_within(
+    entry: Entry,
+    timestamps: &RangeInclusive<i64>,
+) -> Result<Option<Entry>, CorruptFragment> {
     if !matches!(
         EntryKind::of_suffix(&entry.suffix),
         Some(EntryKind::Row | EntryKind::Static)
     ) {
         return Ok(Some(entry));
     }
+    let mut row = Row::decode_shared(&entry.fragment)?;
+    row.liveness
+        .take_if(|liveness| liveness.timestamp > *timestamps.end());
+    row.cells.retain(|cell| {
+        cell.timestamp <= *timestamps.end() || matches!(cell.state, CellState::Tombstone { .. })
+    });
     let older = Tombstone {
-        deleted_at: i64::from(second) * 1_000_000 - 1,
+        deleted_at: timestamps.start() - 1,
         local_deletion_secs: 0,
     };
     let mut fragment = Vec::new();
     let verdict = normalize(
-        &entry.fragment,
+        &row.encode(),
         Some(older),
         NowInSeconds(0),
         0,

@@ -24,7 +24,7 @@ impl<W: World> Executor<W> {
     ) -> Result<Response, RequestError> {
         self.check_routine(request, plan).await?;
         let id = uuid::Builder::from_random_bytes(random_bytes(self.world())).into_uuid();
-        let transformation = plan.transformation(id, self.world().unix_micros());
+        let transformation = plan.transformation(id, self.unix_micros());
         if let Some(login) = &request.options.login
             && plan.is_dry_run(&request.metadata, &login.role)
         {

@@ -139,7 +139,7 @@ impl<W: World> Executor<W> {
             return Ok(None);
         };
         let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
-        let micros = check_id(operation.id, self.world().unix_micros()).map_err(refused)?;
+        let micros = check_id(operation.id, self.unix_micros()).map_err(refused)?;
         // Omit the results of user-defined functions, which may differ on a retry.
         let mut statements = to_wire_statements(own);
         for (statement, (cached, _)) in statements.iter_mut().zip(own) {

@@ -96,6 +96,7 @@ impl<W: World> Executor<W> {
         if let Some(share) = share {
             share.check_writable()?;
         }
+        self.check_time_is_known()?;
         request.started = self.now();
         self.write_accepted(&request, accepted, table.is_counter())
             .await?;

@@ -85,6 +85,7 @@ impl<W: World> Executor<W> {
         if let Some(share) = &request.options.share {
             share.check_writable()?;
         }
+        self.check_time_is_known()?;
         let operation = request.options.operation;
         if let Some(Operation { id, .. }) = operation {
             if increments.is_empty() || !mutations.is_empty() {
@@ -94,7 +95,7 @@ impl<W: World> Executor<W> {
                         .to_owned(),
                 ));
             }
-            check_id(id, self.world().unix_micros())
+            check_id(id, self.unix_micros())
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
         }
         let single = mutations.len() <= 1;

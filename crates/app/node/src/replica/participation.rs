@@ -1,0 +1,60 @@
+//! Records when this data directory last took part in a repair or a range movement. Recovery uses the time to tell an
+//! old copy from a directory that has only missed a watermark.
+
+use super::LocalReplica;
+use crate::World;
+use bytes::Bytes;
+use quorate_cluster::Level;
+use quorate_repair::{DirectoryHistory, PARTICIPATION_INTERVAL_SECS};
+
+/// The blob with the time, in seconds since 1970, as a big-endian `u32`.
+const BLOB: &str = "repaired";
+
+impl<W: World> LocalReplica<W> {
+    /// Returns the recorded time, which is zero without a record, or `None` if it cannot be known.
+    fn participated_at(&self) -> Option<u32> {
+        if self.peek().level < Level::REPAIR_PARTICIPATION {
+            return None;
+        }
+        match self.world().load_blob(BLOB).ok()? {
+            Some(bytes) => bytes.first_chunk().copied().map(u32::from_be_bytes),
+            None => Some(0),
+        }
+    }
+
+    /// Records the current time, unless this directory may be an old copy.
+    pub(super) async fn record_participation(&self) {
+        if self.peek().level < Level::REPAIR_PARTICIPATION || self.fence().may_be_outdated() {
+            return;
+        }
+        let mut recorded_at = self.repair_state().participation.lock().await;
+        let now = self.now_in_seconds().0;
+        if recorded_at.abs_diff(now) < PARTICIPATION_INTERVAL_SECS {
+            return;
+        }
+        match self
+            .world()
+            .persist_blob(BLOB, Bytes::copy_from_slice(&now.to_be_bytes()))
+            .await
+        {
+            Ok(()) => *recorded_at = now,
+            Err(error) => {
+                tracing::warn!(%error, "failed to store the time of the last repair; recovery from a fence may discard writes that only this node has");
+            }
+        }
+    }
+
+    /// Returns the times from which recovery decides which writes to hand over.
+    pub(crate) fn directory_history(&self) -> DirectoryHistory {
+        let has_served = self.waits_for().load().is_none();
+        let started_secs = u32::try_from(self.started_micros() / 1_000_000).unwrap_or(0);
+        let generations = self.fence().earlier_generations().into_iter();
+        DirectoryHistory {
+            participated_at: self.participated_at(),
+            earlier_starts: generations
+                .filter_map(|generation| u32::try_from(generation.0).ok())
+                .collect(),
+            serving_since: has_served.then_some(started_secs),
+        }
+    }
+}

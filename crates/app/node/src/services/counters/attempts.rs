@@ -1,0 +1,210 @@
+//! Decides whether an increment with an idempotency key may be counted, and by which replicas.
+//!
+//! A retry need not be marked as one, so every unmarked attempt must first *claim* its key on a majority (**OP4**).
+
+use super::{CounterService, unknown};
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::write_path::{PlannedWrite, WriteRequest};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_coordinator::ClaimQuorum;
+use quorate_data::Mutation;
+use quorate_data::counter::operation::{AHEAD_MAX_MICROS, Attempt, clustering, named_at};
+use quorate_data::key::row_suffix;
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_request::Operation;
+use quorate_types::{ConsistencyLevel, HostId, RequestError};
+use uuid::Uuid;
+
+/// An attempt that may be sent to a leader.
+pub(super) struct Admission {
+    pub(super) attempt: Attempt,
+    /// The replicas that have promised the attempt, or the one that has already counted the operation.
+    pub(super) leaders: Vec<HostId>,
+}
+
+/// Returns the attempt that claims a key. Its ballot precedes every time at which the key is accepted, and so the
+/// ballots of all retries.
+fn claim_of(operation: Uuid) -> Attempt {
+    let key_micros = named_at(operation).unwrap_or(0);
+    Attempt {
+        operation,
+        ballot: Some(key_micros.saturating_sub(2 * AHEAD_MAX_MICROS)),
+    }
+}
+
+/// Returns whether an attempt supersedes no other.
+pub(super) fn is_first(attempt: Attempt) -> bool {
+    attempt.ballot.is_none() || attempt == claim_of(attempt.operation)
+}
+
+impl<W: World> CounterService<W> {
+    /// Makes sure that no other attempt of an operation is counted in addition to the returned one.
+    pub(super) async fn admit_attempt(
+        &self,
+        request: &WriteRequest,
+        planned: &PlannedWrite,
+        operation: Operation,
+    ) -> Result<Admission, RequestError> {
+        if !operation.is_repeated
+            && let Some(admission) = self.claim(request, planned, operation).await?
+        {
+            return Ok(admission);
+        }
+        self.supersede(request, planned, operation).await
+    }
+
+    /// Claims the key. Returns `None` if another attempt may have done so.
+    async fn claim(
+        &self,
+        request: &WriteRequest,
+        planned: &PlannedWrite,
+        operation: Operation,
+    ) -> Result<Option<Admission>, RequestError> {
+        let Some(set) = request
+            .metadata
+            .replicas_in(planned.mutation.table, planned.mutation.token())
+        else {
+            return Ok(None);
+        };
+        if let ([only], None) = (&*set.natural, &set.next) {
+            // Every attempt reaches the same replica, whose record is enough.
+            let attempt = Attempt {
+                operation: operation.id,
+                ballot: None,
+            };
+            return Ok(Some(Admission {
+                attempt,
+                leaders: vec![only.host_id],
+            }));
+        }
+        let live: Vec<HostId> = planned
+            .plan
+            .contacts
+            .iter()
+            .map(|replica| replica.host_id)
+            .filter(|host| set.is_natural(*host))
+            .collect();
+        let quorum = ClaimQuorum::new(
+            &set.natural,
+            &live,
+            request.level,
+            &self.identity().datacenter,
+        )?;
+        let attempt = claim_of(operation.id);
+        let mut answers = FuturesUnordered::new();
+        for host in live {
+            answers.push(self.ask_for_promise(request, planned, host, attempt));
+        }
+        let mut leaders = Vec::new();
+        while !quorum.is_met(&leaders) {
+            match answers.next().await {
+                Some((host, Ok(true))) => {
+                    return Ok(Some(Admission {
+                        attempt,
+                        leaders: vec![host],
+                    }));
+                }
+                Some((host, Ok(false))) => leaders.push(host),
+                Some((_, Err(_))) => {}
+                None => return Ok(None),
+            }
+        }
+        drop(answers);
+        self.copy_claim_if_moving(request, planned, attempt).await?;
+        Ok(Some(Admission { attempt, leaders }))
+    }
+
+    /// Writes a claim to the pending replicas too. A majority after the movement could otherwise grant it again.
+    async fn copy_claim_if_moving(
+        &self,
+        request: &WriteRequest,
+        planned: &PlannedWrite,
+        attempt: Attempt,
+    ) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        let increment = &planned.mutation;
+        let is_moving = metadata
+            .replicas_in(increment.table, increment.token())
+            .is_some_and(|set| set.next.is_some());
+        if !is_moving && metadata.layout.changed <= request.metadata.epoch {
+            return Ok(());
+        }
+        let mut claim = Mutation::new(increment.table, metadata.epoch, increment.key.clone());
+        claim.insert(
+            row_suffix(&clustering(attempt.operation)),
+            &attempt.record(None, self.now_in_seconds()),
+        );
+        let level = if request.level.is_datacenter_local() {
+            ConsistencyLevel::LocalQuorum
+        } else {
+            ConsistencyLevel::Quorum
+        };
+        let write = WriteRequest {
+            deadline: request.deadline,
+            ..self.writer().internal_write_request(&metadata, level)
+        };
+        let written = self.writer().write(&write, vec![claim]).await;
+        written
+            .map(drop)
+            .map_err(|_| unknown(request, planned.plan.block_for.total()))
+    }
+
+    /// Asks all replicas whether an operation was applied, and makes them promise to reject its earlier attempts.
+    async fn supersede(
+        &self,
+        request: &WriteRequest,
+        planned: &PlannedWrite,
+        operation: Operation,
+    ) -> Result<Admission, RequestError> {
+        let attempt = Attempt {
+            operation: operation.id,
+            ballot: Some(self.next_timestamp().micros()),
+        };
+        let mut answers = FuturesUnordered::new();
+        for replica in &planned.plan.contacts {
+            answers.push(self.ask_for_promise(request, planned, replica.host_id, attempt));
+        }
+        let mut leaders = Vec::new();
+        while let Some((host, answer)) = answers.next().await {
+            match answer {
+                Ok(true) => {
+                    return Ok(Admission {
+                        attempt,
+                        leaders: vec![host],
+                    });
+                }
+                Ok(false) => leaders.push(host),
+                Err(_) => {}
+            }
+        }
+        if planned.plan.down.is_empty() && leaders.len() == planned.plan.contacts.len() {
+            Ok(Admission { attempt, leaders })
+        } else {
+            Err(unknown(request, planned.plan.block_for.total()))
+        }
+    }
+
+    /// Returns whether a replica has counted the operation. If not, it has promised the attempt.
+    async fn ask_for_promise(
+        &self,
+        request: &WriteRequest,
+        planned: &PlannedWrite,
+        host: HostId,
+        attempt: Attempt,
+    ) -> (HostId, Result<bool, PeerFailure>) {
+        let mutation = planned.hint.mutation.clone();
+        if host == self.me() {
+            return (
+                host,
+                self.counters()
+                    .promise(self, mutation, attempt, request.deadline)
+                    .await,
+            );
+        }
+        let message = PeerRequest::PromiseIncrement { mutation, attempt };
+        let reply = self.ask_peer(host, message, request.deadline).await;
+        (host, reply.map(|reply| reply == PeerReply::Counted))
+    }
+}
