@@ -256,7 +256,12 @@ impl Cluster {
 
     /// Sets a node's wall clock ahead, or behind if `hours` is negative. Zero corrects it again.
     pub(crate) fn set_clock_ahead(&self, index: NodeIndex, hours: i64) {
-        self.with(index, |machine| machine.clock.set_hours_ahead(hours));
+        self.set_clock_error(index, hours * 3_600_000_000);
+    }
+
+    /// Like [`Self::set_clock_ahead`], in microseconds.
+    pub(crate) fn set_clock_error(&self, index: NodeIndex, micros: i64) {
+        self.with(index, |machine| machine.clock.set_gross_error(micros));
     }
 
     /// Starts a node unless it is running or dead. If `moved` is true, it gets a new address, except that

@@ -7,6 +7,7 @@ mod consistency;
 mod disk_faults;
 mod machine_faults;
 mod restores;
+mod time_faults;
 
 use crate::bugs::InjectedBug;
 use crate::cluster::Cluster;
@@ -68,6 +69,12 @@ pub enum Scenario {
     CloneTakesWrites,
     /// The clock of one replica jumps past the expiry of live rows, and is corrected later.
     ClockJumpsAhead,
+    /// Up to all but one of the clocks are ahead or behind, while every node coordinates requests.
+    ClocksAreWrong,
+    /// Replicas are restored from copies whose deleted rows have timestamps in the past or the future.
+    CopiesHaveWrongTimestamps,
+    /// Increments with idempotency keys are retried without the retry flag, while their leaders crash.
+    RetriesAreUnmarked,
     /// Counters are deleted while their leader is down, and incremented after it returns.
     LeaderMissesDeletion,
     /// Reads, LWTs and logged batches run while the disk of one replica is stalled.
@@ -233,6 +240,9 @@ impl Scenario {
             Self::WritesPrecedeDetection => runner.writes_precede_detection().await,
             Self::CloneTakesWrites => runner.clone_takes_writes().await,
             Self::ClockJumpsAhead => runner.clock_jumps_ahead().await,
+            Self::ClocksAreWrong => runner.clocks_are_wrong().await,
+            Self::CopiesHaveWrongTimestamps => runner.copies_have_wrong_timestamps().await,
+            Self::RetriesAreUnmarked => runner.retries_are_unmarked().await,
             Self::LeaderMissesDeletion => runner.leader_misses_deletion().await,
             Self::TruncateIsAbandoned => runner.truncate_is_abandoned().await,
             Self::JoinBesideFullDisk => runner.join_beside_full_disk().await,

@@ -41,9 +41,8 @@ impl WallClock {
     }
 
     /// Sets the gross error, which is negative for a clock that is behind.
-    pub(crate) fn set_hours_ahead(&self, hours: i64) {
-        self.ahead_micros
-            .store(hours * 3_600_000_000, Ordering::Relaxed);
+    pub(crate) fn set_gross_error(&self, micros: i64) {
+        self.ahead_micros.store(micros, Ordering::Relaxed);
     }
 
     pub(crate) fn is_grossly_wrong(&self) -> bool {
