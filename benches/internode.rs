@@ -29,6 +29,7 @@ const TIME: Duration = Duration::from_millis(1_500);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CLUSTER: &str = "bench";
 const HEADER: MessageHeader = MessageHeader {
+    history: 0,
     epoch: Epoch(7),
     clock: WriteTimestamp::MIN,
 };

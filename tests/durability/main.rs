@@ -8,6 +8,7 @@ mod corruption;
 mod failing_log;
 mod fencing;
 mod foreign_files;
+mod forks;
 mod kill;
 mod stalled_disk;
 mod truncate;

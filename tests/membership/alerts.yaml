@@ -210,6 +210,15 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateDiskStalled",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: Forked
+    interval: 30m
+    input_series:
+      - {series: 'quorate_condition{condition="forked",instance="bad"}', values: 1x1}
+      - {series: 'quorate_condition{condition="forked",instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateForked",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - name: Fenced
     interval: 30m
     input_series:

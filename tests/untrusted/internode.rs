@@ -34,6 +34,7 @@ async fn request_metadata_snapshot(
         cluster: ClusterId::NONE,
     };
     let header = MessageHeader {
+        history: 0,
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };

@@ -15,7 +15,7 @@
 //!
 //! | verb | object |
 //! |---|---|
-//! | `status`, `accept-data-loss` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build`, `full` (its disk), `conditions` (a list of `fenced`, `disk_stalled`, `corrupt_file`, `clock_ahead`) |
+//! | `status`, `accept-data-loss` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build`, `full` (its disk), `conditions` (a list of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead`, `clock_behind`) |
 //! | `ring` | `tokens`: `token`, `address`, `host_id`, `datacenter`, `rack`, `up`, `state`, `owns` |
 //! | `describecluster`, `recover` | `name`, `partitioner`, `epoch`, `schema_version`, `metadata_replicas`, `epochs`: (`epoch`, `addresses`), `unreachable`, `keyspaces`: name to replication |
 //! | `gossipinfo` | `endpoints`: `host_id`, `generation`, `heartbeat`, `up`, `phi`, `states`: name to value |

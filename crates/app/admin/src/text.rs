@@ -328,6 +328,9 @@ fn explain(condition: &str) -> &str {
         "fenced" => {
             "is fenced: it may have lost writes, and does not count towards quorums until it has repaired itself"
         }
+        "forked" => {
+            "has forked metadata: nodes with different histories treat each other as down; see --adopt-metadata in `quorate serve --help`"
+        }
         "disk_stalled" => "has a stalled disk: requests avoid it",
         "corrupt_file" => {
             "has a corrupt table file: it rebuilds the table once enough healthy replicas are up"

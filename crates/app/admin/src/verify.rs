@@ -28,11 +28,14 @@ pub struct VerifyArgs {
     /// Repair the ranges that only a repair can verify
     #[arg(long)]
     repair: bool,
+    /// Accept the data losses that the cluster has recorded for these tables, and stop reporting them
+    #[arg(long)]
+    accept_loss: bool,
     /// How long to wait for the delivery of pending writes and hints
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     wait: u32,
     /// Check a file with one JSON receipt per line, without a server; - is standard input
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["tables", "repair", "wait"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["tables", "repair", "accept_loss", "wait"])]
     receipts: Option<PathBuf>,
 }
 
@@ -60,6 +63,7 @@ pub(crate) async fn run(
             keyspace,
             table,
             repair: args.repair,
+            accept_loss: args.accept_loss,
             wait_secs: args.wait,
         };
         match rpc::connect_consistency(host, access)
@@ -67,7 +71,7 @@ pub(crate) async fn run(
             .verify(request)
             .await
         {
-            Ok(response) => cluster::outcome(response.get_ref()),
+            Ok(response) => cluster::outcome(response.get_ref(), args.accept_loss),
             Err(status) => {
                 if is_file {
                     terminal::note("to check a file of receipts, use `verify --receipts FILE`");

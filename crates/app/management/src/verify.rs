@@ -20,6 +20,7 @@ impl<W: World> AdminApi<W> {
         let tables = self.tables(&request.keyspace, &request.table)?;
         let options = VerifyOptions {
             repair: request.repair,
+            accept_loss: request.accept_loss,
             wait: match request.wait_secs {
                 0 => WAIT_DEFAULT,
                 secs => Duration::from_secs(secs.into()),

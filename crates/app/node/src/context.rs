@@ -11,12 +11,14 @@ pub(crate) mod detach_on_drop;
 mod disk_space;
 mod evaluation;
 pub(crate) mod fence;
+pub(crate) mod forks;
 pub(crate) mod history;
 pub(crate) mod in_progress;
 pub(crate) mod jobs;
 pub(crate) mod lag;
 pub(crate) mod live_settings;
 pub(crate) mod liveness;
+pub(crate) mod losses;
 pub(crate) mod peer_calls;
 pub(crate) mod pending;
 pub(crate) mod runs;
@@ -33,7 +35,9 @@ use clocks::PeerClocks;
 use conditions::Conditions;
 use fence::Fence;
 use in_progress::Requests;
-use quorate_cluster::{Keyspace, Metadata, Node as ClusterNode, NodeState, TableSchema};
+use quorate_cluster::{
+    Keyspace, Metadata, Node as ClusterNode, NodeState, PeerHistories, TableSchema,
+};
 use quorate_coordinator::{HybridClock, LatencyTracker};
 use quorate_data::Mutation;
 use quorate_engine::{Engine, TableStats};
@@ -109,6 +113,8 @@ struct Inner<W: World> {
     requests: Requests,
     lag: lag::Lag,
     runs: runs::Runs,
+    peer_histories: Mutex<PeerHistories>,
+    losses: losses::LossStore,
     history: history::History,
     superseded_log: superseded_log::SupersededLog,
     tasks: tasks::TaskRegistry,
@@ -140,6 +146,8 @@ impl<W: World> NodeContext<W> {
             lag: lag::Lag::new(identity.host_id, fence.incarnation),
             runs: runs::Runs::default(),
             peer_clocks: PeerClocks::new(&world),
+            peer_histories: Mutex::new(PeerHistories::new(identity.host_id, &metadata)),
+            losses: losses::LossStore::load(&world, &metadata, identity.host_id),
             history: history::History::new(&world, identity.host_id),
             superseded_log: superseded_log::SupersededLog::default(),
             tasks: tasks::TaskRegistry::new(identity.host_id),

@@ -3,6 +3,7 @@
 //! Logic belongs in a service. A service never holds a `Node`. Methods return the futures of the services
 //! unchanged, because an `async fn` around them would enlarge them.
 
+mod adoption;
 mod assembly;
 mod peer_admission;
 mod peer_handler;

@@ -180,6 +180,7 @@ impl TestCluster {
             .await
             .unwrap();
         node.context().set_serving(true);
+        node.context().peer_histories().confirm();
         for peer in self.nodes() {
             node.context().fence().mark_checked(peer.me());
             node.context().liveness().set(peer.me(), true, node.now());

@@ -91,6 +91,7 @@ async fn ask(
         cluster: ClusterId::NONE,
     };
     let header = MessageHeader {
+        history: 0,
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };

@@ -253,6 +253,10 @@ impl Monitor {
         }
         for (is_so, what) in [
             (
+                node.conditions_of(me).contains(&Condition::Forked),
+                "; the cluster metadata has forked",
+            ),
+            (
                 nodes.any(|peer| !node.is_peer_up(peer.host_id)),
                 "; not all nodes are up",
             ),

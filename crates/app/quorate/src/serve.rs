@@ -78,6 +78,10 @@ pub(crate) struct ServeArgs {
     /// own copy is corrupt or was rejected. Table data is not changed
     #[arg(long)]
     renew_metadata: bool,
+    /// Resolve a fork of the cluster metadata: replace this node's history with that of the node at this
+    /// internode address. Discards this node's rows of the tables that the two histories define differently
+    #[arg(long, value_name = "HOST:PORT")]
+    adopt_metadata: Option<Endpoint>,
     /// Declare a node permanently lost, so that this node can end its fence without waiting for it.
     /// Writes that only the lost node had are not recovered. May be repeated
     #[arg(long, value_name = "HOST_ID")]
@@ -373,6 +377,7 @@ async fn open(
     };
     let config = NodeConfig {
         found_cluster: args.found_cluster,
+        adopt_metadata_from: args.adopt_metadata.clone(),
         replaces: args.replace.map(HostId),
         lost_for_good: args.accept_data_loss.iter().copied().map(HostId).collect(),
         ..settings.node()?

@@ -501,6 +501,7 @@ impl Settings {
             seeds: self.seed_endpoints()?,
             found_cluster: false,
             replaces: None,
+            adopt_metadata_from: None,
             lost_for_good: Vec::new(),
             replace_same_name: self.replace_same_name,
             auto_snapshot: self.auto_snapshot,

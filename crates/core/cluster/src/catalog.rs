@@ -17,6 +17,7 @@ impl Metadata {
         let mut catalog = self.clone();
         catalog.backups = BackupState::default();
         catalog.settings = crate::ClusterSettings::default();
+        catalog.history = crate::History::default();
         catalog.movement = None;
         catalog.waiting.clear();
         catalog.truncating.clear();

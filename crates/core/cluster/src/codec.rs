@@ -22,9 +22,9 @@ mod views;
 mod wire;
 
 use crate::{
-    BackupState, ClusterSettings, ClusterValue, DroppedColumns, LayoutEpochs, Level, Metadata,
-    Movement, MovementStep, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused,
-    RoleChange, SchemaChange, TableSchema, Transformation,
+    BackupState, ClusterSettings, ClusterValue, DroppedColumns, History, HistoryMark, LayoutEpochs,
+    Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition, NodeState,
+    PendingJoin, Refused, RoleChange, SchemaChange, TableSchema, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -62,12 +62,16 @@ impl Metadata {
     /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
         let mut out = self.encode_without_backups();
-        let has_settings = self.settings != ClusterSettings::default();
+        let has_history = self.history.head() != 0;
+        let has_settings = has_history || self.settings != ClusterSettings::default();
         if has_settings || self.backups != BackupState::default() {
             self.backups.write(&mut out);
         }
         if has_settings {
             self.settings.write(&mut out);
+        }
+        if has_history {
+            self.history.0.to_vec().write(&mut out);
         }
         out.into()
     }
@@ -145,6 +149,14 @@ impl Metadata {
         }
         if level >= Level::LIVE_SETTINGS && reader.peek().is_some() {
             metadata.settings = Coded::read(reader)?;
+        }
+        if level >= Level::HISTORY && reader.peek().is_some() {
+            let marks: Vec<HistoryMark> = Coded::read(reader)?;
+            if !marks.is_sorted_by_key(|mark| mark.epoch) || marks.iter().any(|mark| mark.hash == 0)
+            {
+                return corrupt("the hash chain is invalid");
+            }
+            metadata.history = History(marks.into());
         }
         reader.finish()?;
         check(&metadata)?;
@@ -306,6 +318,8 @@ coded_struct!(ClusterValue {
     author,
     changed_at_ms
 });
+
+coded_struct!(HistoryMark { epoch, hash });
 
 coded_struct!(NodePosition { rack, tokens });
 

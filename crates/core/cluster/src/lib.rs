@@ -18,6 +18,7 @@ mod codec;
 mod describe;
 mod dropped_columns;
 mod error;
+mod history;
 mod index;
 mod legacy;
 mod level;
@@ -58,6 +59,7 @@ pub use describe::{
 };
 pub use dropped_columns::DroppedColumns;
 pub use error::Refused;
+pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, RESTART_HOLD};
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;

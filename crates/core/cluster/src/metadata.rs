@@ -12,9 +12,9 @@ mod table_directory;
 
 use crate::placement::{Placement, RingMembers};
 use crate::{
-    BackupState, ClusterSettings, Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node,
-    NodeState, PendingJoin, Replica, ReplicaSet, ReplicationStrategy, Role, Routines, TableSchema,
-    TokenRing, View,
+    BackupState, ClusterSettings, History, Keyspace, LayoutEpochs, Level, Movement, MovementStep,
+    Node, NodeState, PendingJoin, Replica, ReplicaSet, ReplicationStrategy, Role, Routines,
+    TableSchema, TokenRing, View,
 };
 use quorate_types::{ClusterId, Epoch, HostId, TableId, Token, TokenRange, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,8 @@ pub struct Metadata {
     pub backups: BackupState,
     /// The live settings that override the configuration of every node.
     pub settings: ClusterSettings,
+    /// The hash chain over the log entries that led to this state.
+    pub history: History,
     derived: Arc<Derived>,
 }
 
@@ -119,6 +121,7 @@ impl PartialEq for Metadata {
             && self.truncating == other.truncating
             && self.backups == other.backups
             && self.settings == other.settings
+            && self.history == other.history
     }
 }
 
@@ -142,6 +145,7 @@ impl Metadata {
             truncating: BTreeMap::new(),
             backups: BackupState::default(),
             settings: ClusterSettings::default(),
+            history: History::default(),
             derived: Arc::default(),
         }
     }
@@ -410,6 +414,9 @@ impl Metadata {
             let mut bytes = vec![half];
             bytes.extend(self.schema_epoch.0.to_be_bytes());
             bytes.extend(self.cluster_name.as_bytes());
+            if let Some(hash) = self.history.hash_at(self.schema_epoch) {
+                bytes.extend(hash.to_be_bytes());
+            }
             murmur3_h1(&bytes).to_be_bytes()
         };
         let mut bytes = [0; 16];

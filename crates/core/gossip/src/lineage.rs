@@ -67,6 +67,10 @@ pub struct ProgressExchange {
     pub sender: Option<Progress>,
     /// The nodes that the sender expects at the destination, each with the last report received from it.
     pub recipients: Vec<(HostId, Option<Progress>)>,
+    /// An epoch at which the recipient's metadata history differs from the sender's, with the sender's hash.
+    pub conflict: Option<(Epoch, u64)>,
+    /// Whether the sender no longer waits for members that may have newer metadata.
+    pub is_confirmed: bool,
 }
 
 /// The runs of a node whose writes are in its data directory.

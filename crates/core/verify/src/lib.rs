@@ -8,6 +8,7 @@
 mod cells;
 mod checker;
 mod history;
+mod losses;
 pub mod message;
 mod operation;
 mod range_status;
@@ -21,6 +22,7 @@ mod test_support;
 pub use cells::Cells;
 pub use checker::{Checker, Report, StaleReads, Violation};
 pub use history::{HistoryPage, Sample, SampledHistory};
+pub use losses::Losses;
 pub use operation::{Claim, Operation, SessionOrder};
 pub use range_status::{Cause, Obstacle, RangeStatus};
 pub use record::{Fingerprint, Kind, RowKey, RowRecord, purge_horizon};

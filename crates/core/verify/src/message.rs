@@ -1,6 +1,6 @@
 //! The internode messages of a verification. They are rare, so they are encoded as JSON.
 
-use crate::{Cause, HistoryPage};
+use crate::{Cause, HistoryPage, Losses};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -14,6 +14,13 @@ pub enum Request {
     Gaps(Vec<Uuid>),
     /// Asks for the sampled history of these tables, from a position back.
     History(Vec<Uuid>, u64),
+    /// Asks for the recorded losses of some tables. Sent from format level 5.
+    Losses {
+        /// The tables.
+        tables: Vec<Uuid>,
+        /// Whether to delete the records first.
+        accept: bool,
+    },
 }
 
 /// The reply to the [`Request`] of the same name.
@@ -37,6 +44,8 @@ pub enum Reply {
     },
     /// A page of the history.
     History(HistoryPage),
+    /// The recorded losses.
+    Losses(Losses),
 }
 
 /// Encodes a request or a reply.

@@ -27,6 +27,8 @@ pub struct Obstacle {
 /// The kinds of obstacles, in the order in which they must be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {
+    /// The node has another metadata history.
+    Forked,
     /// The node is fenced, starting or stopping.
     NotReady,
     /// The node does not answer.
@@ -47,6 +49,8 @@ pub enum Cause {
     ReadFailed,
     /// Neither this replica nor any other has a sampled write.
     WriteLost,
+    /// The node has lost data, and the intact replicas did not cover every quorum.
+    DataLost,
 }
 
 impl Cause {
@@ -63,6 +67,8 @@ impl Cause {
             Self::WriteMissing => "write_missing",
             Self::ReadFailed => "read_failed",
             Self::WriteLost => "write_lost",
+            Self::Forked => "metadata_forked",
+            Self::DataLost => "data_lost",
         }
     }
 
@@ -85,6 +91,12 @@ impl Cause {
             Self::ReadFailed => "failed to read a sampled row; check its log and try again",
             Self::WriteLost => {
                 "and all other replicas lack an acknowledged write; repair cannot restore it"
+            }
+            Self::Forked => {
+                "has another metadata history; restart the nodes of one side with --adopt-metadata"
+            }
+            Self::DataLost => {
+                "lost data while too few other replicas were intact; restore a backup or write the data again, then use --accept-loss"
             }
             Self::WriteMissing => {
                 "lacks an acknowledged write that another replica has; use --repair"

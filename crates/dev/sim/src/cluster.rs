@@ -68,6 +68,8 @@ struct Machine {
     replaces: Option<HostId>,
     /// The node whose disk this one has a copy of.
     clone_of: Option<NodeIndex>,
+    /// The node whose metadata this one adopts at its next start.
+    adopts_from: Option<Endpoint>,
 }
 
 /// One incarnation of a node, from its start to its crash.
@@ -136,6 +138,7 @@ impl Cluster {
                 is_dead: false,
                 replaces: None,
                 clone_of: None,
+                adopts_from: None,
             }
         });
         let machines = Mutex::new(machines.collect());
@@ -378,6 +381,9 @@ impl Cluster {
         };
         let config = NodeConfig {
             replaces: self.with(index, |machine| machine.replaces).flatten(),
+            adopt_metadata_from: self
+                .with(index, |machine| machine.adopts_from.take())
+                .flatten(),
             ..self.config()
         };
         let node = match Node::open(world, identity, config).await {

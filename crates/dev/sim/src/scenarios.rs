@@ -5,6 +5,7 @@
 mod availability;
 mod consistency;
 mod disk_faults;
+mod forks;
 mod machine_faults;
 mod restores;
 mod time_faults;
@@ -99,6 +100,12 @@ pub enum Scenario {
     ViewReplicaIsAway,
     /// A datacenter returns after its metadata replica has been replaced.
     DatacenterReturns,
+    /// Any number of nodes are restored from copies of different ages, and the schema changes while they start.
+    CopiesOfDifferentAges,
+    /// The same, but the newest copy starts so late that the metadata forks. Either side then adopts the other.
+    MetadataForks,
+    /// A dead node with the only replica of its ranges is replaced, and the table is verified.
+    OnlyReplicaIsReplaced,
     /// A backup is taken while a replica lacks rows, and is restored.
     BackupOfStaleReplica,
     /// A snapshot is taken while a replica lacks deletions, and is restored after a node has joined.
@@ -253,6 +260,9 @@ impl Scenario {
             Self::PowerFailure => runner.power_failure().await,
             Self::ViewReplicaIsAway => runner.view_replica_is_away().await,
             Self::DatacenterReturns => runner.datacenter_returns().await,
+            Self::CopiesOfDifferentAges => runner.copies_of_different_ages().await,
+            Self::MetadataForks => runner.metadata_forks().await,
+            Self::OnlyReplicaIsReplaced => runner.only_replica_is_replaced().await,
             Self::BackupOfStaleReplica => runner.backup_of_stale_replica().await,
             Self::SnapshotOfStaleReplica => runner.snapshot_of_stale_replica().await,
             Self::DiskStalls => runner.disk_stalls().await,

@@ -49,6 +49,8 @@ pub struct Introduction {
 pub struct MessageHeader {
     /// The sender's metadata epoch. A node that is behind fetches the missing entries.
     pub epoch: Epoch,
+    /// The hash of the sender's metadata log up to `epoch`, or zero below format level 5.
+    pub history: u64,
     /// The latest write timestamp that the sender has issued or observed.
     pub clock: WriteTimestamp,
 }

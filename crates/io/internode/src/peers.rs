@@ -214,6 +214,7 @@ impl Peers {
         let request = proto::Request {
             id,
             epoch: header.epoch.0,
+            history: header.history,
             clock: header.clock.micros(),
             timeout_micros: 0, // set when the request is sent
             body: Some(codec::request_to_proto(request)),
@@ -485,6 +486,7 @@ fn deliver(sent_calls: &SentCalls, batch: proto::ReplyBatch) {
             Ok(body) => Ok(Answered::new(
                 MessageHeader {
                     epoch: Epoch(reply.epoch),
+                    history: reply.history,
                     clock: WriteTimestamp::saturating(reply.clock),
                 },
                 body,

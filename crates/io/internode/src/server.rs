@@ -317,6 +317,7 @@ async fn answer<H: Handler>(
     let timeout = Duration::from_micros(request.timeout_micros);
     let header = MessageHeader {
         epoch: Epoch(request.epoch),
+        history: request.history,
         clock: WriteTimestamp::saturating(request.clock),
     };
     let answer = match codec::request_from_proto(request.body) {
@@ -332,10 +333,15 @@ async fn answer<H: Handler>(
     if id == 0 {
         return None;
     }
-    let MessageHeader { epoch, clock } = handler.header();
+    let MessageHeader {
+        epoch,
+        history,
+        clock,
+    } = handler.header();
     let reply = |reply| proto::Reply {
         id,
         epoch: epoch.0,
+        history,
         clock: clock.micros(),
         body: Some(codec::reply_to_proto(reply)),
     };

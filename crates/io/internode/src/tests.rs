@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const HEADER: MessageHeader = MessageHeader {
+    history: 7,
     epoch: Epoch(1),
     clock: WriteTimestamp::MIN,
 };

@@ -27,7 +27,9 @@ pub const BLOBS: &[&str] = &[
     "peer-progress",
     "promises",
     "proofs",
+    "repaired",
     "restore",
+    "run-clocks",
 ];
 
 /// A directory that the engine fills.

@@ -4,12 +4,13 @@ use super::{Outcome, history};
 use quorate_client::proto::VerifyResponse;
 use quorate_client::proto::verify_response::{History, Table};
 use quorate_table::Alignment::{Left, Right};
+use quorate_verify::Cause;
 use serde_json::{Value, json};
 
 /// The number of spans that the text lists for each obstacle.
 const SPANS_SHOWN_MAX: usize = 5;
 
-pub(super) fn outcome(response: &VerifyResponse) -> Outcome {
+pub(super) fn outcome(response: &VerifyResponse, accepts_loss: bool) -> Outcome {
     let history = response.history.clone().unwrap_or_default();
     let failure = failure(response, &history);
     let mut lines = ranges(response);
@@ -26,8 +27,13 @@ pub(super) fn outcome(response: &VerifyResponse) -> Outcome {
         lines.push(history::count("  lost writes", response.lost_writes));
         lines.push(String::new());
     }
+    let success = if accepts_loss {
+        "Losses accepted: the remaining writes were delivered to all replicas."
+    } else {
+        "Verified: the acknowledged writes were delivered to all replicas."
+    };
     lines.push(failure.map_or_else(
-        || "Verified: the acknowledged writes were delivered to all replicas.".to_owned(),
+        || success.to_owned(),
         |reason| format!("NOT VERIFIED: {reason}."),
     ));
     // The rule of three: without a case in n samples, the rate is below 3/n at 95% confidence.
@@ -69,8 +75,18 @@ pub(super) fn outcome(response: &VerifyResponse) -> Outcome {
 
 /// Returns the most serious reason why the cluster is not verified.
 fn failure(response: &VerifyResponse, history: &History) -> Option<&'static str> {
-    if response.lost_writes > 0 {
+    let has = |cause: Cause| {
+        response
+            .obstacles
+            .iter()
+            .any(|obstacle| obstacle.reason == cause.name())
+    };
+    if has(Cause::Forked) {
+        Some("the cluster metadata has forked")
+    } else if response.lost_writes > 0 {
         Some("acknowledged writes were lost")
+    } else if has(Cause::DataLost) {
+        Some("acknowledged writes may have been lost on all replicas")
     } else if history.violations > 0 {
         Some("a read broke the guarantee of its receipt")
     } else if response

@@ -103,16 +103,19 @@ fn file_with_nothing_to_check_is_not_verified() {
 #[test]
 fn loss_or_violation_fails_a_cluster_without_unverified_ranges() {
     for (lost_writes, violations) in [(0, 0), (1, 0), (0, 1)] {
-        let outcome = cluster::outcome(&proto::VerifyResponse {
-            tables: vec![Table::default()],
-            history: Some(History {
-                violations,
-                ..History::default()
-            }),
-            partitions_read: 300,
-            lost_writes,
-            ..proto::VerifyResponse::default()
-        });
+        let outcome = cluster::outcome(
+            &proto::VerifyResponse {
+                tables: vec![Table::default()],
+                history: Some(History {
+                    violations,
+                    ..History::default()
+                }),
+                partitions_read: 300,
+                lost_writes,
+                ..proto::VerifyResponse::default()
+            },
+            false,
+        );
         assert_eq!(outcome.is_verified, lost_writes + violations == 0);
         assert_eq!(
             outcome.lines.concat().contains("Less than 1.00%"),

@@ -4,7 +4,9 @@
 //! clock, which may be wrong, and serves only to measure that clock.
 
 use super::NodeContext;
+use super::forks::mark_of;
 use crate::World;
+use quorate_cluster::Ancestry;
 use quorate_coordinator::{ClockFault, ClockTrust, ClockVote, ClusterTime};
 use quorate_gossip::{ApplicationState, EndpointState, Generation, WallSeconds};
 use quorate_internode::MessageHeader;
@@ -114,8 +116,10 @@ impl<W: World> NodeContext<W> {
 
     /// Returns the header, with epoch and clock, that is sent with every message.
     pub(crate) fn message_header(&self) -> MessageHeader {
+        let mark = self.peek().mark();
         MessageHeader {
-            epoch: self.epoch(),
+            epoch: mark.epoch,
+            history: mark.hash,
             clock: self.inner().clock.latest(),
         }
     }
@@ -132,11 +136,13 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Processes the header of a peer's message: fetches missing metadata and advances the clock.
-    pub(crate) fn observe_header(&self, from: HostId, header: MessageHeader) {
-        if header.epoch > self.epoch() {
+    pub(crate) fn observe_header(&self, from: HostId, header: MessageHeader) -> Ancestry {
+        let ancestry = self.peek().ancestry(mark_of(header));
+        if ancestry == Ancestry::Ahead {
             self.report_newer_epoch(from, header.epoch);
         }
         self.observe_timestamp(header.clock);
+        ancestry
     }
 
     /// Advances the clock past `timestamp`, unless that is too far in the future.

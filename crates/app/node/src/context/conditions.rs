@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex};
 pub enum Condition {
     /// It may have lost acknowledged writes, and counts towards no quorum.
     Fenced,
+    /// Its metadata history differs from that of another node.
+    Forked,
     /// Its commit log or metadata log has made no progress for longer than the write timeout.
     DiskStalled,
     /// A table has a corrupt file, or is being rebuilt.
@@ -29,6 +31,7 @@ impl Condition {
     /// All conditions.
     pub const ALL: [Self; 5] = [
         Self::Fenced,
+        Self::Forked,
         Self::DiskStalled,
         Self::CorruptFile,
         Self::ClockAhead,
@@ -39,6 +42,7 @@ impl Condition {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Fenced => "fenced",
+            Self::Forked => "forked",
             Self::DiskStalled => "disk_stalled",
             Self::CorruptFile => "corrupt_file",
             Self::ClockAhead => "clock_ahead",
@@ -83,6 +87,7 @@ impl<W: World> NodeContext<W> {
         }
         match condition {
             Condition::Fenced => self.fence().is_raised(),
+            Condition::Forked => !self.forked_peers().is_empty(),
             Condition::DiskStalled => self.is_disk_stalled(),
             Condition::CorruptFile => {
                 !self.engine().corrupt_tables().is_empty() || self.fence().table().is_some()

@@ -24,6 +24,8 @@ pub struct NodeConfig {
     pub replace_same_name: bool,
     /// Whether this node keeps the rows that DROP and TRUNCATE remove in a snapshot.
     pub auto_snapshot: bool,
+    /// The node whose metadata replaces this node's at startup, if their histories have forked.
+    pub adopt_metadata_from: Option<Endpoint>,
     /// The nodes that a fenced node does not wait for.
     pub lost_for_good: Vec<HostId>,
     /// The number of tokens that this node gets when it joins.
@@ -153,6 +155,7 @@ impl Default for NodeConfig {
             replaces: None,
             replace_same_name: false,
             auto_snapshot: true,
+            adopt_metadata_from: None,
             lost_for_good: Vec::new(),
             num_tokens: 16,
             default_consistency: ConsistencyLevel::LocalQuorum,

@@ -6,6 +6,7 @@
 use super::NodeContext;
 use crate::World;
 use crate::metrics::Dropped;
+use quorate_cluster::Ancestry;
 use quorate_data::{CorruptMutation, ReplyTrailer};
 use quorate_engine::EngineError;
 use quorate_internode::{Answered, CallError, Destination, PeerReply, PeerRequest, RequestOwner};
@@ -87,7 +88,9 @@ impl<W: World> NodeContext<W> {
     ) -> Result<PeerReply, PeerFailure> {
         let Answered { header, reply, .. } =
             answered.map_err(|error| self.call_failed(host, error))?;
-        self.observe_header(host, header);
+        if self.observe_header(host, header) == Ancestry::Forked {
+            return Err(PeerFailure::forked());
+        }
         match reply {
             PeerReply::Stale => Err(PeerFailure::stale()),
             PeerReply::Failed { reason, message } => Err(PeerFailure::new(reason, &message)),
@@ -161,6 +164,15 @@ impl PeerFailure {
     /// Returns the failure for a message that cannot be decoded.
     pub(crate) fn corrupt(what: impl Display) -> Self {
         Self::new(FailureReason::Unknown, &what.to_string())
+    }
+
+    /// Returns the failure for a message from a node with another metadata history.
+    #[cold]
+    pub(crate) fn forked() -> Self {
+        Self::new(
+            FailureReason::NodeDown,
+            "the cluster metadata has forked: the two nodes have different histories",
+        )
     }
 
     /// Returns the failure for a request whose plan is no longer valid.

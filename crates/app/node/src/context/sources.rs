@@ -30,7 +30,7 @@ pub(crate) fn source_of<W: World>(context: &NodeContext<W>, host: HostId) -> Sou
 }
 
 pub(crate) fn is_reachable<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
-    let is_up = context.gossip().is_up(host);
+    let is_up = !context.is_forked_from(host) && context.gossip().is_up(host);
     is_up && !context.has_condition(host, Condition::DiskStalled)
 }
 

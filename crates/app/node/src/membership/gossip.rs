@@ -1,5 +1,6 @@
 //! Runs the gossip state machine: a round at each interval, and incoming messages as they arrive.
 
+mod forks;
 pub(crate) mod peer_progress;
 
 use crate::context::NodeContext;
@@ -305,7 +306,7 @@ impl<W: World> Gossiper<W> {
             let is_fenced = gossip
                 .endpoint(host)
                 .is_some_and(|state| Condition::Fenced.is_in(state));
-            let up = gossip.is_up(host) && !is_fenced;
+            let up = gossip.is_up(host) && !is_fenced && !self.is_forked_from(host);
             (self.liveness().set(host, up, self.now()), up)
         };
         if !has_changed {
@@ -315,6 +316,8 @@ impl<W: World> Gossiper<W> {
         if up {
             tracing::info!(peer, "peer is up");
             self.inner().listener.peer_is_up();
+        } else if self.is_forked_from(host) {
+            tracing::warn!(peer, "peer has forked metadata and is treated as down");
         } else if self.is_fenced(host) {
             tracing::warn!(peer, "peer is fenced and is treated as down");
         } else {

@@ -11,6 +11,7 @@
 //!
 //! `records.rs` defines the disk format, `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
 
+mod ancestry;
 mod apply_cache;
 mod describe;
 mod errors;
@@ -37,8 +38,8 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, select};
 use quorate_cluster::{
-    Access, Change, LegacyEntry, Metadata, Refused, SnapshotCause, TableSchema, Transformation,
-    system_tables,
+    Access, Change, LegacyEntry, Metadata, RESTART_HOLD, Refused, SnapshotCause, TableSchema,
+    Transformation, system_tables,
 };
 use quorate_engine::{Engine, SnapshotRequest};
 use quorate_gossip::ApplicationState;
@@ -53,7 +54,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
-use uuid::Uuid;
 
 /// The blob with the log's records.
 const LOG_BLOB: &str = "metadata-log";
@@ -86,6 +86,16 @@ pub enum CommitError {
         /// Replicas needed.
         needed: u32,
     },
+    /// These members have not been heard from since the cluster restarted. Nothing was written.
+    #[error(
+        "the cluster has just restarted, and {0} may have newer metadata; start the missing nodes, or retry when \
+         a majority has been up for {secs} seconds",
+        secs = RESTART_HOLD.as_secs()
+    )]
+    Unconfirmed(String),
+    /// The described fork prevents the change. Nothing was written.
+    #[error("{0}")]
+    Forked(String),
     /// Concurrent proposals used up the timeout. The transformation may still be committed.
     #[error(
         "the change timed out because of concurrent schema or topology changes; it may still be applied"
@@ -158,7 +168,7 @@ struct LogState {
     /// The contents of the log file.
     records: LogFile,
     /// The entries that this process applied recently, by id, with their changes.
-    applied: BTreeMap<Uuid, (Epoch, Change)>,
+    applied: BTreeMap<u64, (Epoch, Change)>,
 }
 
 /// Returns the latest metadata state that a node has stored.
@@ -222,6 +232,19 @@ pub(crate) fn recover(
     read_files(load_blob, cluster_name).map_err(LoadError::Corrupt)
 }
 
+/// Replaces the stored state `own` with that of another history. A crash leaves one of the two, without any votes.
+pub(crate) async fn replace_stored<W: World>(
+    world: &W,
+    own: &Metadata,
+    adopted: &Metadata,
+) -> Result<(), BlobError> {
+    world.persist_blob(STATE_BLOB, own.encode()).await?;
+    world
+        .persist_blob(LOG_BLOB, LogFile::default().encode())
+        .await?;
+    world.persist_blob(STATE_BLOB, adopted.encode()).await
+}
+
 fn read_files(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
     cluster_name: &str,
@@ -270,22 +293,27 @@ fn read_files(
 
 /// Applies an entry, and returns the new state, the change and the entry's id. The proposer applied the entry
 /// to the same state, so it fails here only if it comes from another cluster or a newer build.
-fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), EntryError> {
+fn apply(metadata: &Metadata, value: &[u8]) -> Result<(Metadata, Change, u64), EntryError> {
     let epoch = metadata.epoch.next();
     let refused = |reason: InvalidEntry| EntryError { epoch, reason };
-    let (entry, body) = EntryHeader::split(entry).map_err(refused)?;
+    let (entry, body) = EntryHeader::split(value).map_err(refused)?;
     if !metadata.cluster_id.admits(entry.cluster) {
         return Err(refused(InvalidEntry::OtherCluster(entry.cluster)));
+    }
+    let head = metadata.history.head();
+    if head != 0 && entry.parent != head {
+        return Err(refused(InvalidEntry::OtherHistory)); // FK2
     }
     let corrupt = |error| refused(InvalidEntry::Corrupt(error));
     let applied = match LegacyEntry::decode(body).map_err(corrupt)? {
         Some(legacy) => metadata.apply_legacy(&legacy),
         None => metadata.apply(&Transformation::decode(body).map_err(corrupt)?),
     };
-    let (next, change) = applied.map_err(|error| refused(InvalidEntry::Refused(error)))?;
+    let (mut next, change) = applied.map_err(|error| refused(InvalidEntry::Refused(error)))?;
     if next.epoch != epoch || next.cluster_id != entry.cluster {
         return Err(refused(InvalidEntry::WrongResult));
     }
+    next.extend_history(value);
     Ok((next, change, entry.id))
 }
 
@@ -366,7 +394,13 @@ impl<W: World> MetadataService<W> {
 
     /// Answers a proposer or a follower (**ML1**).
     pub(crate) async fn answer_metadata(&self, request: Request) -> PeerReply {
-        match self.answer_log(request).await {
+        let reply = async {
+            if matches!(request, Request::Propose { .. }) {
+                self.check_confirmed()?;
+            }
+            self.answer_log(request).await
+        };
+        match reply.await {
             Ok(reply) => PeerReply::Metadata(reply),
             Err(error) => PeerReply::Failed {
                 reason: FailureReason::Unknown,
@@ -444,7 +478,7 @@ impl<W: World> MetadataService<W> {
         state: &mut LogState,
         metadata: Metadata,
         change: Change,
-        id: Uuid,
+        id: u64,
     ) {
         assert!(
             metadata.epoch == state.log.last(),
@@ -535,6 +569,9 @@ impl<W: World> MetadataService<W> {
                 "two clusters are named '{name}': this node belongs to {mine}, but a seed belongs to {}; check the seeds setting",
                 metadata.cluster_id
             ))));
+        }
+        if metadata.is_forked_from(&self.current_metadata()) {
+            return Err(CommitError::Forked(PeerFailure::forked().message)); // FK2
         }
         if made_from.is_some_and(|epoch| epoch != state.log.last()) {
             return Err(CommitError::Overtaken);
@@ -771,14 +808,15 @@ impl<W: World> MetadataService<W> {
         if Box::pin(self.catch_up_within(from, epoch, timeout, table)).await {
             return Ok(());
         }
+        Err(self.lacks_epoch(epoch))
+    }
+
+    fn lacks_epoch(&self, epoch: Epoch) -> PeerFailure {
         let message = format!(
             "the request needs metadata epoch {epoch}, but this node is still at epoch {}",
             self.epoch()
         );
-        Err(PeerFailure::new(
-            FailureReason::IncompatibleSchema,
-            &message,
-        ))
+        PeerFailure::new(FailureReason::IncompatibleSchema, &message)
     }
 }
 
@@ -789,6 +827,7 @@ mod tests {
     use quorate_cluster::{Node as ClusterNode, NodeChange, NodeState, SchemaChange};
     use quorate_types::{ClusterId, Endpoint};
     use std::collections::BTreeSet;
+    use uuid::Uuid;
 
     const ME: HostId = HostId(Uuid::from_u128(1));
 
@@ -797,10 +836,10 @@ mod tests {
     }
 
     fn entry(cluster: ClusterId, transformation: Transformation) -> Bytes {
-        let id = Uuid::nil();
         Entry {
             cluster,
-            id,
+            id: 0,
+            parent: 0,
             transformation,
         }
         .encode()
@@ -906,6 +945,15 @@ mod tests {
             .is_err()
         );
         assert!(apply(state, &entry(cluster(7), keyspace(0))).is_ok());
+    }
+
+    #[test]
+    fn entry_of_another_history_is_rejected() {
+        let mut state = states(1).0.pop().unwrap();
+        state.level = quorate_cluster::Level::HISTORY;
+        state.extend_history(b"another entry");
+        let error = apply(&state, &entry(cluster(7), keyspace(0))).unwrap_err();
+        assert_eq!(error.reason, InvalidEntry::OtherHistory);
     }
 
     #[test]

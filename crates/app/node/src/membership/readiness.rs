@@ -34,6 +34,9 @@ pub enum NotReady {
         /// The description of the fence's cause.
         cause: String,
     },
+    /// The described fork of the metadata keeps this node from forming quorums.
+    #[error("{0}")]
+    Forked(String),
     /// A clone has taken this node's place.
     #[error(
         "the node is fenced because another process is running with its host id; stop one of them"
@@ -122,6 +125,11 @@ impl<W: World> ReadinessProbe<W> {
     /// # Errors
     /// The reason why it is not ready.
     pub(crate) fn readiness(&self) -> Result<(), NotReady> {
+        if let Some(fork) = self.describe_fork()
+            && (self.is_in_forked_minority() || self.is_fenced(self.me()))
+        {
+            return Err(NotReady::Forked(fork));
+        }
         let readiness = &self.inner().readiness;
         let fence = self
             .fence()

@@ -230,6 +230,14 @@ pub const ALERTS: &[Alert] = &[
         cure: "Add a node or enlarge the disk.",
     },
     Alert {
+        name: "Forked",
+        when: "quorate_condition{condition=\"forked\"} == 1",
+        lasting: "1m",
+        pages: true,
+        meaning: "The metadata history of {{ $labels.instance }} differs from that of another node, so the two exchange no rows.",
+        cure: "Choose the side to keep, and restart each node of the other side with --adopt-metadata.",
+    },
+    Alert {
         name: "DiskStalled",
         when: "quorate_condition{condition=\"disk_stalled\"} == 1",
         lasting: "1m",

@@ -20,7 +20,7 @@ use crate::services::verify;
 use crate::statements::system_tables::SystemTables;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_cluster::{Access, Level, TableSchema};
+use quorate_cluster::{Access, Ancestry, Level, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{
@@ -369,6 +369,14 @@ fn done(outcome: Result<(), PeerFailure>) -> PeerReply {
     }
 }
 
+fn refused(request: &PeerRequest, refusal: PeerFailure) -> PeerReply {
+    match request {
+        // The coordinator then tries the next leader.
+        PeerRequest::Increment { .. } => PeerReply::NotCounted,
+        _ => failed(refusal),
+    }
+}
+
 fn failed(failure: PeerFailure) -> PeerReply {
     if failure.is_stale {
         return PeerReply::Stale;
@@ -384,6 +392,7 @@ impl<W: World> PeerHandler<W> {
     async fn handle_rare(
         &self,
         from: HostId,
+        header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> PeerReply {
@@ -397,9 +406,9 @@ impl<W: World> PeerHandler<W> {
                 done(self.repair_for(from, mutation, read_at).await)
             }
             PeerRequest::Lag(request) => self.lag_for(from, request).await,
-            PeerRequest::Verify(request) => {
-                verify::answer(self.replica(), &request).map_or_else(failed, PeerReply::Verify)
-            }
+            PeerRequest::Verify(request) => verify::answer(self.replica(), &request)
+                .await
+                .map_or_else(failed, PeerReply::Verify),
             PeerRequest::Report(request) => Box::pin(self.0.reports.answer(request, timeout))
                 .await
                 .map_or_else(failed, PeerReply::Report),
@@ -432,6 +441,8 @@ impl<W: World> PeerHandler<W> {
                 message,
                 progress,
             } => {
+                self.gossiper()
+                    .compare_history(from, header, progress.as_deref());
                 let peer_progress = self.gossiper().peer_progress();
                 peer_progress.receive(self.gossiper(), from, progress.as_deref());
                 self.gossiper()
@@ -497,13 +508,17 @@ impl<W: World> Handler for PeerHandler<W> {
                 message: "the request timed out before the replica could start it".to_owned(),
             };
         }
-        self.observe_header(from, header);
+        if self.observe_header(from, header) != Ancestry::Included
+            && let Err(refusal) = Box::pin(
+                self.metadata_service()
+                    .check_ancestry(from, header, &request),
+            )
+            .await
+        {
+            return refused(&request, refusal);
+        }
         if let Err(refusal) = self.check_fence(from, &request) {
-            return match request {
-                // The coordinator then tries the next leader.
-                PeerRequest::Increment { .. } => PeerReply::NotCounted,
-                _ => failed(refusal),
-            };
+            return refused(&request, refusal);
         }
         let always_check = matches!(request, PeerRequest::MutateChecked(_));
         match request {
@@ -534,7 +549,7 @@ impl<W: World> Handler for PeerHandler<W> {
                 Err(failure) => failed(failure),
             },
             // Boxed so that rare requests do not enlarge the future of frequent ones.
-            rare => Box::pin(self.handle_rare(from, timeout, rare)).await,
+            rare => Box::pin(self.handle_rare(from, header, timeout, rare)).await,
         }
     }
 

@@ -12,6 +12,7 @@
 //! has lost its disk must not create a second cluster while the others are unreachable.
 
 use super::StoredState;
+use super::adoption::Adoption;
 use crate::admin::operations::Admin;
 use crate::context::NodeContext;
 use crate::context::fence::Fence;
@@ -128,6 +129,9 @@ pub enum StartError {
     /// A change of the metadata log failed, although it was not refused.
     #[error(transparent)]
     Commit(CommitError),
+    /// The metadata of another node was not adopted, for this reason.
+    #[error("--adopt-metadata failed: {0}")]
+    Adoption(String),
     /// No seeds are configured.
     #[error(
         "no seeds are configured: set seeds to this node's own address to create a cluster, or to existing nodes to join one"
@@ -312,7 +316,7 @@ impl<W: World> Node<W> {
         identity: Identity,
         config: NodeConfig,
     ) -> Result<Self, StartError> {
-        let (metadata, log) =
+        let (mut metadata, mut log) =
             metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)?;
         if metadata.epoch != Epoch::NONE && metadata.cluster_name != config.cluster_name {
             return Err(StartError::OtherCluster {
@@ -345,9 +349,24 @@ impl<W: World> Node<W> {
         if let Some(previous) = previous {
             gossip.outlive(previous);
         }
-        let fence = Fence::open(&world, generation, metadata.epoch, previous.is_some()).await;
+        let fence = Fence::open(&world, generation, metadata.epoch, previous.is_some()).await?;
+        if let Some(source) = &config.adopt_metadata_from {
+            let adoption = Adoption {
+                world: &world,
+                config: &config,
+                fence: &fence,
+                me: identity.host_id,
+                own: &metadata,
+            };
+            Box::pin(adoption.run(source))
+                .await
+                .map_err(|error| StartError::Adoption(error.to_string()))?;
+            (metadata, log) =
+                metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)?;
+            gossip.set(ApplicationState::Epoch, metadata.epoch.to_string());
+        }
         let stored = StoredState {
-            fence: fence?,
+            fence,
             counters: Counters::open(&world).await?,
             acceptor: Acceptor::open(&world).map_err(replica_error)?,
             repair_state: RepairState::load(&world, config.purge_delay).map_err(replica_error)?,
@@ -717,6 +736,7 @@ impl<W: World> Startup<W> {
                 Err(
                     error @ (CommitError::NoMajority { .. }
                     | CommitError::Overtaken
+                    | CommitError::Unconfirmed(_)
                     | CommitError::Disk(_)),
                 ) => {
                     tracing::warn!(%error, "failed to join the cluster; will retry");

@@ -53,6 +53,18 @@ impl RepairState {
         })
     }
 
+    /// Removes the stored watermarks of all tables but those that satisfy `is_kept`, before the node starts.
+    pub(crate) async fn retain_stored<W: World>(
+        world: &W,
+        delay: Duration,
+        is_kept: impl Fn(TableId) -> bool,
+    ) -> Result<(), StorageError> {
+        let state = Self::load(world, delay)?;
+        state.change(|watermarks| watermarks.retain(&is_kept));
+        let bytes = state.watermarks.load().encode();
+        Ok(world.persist_blob(BLOB, bytes.into()).await?)
+    }
+
     pub(crate) fn failures(&self) -> MutexGuard<'_, BTreeMap<(TableId, Token), String>> {
         lock(&self.failures)
     }

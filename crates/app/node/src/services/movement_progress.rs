@@ -19,7 +19,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// The blob with the movement's id and the ranges that have been streamed for it.
-const COPIED_BLOB: &str = "copied";
+pub(crate) const COPIED_BLOB: &str = "copied";
 /// The interval at which progress is gossiped and persisted.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum length of a gossiped failure message.

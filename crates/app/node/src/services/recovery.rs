@@ -386,7 +386,13 @@ impl<W: World> Recovery<W> {
             let mut left_of_part = None;
             let mut outcome = Ok(());
             if set.contains(self.service.me()) {
-                let hosts = Sources::of(&self.service, table, &set).choose()?;
+                let sources = Sources::of(&self.service, table, &set);
+                let hosts = sources.choose()?;
+                if !sources.cover_quorums() {
+                    self.service
+                        .loss_store()
+                        .record(&metadata, table, part, self.service.me());
+                }
                 let session = self.session(table, metadata.epoch, hosts);
                 part = watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
@@ -459,6 +465,7 @@ impl<W: World> Recovery<W> {
 
     async fn persist_recovery(&self, attempt: u64) -> Result<(), StorageError> {
         let (service, replica) = (&self.service, self.service.replica());
+        service.loss_store().persist(service.world()).await?;
         service.engine().flush(None).await?;
         replica.acceptor().assume_lost_promises(replica).await?;
         let generation = service

@@ -2,11 +2,12 @@
 //!
 //! A verification collects the sampled history of all nodes and checks it (`history.rs`), waits for the delivery
 //! watermarks and looks for gaps (`delivery.rs`), and reads the sampled writes back from every replica (`audit.rs`).
-//! `peers.rs` sends and answers its messages.
+//! `losses.rs` adds the losses and forks that the nodes have detected, and `peers.rs` sends and answers its messages.
 
 mod audit;
 mod delivery;
 mod history;
+mod losses;
 mod peers;
 
 pub(crate) use peers::answer;
@@ -34,6 +35,8 @@ pub struct Verifier<W: World> {
 pub struct VerifyOptions {
     /// Whether to repair the ranges that only a repair can verify.
     pub repair: bool,
+    /// Whether to delete the records of past data losses.
+    pub accept_loss: bool,
     /// How long to wait for the delivery of pending writes and hints.
     pub wait: Duration,
 }
@@ -96,10 +99,11 @@ impl<W: World> Verifier<W> {
             ..Verification::default()
         };
         self.survey(tables, options.wait, &mut result).await;
-        if !options.repair {
-            return Ok(result);
-        }
-        let repaired = self.repair(&result.tables).await;
+        let repaired = if options.repair {
+            self.repair(&result.tables).await
+        } else {
+            BTreeSet::new()
+        };
         if !repaired.is_empty() {
             self.survey(tables, options.wait, &mut result).await;
         }
@@ -110,6 +114,8 @@ impl<W: World> Verifier<W> {
                 }
             }
         }
+        self.check_losses(&mut result.tables, options.accept_loss)
+            .await;
         Ok(result)
     }
 

@@ -423,6 +423,7 @@ impl<W: World> Frontend for Executor<W> {
                     && !is_set(ApplicationState::Draining)
                     && !Condition::Fenced.is_in(endpoint)
             })
+            && !self.is_forked_from(host)
     }
 
     fn host_id(&self) -> HostId {

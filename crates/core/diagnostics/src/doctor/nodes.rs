@@ -26,10 +26,18 @@ const VERY_SLOW_SYNC_MICROS: u64 = 500_000;
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {
     for node in &report.nodes {
+        if has_condition(node, "forked") {
+            let message =
+                "The cluster metadata has forked. Nodes with different histories exchange no rows.";
+            let advice = "Choose the side to keep, and restart each node of the other side with --adopt-metadata. The log names the sides:";
+            findings
+                .critical("forked", &node.address, message)
+                .fix(advice, SHOW_LOG);
+        }
         if node.up {
             conditions(node, findings);
             clock(node, findings);
-        } else {
+        } else if !has_condition(node, "forked") {
             let advice = format!(
                 "If its machine is lost, start an empty node with --replace {}. Otherwise start it again; with systemd:",
                 node.host_id

@@ -59,6 +59,7 @@ disk_full          /nodes/0/disk_full=true /nodes/0/stats/storage/writable_bytes
 disk_space         /nodes/0/stats/storage/writable_bytes=5000000000
 disk_space         /nodes/0/data_bytes=80000000000
 disk_stalled       /nodes/0/conditions=["disk_stalled"]
+forked             /nodes/0/conditions=["forked"]
 fenced             /nodes/0/conditions=["fenced"]
 corrupt_file       /nodes/0/conditions=["corrupt_file"]
 clock_skew         /nodes/0/conditions=["clock_ahead"] /nodes/0/clock_offset_ms=60000

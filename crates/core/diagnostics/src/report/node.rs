@@ -23,7 +23,7 @@ pub struct NodeReport {
     pub up: bool,
     /// The membership state, such as `Joining`, `Normal` or `Leaving`.
     pub state: String,
-    /// Any of `fenced`, `disk_stalled`, `corrupt_file`, `clock_ahead` and `clock_behind`.
+    /// Any of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead` and `clock_behind`.
     pub conditions: Vec<String>,
     /// Whether the node rejects writes for lack of disk space.
     pub disk_full: bool,

@@ -67,6 +67,23 @@ impl Cluster {
         self.start(index, false);
     }
 
+    /// Restarts a node with `--adopt-metadata`.
+    pub(crate) fn adopt_metadata(&self, index: NodeIndex, source: NodeIndex) {
+        self.crash(index);
+        let address = self.with(source, |machine| machine.address.clone());
+        self.with(index, |machine| machine.adopts_from = address);
+        self.start(index, false);
+    }
+
+    /// Copies the disk of a running node, as a volume snapshot does.
+    pub(crate) fn snapshot_disk(&self, index: NodeIndex) -> DiskCopy {
+        let disk = self
+            .disk(index)
+            .map(|disk| lock(&disk).clone())
+            .unwrap_or_default();
+        DiskCopy { index, disk }
+    }
+
     /// Runs a second process from the copy for a while. If `is_hidden`, it cannot reach the original.
     pub(crate) async fn run_clone(
         &self,

@@ -75,11 +75,20 @@ pub(crate) async fn verify(
         .ok_or("the node is down")?
         .current_metadata();
     executor.note(format_args!("n{node} verifies, repair {repair}"));
+    // Without an injected loss, a recorded one is a false alarm.
+    let accept_loss = lock(cluster.receipts()).has_losses();
     let asked = move |node: Node<SimWorld>| async move {
         let tables = node.tables(KEYSPACE, "rows");
         let verifier = node.consistency().verifier();
         let verified = verifier
-            .verify(&tables, VerifyOptions { repair, wait })
+            .verify(
+                &tables,
+                VerifyOptions {
+                    repair,
+                    accept_loss,
+                    wait,
+                },
+            )
             .await;
         verified.map_err(|error| format!("verification fails: {error}"))
     };

@@ -87,7 +87,11 @@ pub(super) fn exchange_to_proto(exchange: &ProgressExchange) -> proto::ProgressE
         host: id_to_bytes(host.0),
         remembered: remembered.map(convert),
     });
+    let (conflict_epoch, conflict_hash) = exchange.conflict.unwrap_or_default();
     proto::ProgressExchange {
+        conflict_epoch: conflict_epoch.0,
+        conflict_hash,
+        is_confirmed: exchange.is_confirmed,
         sender: exchange.sender.map(convert),
         recipients: recipients.collect(),
     }
@@ -107,6 +111,9 @@ pub(super) fn exchange_from_proto(
         Ok((host, recipient.remembered.map(convert)))
     });
     Ok(ProgressExchange {
+        conflict: (exchange.conflict_epoch != 0)
+            .then_some((Epoch(exchange.conflict_epoch), exchange.conflict_hash)),
+        is_confirmed: exchange.is_confirmed,
         sender: exchange.sender.map(convert),
         recipients: recipients.collect::<Result<_, Malformed>>()?,
     })

@@ -110,6 +110,8 @@ fn requests() -> Vec<PeerRequest> {
         epoch: Epoch(4),
     };
     let exchange = ProgressExchange {
+        conflict: Some((Epoch(3), 9)),
+        is_confirmed: true,
         sender: Some(progress),
         recipients: vec![
             (HostId(Uuid::max()), Some(progress)),
@@ -309,6 +311,7 @@ fn every_request_survives_the_wire() {
     for request in requests() {
         let body = Some(request_to_proto(request.clone()));
         let wire = proto::Request {
+            history: 0,
             clock: 0,
             id: 1,
             epoch: 2,
@@ -326,6 +329,7 @@ fn every_reply_survives_the_wire() {
     for reply in replies() {
         let body = Some(reply_to_proto(reply.clone()));
         let wire = proto::Reply {
+            history: 0,
             clock: 0,
             id: 1,
             epoch: 2,

@@ -32,6 +32,9 @@ const LAG_REPLY: u8 = 10;
 /// The bit of a reply's kind that announces a trailer.
 const HAS_TRAILER: u8 = 0x80;
 const TRAILER_BYTES: usize = 12;
+/// The bit of a frame's kind that announces the hash of the sender's metadata history.
+const HAS_HISTORY: u8 = 0x40;
+const HISTORY_BYTES: usize = 8;
 
 const NOT_DATA: &str = "internal error: this reply cannot be sent on a data connection";
 
@@ -187,7 +190,7 @@ fn put_payload<const PARTS: usize>(
     out: &mut BytesMut,
 ) {
     let bytes: usize = parts.into_iter().map(Bytes::len).sum();
-    if bytes > bytes_max - HEAD_BYTES {
+    if bytes > bytes_max - HEAD_BYTES - HISTORY_BYTES {
         let message =
             format!("the reply is {bytes} bytes, which exceeds the internode message limit");
         return put_failure(id, header, FailureReason::Unknown, &message, out);
@@ -211,13 +214,19 @@ fn put_failure(
 }
 
 fn put_head(kind: u8, id: u64, header: MessageHeader, more_bytes: usize, out: &mut BytesMut) {
-    let bytes = HEAD_BYTES + more_bytes;
+    let (kind, head_bytes) = match header.history {
+        0 => (kind, HEAD_BYTES),
+        _ => (kind | HAS_HISTORY, HEAD_BYTES + HISTORY_BYTES),
+    };
+    let bytes = head_bytes + more_bytes;
     out.reserve(LENGTH_BYTES + bytes + TRAILER_BYTES);
     out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
     out.put_u8(kind);
-    out.put_u64(id);
-    out.put_u64(header.epoch.0);
-    out.put_i64(header.clock.micros());
+    let words = [id, header.epoch.0, header.clock.micros().cast_unsigned()];
+    out.extend_from_slice(words.map(u64::to_be_bytes).as_flattened());
+    if header.history != 0 {
+        out.put_u64(header.history);
+    }
 }
 
 /// Splits the next complete frame off `received`. If there is none, reserves buffer space and
@@ -269,12 +278,19 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
     if frame.len() < HEAD_BYTES {
         return Err(Malformed("a complete header"));
     }
+    let kind = frame.get_u8();
     Ok(Head {
-        kind: frame.get_u8(),
+        kind: kind & !HAS_HISTORY,
         id: frame.get_u64(),
         header: MessageHeader {
             epoch: Epoch(frame.get_u64()),
             clock: WriteTimestamp::saturating(frame.get_i64()),
+            history: match kind & HAS_HISTORY {
+                0 => 0,
+                _ => frame
+                    .try_get_u64()
+                    .map_err(|_| Malformed("a history hash"))?,
+            },
         },
     })
 }
@@ -377,6 +393,7 @@ mod tests {
     use super::*;
 
     const HEADER: MessageHeader = MessageHeader {
+        history: 0,
         epoch: Epoch(5),
         clock: WriteTimestamp::MIN,
     };

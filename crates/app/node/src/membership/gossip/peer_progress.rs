@@ -69,6 +69,9 @@ impl PeerProgress {
         ProgressExchange {
             sender,
             recipients: recipients.collect(),
+            conflict: gossiper.conflict_with(hosts),
+            is_confirmed: gossiper.peek().history.head() != 0
+                && gossiper.awaited_members().is_empty(),
         }
     }
 

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use quorate_cluster::{Change, Metadata};
 use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex, Weak};
-use uuid::Uuid;
 
 /// The last successful call of [`apply`].
 #[derive(Debug, Default)]
@@ -16,7 +15,7 @@ struct CachedCall {
     /// The weak reference keeps the address from being reused.
     metadata: Weak<Metadata>,
     entry: Bytes,
-    result: (Metadata, Change, Uuid),
+    result: (Metadata, Change, u64),
 }
 
 impl ApplyCache {
@@ -25,7 +24,7 @@ impl ApplyCache {
         &self,
         metadata: &Arc<Metadata>,
         entry: &Bytes,
-    ) -> Result<(Metadata, Change, Uuid), EntryError> {
+    ) -> Result<(Metadata, Change, u64), EntryError> {
         if let Some(last) = &*lock(&self.0)
             && last.metadata.as_ptr() == Arc::as_ptr(metadata)
             && last.entry == *entry

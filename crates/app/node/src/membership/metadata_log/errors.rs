@@ -79,6 +79,9 @@ pub enum InvalidEntry {
     /// The header names another cluster.
     #[error("it belongs to another cluster, {0}")]
     OtherCluster(ClusterId),
+    /// The entry was proposed for another state with the same epoch.
+    #[error("the cluster metadata has forked, and it belongs to another history")]
+    OtherHistory,
     /// The transformation cannot be decoded.
     #[error(transparent)]
     Corrupt(#[from] CorruptMetadata),

@@ -20,10 +20,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{MutexGuard, mpsc};
-use uuid::Uuid;
 
 /// The maximum backoff after the first failed round.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// The interval at which a change is retried while this node waits for other members after a restart.
+const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<W: World> MetadataService<W> {
     /// Fetches missing entries from every live metadata replica, so that a change is validated against the
@@ -47,27 +48,45 @@ impl<W: World> MetadataService<W> {
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
         let service = self.clone();
         let outcome = self
-            .on_own_task(async move { service.propose_until_decided(transformation).await })
+            .on_own_task(async move { service.propose_once_confirmed(transformation).await })
             .await;
         outcome.unwrap_or_else(|| Err(CommitError::Disk(LogWriteError::ShuttingDown)))
+    }
+
+    async fn propose_once_confirmed(
+        &self,
+        transformation: Transformation,
+    ) -> Result<(Change, Arc<Metadata>), CommitError> {
+        let deadline = Deadline(self.now().after(self.config().metadata_timeout));
+        loop {
+            let outcome = self
+                .propose_until_decided(transformation.clone(), deadline)
+                .await;
+            if !matches!(outcome, Err(CommitError::Unconfirmed(_)))
+                || deadline.remaining(self.now()) < ROUND_TIMEOUT
+            {
+                return outcome;
+            }
+            self.world().sleep(CONFIRMATION_POLL_INTERVAL).await;
+        }
     }
 
     async fn propose_until_decided(
         &self,
         transformation: Transformation,
+        deadline: Deadline,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
-        let deadline = Deadline(self.now().after(self.config().metadata_timeout));
-        let id = Uuid::from_u64_pair(self.world().random(), self.world().random());
+        let id = self.world().random();
         let cluster = match &transformation {
             Transformation::Nodes(NodeChange::Initialize { cluster_id, .. }) => *cluster_id,
             _ => self.current_metadata().cluster_id,
         };
-        let entry = Entry {
+        let mut proposal = Entry {
             cluster,
             id,
+            parent: self.world().random(),
             transformation: transformation.clone(),
         };
-        let entry = entry.encode();
         let mut seen = Ballot::NONE;
         let mut pause_max = PAUSE_MIN;
         let mut round_timeout = ROUND_TIMEOUT;
@@ -92,6 +111,10 @@ impl<W: World> MetadataService<W> {
                 return Ok((change, self.current_metadata()));
             }
             let metadata = self.current_metadata();
+            if metadata.history.head() != 0 {
+                proposal.parent = metadata.history.head();
+            }
+            let entry = proposal.encode();
             let (next, change) = match self.log().cache.apply(&metadata, &entry) {
                 Ok((next, change, _)) => (next, change),
                 // A transformation that is refused or changes nothing is not a valid entry.
@@ -100,12 +123,13 @@ impl<W: World> MetadataService<W> {
             if change == Change::None {
                 return Ok((change, metadata));
             }
+            self.check_confirmed()?;
             if next.metadata_replicas != metadata.metadata_replicas {
                 self.check_can_decide(&next.metadata_replicas)?;
             }
             let round_ends = Deadline(self.now().after(round_timeout).min(deadline.0));
             let outcome = self
-                .propose(&metadata, entry.clone(), &mut seen, round_ends)
+                .propose(&metadata, entry, &mut seen, round_ends)
                 .await?;
             if round_ends.has_passed(self.now()) {
                 round_timeout = self.longer_round_timeout(round_timeout);
@@ -147,7 +171,7 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    async fn applied_entry(&self, id: Uuid) -> Option<(Epoch, Change)> {
+    async fn applied_entry(&self, id: u64) -> Option<(Epoch, Change)> {
         self.inner()
             .log
             .state

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file   = silent until (8) · records: length (4) · record
-//! entry  = cluster id (16) · id of this proposal (16) · transformation
+//! entry  = cluster id (16) · id of this proposal (8) · hash of the preceding entries (8) · transformation
 //! ```
 
 use super::errors::{CorruptLog, InvalidEntry};
@@ -23,7 +23,9 @@ const ENTRY_BYTES_KEPT: usize = 512 << 10;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Entry {
     pub(super) cluster: ClusterId,
-    pub(super) id: Uuid,
+    pub(super) id: u64,
+    /// The hash of the history that the entry extends. Below format level 5, it is a random part of the id.
+    pub(super) parent: u64,
     pub(super) transformation: Transformation,
 }
 
@@ -31,7 +33,8 @@ impl Entry {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_slice(self.cluster.0.as_bytes());
-        out.put_slice(self.id.as_bytes());
+        out.put_u64(self.id);
+        out.put_u64(self.parent);
         out.put_slice(&self.transformation.encode());
         out.freeze()
     }
@@ -41,7 +44,8 @@ impl Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct EntryHeader {
     pub(super) cluster: ClusterId,
-    pub(super) id: Uuid,
+    pub(super) id: u64,
+    pub(super) parent: u64,
 }
 
 impl EntryHeader {
@@ -53,8 +57,16 @@ impl EntryHeader {
                 .map(Uuid::from_u128)
                 .map_err(|_| InvalidEntry::Truncated)
         };
-        let (cluster, id) = (ClusterId(id()?), id()?);
-        Ok((Self { cluster, id }, bytes))
+        let cluster = ClusterId(id()?);
+        let (id, parent) = id()?.as_u64_pair();
+        Ok((
+            Self {
+                cluster,
+                id,
+                parent,
+            },
+            bytes,
+        ))
     }
 }
 

@@ -73,6 +73,7 @@ impl<W: World> MetadataService<W> {
         );
         self.install_state(&recovered.encode(), Some(metadata.epoch))
             .await?;
+        self.peer_histories().confirm();
         let ends = self.now().after(self.config().metadata_timeout);
         while self.now() < ends {
             let published = self.gossip_states().into_iter();

@@ -31,6 +31,9 @@ pub enum RenewalError {
         /// The id of the peer's cluster.
         id: ClusterId,
     },
+    /// The state has another history than an earlier reply.
+    #[error("the metadata of the other nodes has forked; resolve that with --adopt-metadata first")]
+    Forked,
 }
 
 /// The replies collected for renewing a metadata log.
@@ -67,6 +70,13 @@ impl Renewal {
                 name: state.cluster_name,
                 id: state.cluster_id,
             });
+        }
+        if self
+            .newest
+            .as_ref()
+            .is_some_and(|newest| newest.is_forked_from(&state))
+        {
+            return Err(RenewalError::Forked);
         }
         self.answered.extend(from);
         if self

@@ -100,7 +100,9 @@ impl<W: World> MetadataService<W> {
         let mut highest = None;
         for ((host, source), reply) in others.iter().zip(&mut sources).zip(replies) {
             let epoch = self.gossip().endpoint(*host).and_then(EndpointState::epoch);
-            let is_ahead = self.gossip().is_up(*host) && epoch > Some(metadata.epoch);
+            let is_ahead = self.gossip().is_up(*host)
+                && epoch > Some(metadata.epoch)
+                && !self.is_forked_from(*host);
             *source = match reply {
                 Some(Reply::Prepared {
                     reply: PrepareReply::Promise { accepted },

@@ -65,6 +65,11 @@ impl<'a, W: World> Sources<'a, W> {
         }
     }
 
+    /// Returns whether the healthy replicas have every write that a quorum acknowledged.
+    pub(super) fn cover_quorums(&self) -> bool {
+        self.satisfy(sources_cover_quorums, |host| source_of(self.context, host))
+    }
+
     pub(super) fn healthy(&self) -> Vec<HostId> {
         let others = self.others();
         others

@@ -118,7 +118,7 @@ impl<W: World> Verifier<W> {
     }
 
     /// Returns the obstacle for a node that takes no requests.
-    fn unanswered(&self, node: HostId) -> Obstacle {
+    pub(super) fn unanswered(&self, node: HostId) -> Obstacle {
         let cause = if self.replica.is_fenced(node) {
             Cause::NotReady
         } else {

@@ -9,21 +9,24 @@ use futures_util::future::join_all;
 use quorate_cluster::Metadata;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lag::{Backlog, GapCause};
-use quorate_types::{Deadline, HostId, TableId};
+use quorate_types::{Deadline, FailureReason, HostId, TableId};
 use quorate_verify::Cause;
 use quorate_verify::message::{Reply, Request, decode, encode};
 
 /// Answers the encoded request of a peer.
-pub(crate) fn answer<W: World>(
+pub(crate) async fn answer<W: World>(
     context: &NodeContext<W>,
     request: &[u8],
 ) -> Result<Bytes, PeerFailure> {
     let request: Request = decode(request).map_err(PeerFailure::corrupt)?;
-    Ok(encode(&reply_to(context, &request)))
+    Ok(encode(&reply_to(context, &request).await?))
 }
 
-fn reply_to<W: World>(context: &NodeContext<W>, request: &Request) -> Reply {
-    match request {
+async fn reply_to<W: World>(
+    context: &NodeContext<W>,
+    request: &Request,
+) -> Result<Reply, PeerFailure> {
+    Ok(match request {
         Request::Delivery => {
             context.hurry_barriers();
             let oldest = context.delivery_lag();
@@ -53,7 +56,17 @@ fn reply_to<W: World>(context: &NodeContext<W>, request: &Request) -> Reply {
             let tables: Vec<_> = tables.iter().copied().map(TableId).collect();
             Reply::History(context.history_page(&tables, *from))
         }
-    }
+        Request::Losses { tables, accept } => {
+            let store = context.loss_store();
+            if *accept {
+                store.current().remove(tables);
+                store.persist(context.world()).await.map_err(|error| {
+                    PeerFailure::new(FailureReason::Unknown, &error.to_string())
+                })?;
+            }
+            Reply::Losses(store.current().of_tables(tables))
+        }
+    })
 }
 
 /// Returns the last tokens of this node's ranges of a table that have a gap.
@@ -85,7 +98,7 @@ impl<W: World> Verifier<W> {
             return None;
         }
         if host == context.me() {
-            return Some(reply_to(context, request));
+            return reply_to(context, request).await.ok();
         }
         let request = PeerRequest::Verify(encode(request));
         match context.ask_peer(host, request, self.call_deadline()).await {

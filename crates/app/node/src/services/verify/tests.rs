@@ -39,6 +39,7 @@ fn after_a_write(nodes: u32, test: impl AsyncFnOnce(&TestCluster)) {
 async fn verify(cluster: &TestCluster, repair: bool) -> Result<Verification, RequestError> {
     let options = VerifyOptions {
         repair,
+        accept_loss: false,
         wait: Duration::from_secs(5),
     };
     cluster

@@ -1,0 +1,130 @@
+//! Stores the [`Losses`] that this node has detected, for `quorate admin verify`.
+
+use super::NodeContext;
+use super::world::BlobError;
+use crate::World;
+use quorate_cluster::{Level, Metadata, NodeState, ReplicaSet};
+use quorate_types::sync::lock;
+use quorate_types::{HostId, TableId, TokenRange};
+use quorate_verify::Losses;
+use quorate_verify::message::{decode, encode};
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard};
+
+const BLOB: &str = "losses";
+
+/// The recorded losses and their durable copy.
+pub(crate) struct LossStore {
+    current: Mutex<Losses>,
+    /// The contents of the blob, or `None` if it is unreadable. The lock orders the writes.
+    stored: tokio::sync::Mutex<Option<Losses>>,
+}
+
+impl LossStore {
+    pub(crate) fn load<W: World>(world: &W, metadata: &Metadata, me: HostId) -> Self {
+        let stored = match world.load_blob(BLOB) {
+            Ok(None) => Some(Losses::default()),
+            Ok(Some(bytes)) => decode(&bytes).ok(),
+            Err(_) => None,
+        };
+        let current = stored.clone().unwrap_or_else(|| {
+            tracing::warn!("failed to read the record of data losses; `quorate admin verify` will report every table");
+            let mut losses = Losses::default();
+            for table in metadata.base_tables() {
+                losses.record(table.id, table.truncated, TokenRange::FULL, me);
+            }
+            losses
+        });
+        Self {
+            current: Mutex::new(current),
+            stored: tokio::sync::Mutex::new(stored),
+        }
+    }
+
+    pub(crate) fn current(&self) -> MutexGuard<'_, Losses> {
+        lock(&self.current)
+    }
+
+    /// Records in memory that `node` may have lost the last copy of a write.
+    pub(crate) fn record(
+        &self,
+        metadata: &Metadata,
+        table: TableId,
+        range: TokenRange,
+        node: HostId,
+    ) {
+        if metadata.level >= Level::HISTORY
+            && let Some(table) = metadata.table_by_id(table)
+        {
+            self.current()
+                .record(table.id, table.truncated, range, node);
+        }
+    }
+
+    /// Makes the changes durable.
+    pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
+        let mut stored = self.stored.lock().await;
+        let current = self.current().clone();
+        if stored.as_ref() != Some(&current) {
+            world.persist_blob(BLOB, encode(&current)).await?;
+            *stored = Some(current);
+        }
+        Ok(())
+    }
+}
+
+impl<W: World> NodeContext<W> {
+    pub(crate) fn loss_store(&self) -> &LossStore {
+        &self.inner().losses
+    }
+
+    /// Records the ranges that lose a whole quorum if `next` completes the removal or replacement of dead nodes.
+    pub(crate) async fn record_removed_quorums(&self, next: &Metadata) -> Result<(), BlobError> {
+        let metadata = self.current_metadata();
+        let removed: BTreeSet<HostId> = metadata
+            .movement
+            .iter()
+            .flat_map(|movement| movement.dead.iter().copied())
+            .filter(|host| {
+                next.nodes
+                    .get(host)
+                    .is_none_or(|node| node.state == NodeState::Left)
+            })
+            .collect();
+        if removed.is_empty() {
+            return Ok(());
+        }
+        for table in metadata.base_tables() {
+            for (range, set) in metadata.ranges_of(table) {
+                if let Some(node) = member_of_lost_quorum(&set, &removed) {
+                    self.loss_store().record(&metadata, table.id, range, node);
+                }
+            }
+        }
+        self.loss_store().persist(self.world()).await
+    }
+}
+
+/// Returns one of the `lost` replicas if they include a quorum of all replicas, or of those in one datacenter.
+fn member_of_lost_quorum(set: &ReplicaSet, lost: &BTreeSet<HostId>) -> Option<HostId> {
+    let mut candidates = set
+        .natural
+        .iter()
+        .filter(|replica| lost.contains(&replica.host_id));
+    let member = candidates.find(|member| {
+        [false, true].into_iter().any(|is_local| {
+            let replicas = set
+                .natural
+                .iter()
+                .filter(|replica| !is_local || replica.datacenter == member.datacenter);
+            let quorum = set
+                .policy
+                .smallest_protected_write(replicas.clone().count(), is_local);
+            replicas
+                .filter(|replica| lost.contains(&replica.host_id))
+                .count()
+                >= quorum
+        })
+    })?;
+    Some(member.host_id)
+}

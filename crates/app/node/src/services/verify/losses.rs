@@ -1,0 +1,52 @@
+//! Withdraws the verdict on the ranges that a recorded loss or a fork of the metadata affects.
+
+use super::peers::members;
+use super::{TableVerification, Verifier};
+use crate::World;
+use quorate_cluster::Level;
+use quorate_verify::message::{Reply, Request};
+use quorate_verify::{Cause, Obstacle, RangeStatus};
+
+/// The number of tables in one request, which bounds the size of the reply.
+const TABLES_PER_REQUEST: usize = 64;
+
+impl<W: World> Verifier<W> {
+    /// Marks the verified ranges that have a recorded loss, or deletes the records if `accept` is set.
+    pub(super) async fn check_losses(&self, tables: &mut [TableVerification], accept: bool) {
+        if let Some(&node) = self.replica.forked_peers().first() {
+            for (_, status) in tables.iter_mut().flat_map(|table| &mut table.ranges) {
+                *status = RangeStatus::Unverified(Obstacle {
+                    cause: Cause::Forked,
+                    node,
+                });
+            }
+            return;
+        }
+        let metadata = self.replica.current_metadata();
+        if metadata.level < Level::HISTORY {
+            return;
+        }
+        for chunk in tables.chunks_mut(TABLES_PER_REQUEST) {
+            let tables = chunk.iter().map(|verdicts| verdicts.table.id.0).collect();
+            // Ranges may have moved since a loss, so its record need not be on a replica.
+            let replies = self
+                .ask_all(members(&metadata), &Request::Losses { tables, accept })
+                .await;
+            for TableVerification { table, ranges } in chunk {
+                for (range, status) in ranges.iter_mut().filter(|(_, status)| status.is_verified())
+                {
+                    let obstacle = replies.iter().find_map(|(host, reply)| match reply {
+                        Some(Reply::Losses(losses)) => losses
+                            .find(table.id, table.truncated, *range)
+                            .map(|node| Obstacle {
+                                cause: Cause::DataLost,
+                                node,
+                            }),
+                        _ => Some(self.unanswered(*host)),
+                    });
+                    *status = obstacle.map_or(*status, RangeStatus::Unverified);
+                }
+            }
+        }
+    }
+}
