@@ -21,6 +21,7 @@ pub const BLOBS: &[&str] = &[
     "lag",
     "leaving",
     "lineage",
+    "losses",
     "metadata-log",
     "metadata-state",
     "movement",

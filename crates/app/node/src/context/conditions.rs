@@ -29,7 +29,7 @@ pub enum Condition {
 
 impl Condition {
     /// All conditions.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Fenced,
         Self::Forked,
         Self::DiskStalled,

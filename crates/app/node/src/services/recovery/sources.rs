@@ -67,7 +67,7 @@ impl<'a, W: World> Sources<'a, W> {
 
     /// Returns whether the healthy replicas have every write that a quorum acknowledged.
     pub(super) fn cover_quorums(&self) -> bool {
-        self.satisfy(sources_cover_quorums, |host| source_of(self.context, host))
+        self.satisfy(sources_cover_quorums, |host| self.classify(host))
     }
 
     pub(super) fn healthy(&self) -> Vec<HostId> {
