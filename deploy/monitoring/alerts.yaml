@@ -33,6 +33,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has less than 10% free space."
           description: "Add a node or enlarge the disk."
+      - alert: QuorateForked
+        expr: "quorate_condition{condition=\"forked\"} == 1"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The metadata history of {{ $labels.instance }} differs from that of another node, so the two exchange no rows."
+          description: "Choose the side to keep, and restart each node of the other side with --adopt-metadata."
       - alert: QuorateDiskStalled
         expr: "quorate_condition{condition=\"disk_stalled\"} == 1"
         for: 1m
@@ -47,8 +55,16 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The writes that this node coordinates get future timestamps, so newer writes cannot overwrite them."
-          description: "Stop the node, correct its clock, and start it again."
+          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The node uses the time of its peers, and pauses tombstone GC."
+          description: "Correct the clock of the machine."
+      - alert: QuorateClockBehind
+        expr: "quorate_condition{condition=\"clock_behind\"} == 1"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster. The node uses the time of its peers, and pauses tombstone GC."
+          description: "Correct the clock of the machine."
       - alert: QuorateFenced
         expr: "quorate_condition{condition=\"fenced\"} == 1"
         for: 15m
@@ -191,7 +207,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. Writes through the node that is ahead can override later writes."
+          summary: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers."
           description: "Check time synchronization on the nodes, for example with `chronyc tracking`."
       - alert: QuorateMovementStuck
         expr: "max(quorate_movement_step{step=\"copying\"}) == 1 and max(changes(quorate_movement_bytes[1h])) == 0"
