@@ -136,7 +136,7 @@ async fn serve(
         () = &mut stop_signal => return Ok(()),
         opened = open(settings, files, args, &monitor, log) => opened?,
     };
-    threads.enable_inline_commits(node.engine());
+    threads.enable_inline_commits(&node);
     monitor.watch(&threads.cores);
     node.reports().start_sampling(monitor.clone());
     if systemd::is_enabled() {

@@ -8,8 +8,10 @@
 //! milliseconds later if the group commit delay applies. Writes to peers have been sent by then, so
 //! the peers sync in parallel with this node.
 
+use crate::world::RealWorld;
 use anyhow::Context;
 use quorate_net::Cores;
+use quorate_node::{Node, critical_job};
 use quorate_storage::DiskEngine;
 use std::cell::OnceCell;
 use std::future::poll_fn;
@@ -75,9 +77,14 @@ impl Threads {
     }
 
     /// Makes each worker thread commit inline to the engine's commit log.
-    pub(crate) fn enable_inline_commits(&self, engine: &DiskEngine) {
+    pub(crate) fn enable_inline_commits(&self, node: &Node<RealWorld>) {
+        let engine = node.engine();
         for runtime in self.cores.runtimes() {
-            runtime.spawn(commit_loop(engine.clone()));
+            runtime.spawn(critical_job(
+                node,
+                "group commit",
+                commit_loop(engine.clone()),
+            ));
         }
         engine.allow_inline_commits(wake_commit_task);
     }

@@ -455,7 +455,8 @@ impl<W: World> Gossiper<W> {
             tracing::warn!(
                 "another process has registered its addresses under this node's host id; registering this node's addresses again"
             );
-            self.world().spawn(self.clone().announce_addresses());
+            self.jobs()
+                .spawn("address registration", self, Self::announce_addresses);
         }
     }
 

@@ -4,6 +4,7 @@ use super::Settings;
 use anyhow::{Context, ensure};
 use quorate_net::{Identity, TlsFiles};
 use std::path::PathBuf;
+use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The ALPN protocol of gRPC (RFC 7301).
@@ -30,7 +31,7 @@ impl Identities {
         let all = [&self.client, &self.native, &self.http, &self.internode];
         let all: Vec<Identity> = all.into_iter().flatten().cloned().collect();
         for identity in &all {
-            tokio::spawn(identity.clone().reload_on_change());
+            tokio::spawn(keep_reloading(identity.clone()));
         }
         let mut hangups = signal(SignalKind::hangup())?;
         tokio::spawn(async move {
@@ -42,6 +43,21 @@ impl Identities {
             }
         });
         Ok(())
+    }
+}
+
+/// Reloads an identity's files, also after a panic. The previous certificates stay in use meanwhile.
+async fn keep_reloading(identity: Identity) {
+    const RESTART_PAUSE: Duration = Duration::from_secs(1);
+    while tokio::spawn(identity.clone().reload_on_change())
+        .await
+        .is_err_and(|error| error.is_panic())
+    {
+        tracing::error!(
+            job = "certificate reload",
+            "a background job panicked and will be restarted; please report this bug"
+        );
+        tokio::time::sleep(RESTART_PAUSE).await;
     }
 }
 
