@@ -123,6 +123,7 @@ struct Inner<W: World> {
     routes: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
     in_flight: AtomicUsize,
     serving: AtomicBool,
+    has_served: AtomicBool,
     /// The reason why a starting node does not serve clients yet, or `None` once it does.
     waits_for: ArcSwapOption<String>,
     /// Counts changes. This is not a `watch` channel, which wakes its receivers in random order and would
@@ -169,6 +170,7 @@ impl<W: World> NodeContext<W> {
             routes: ArcSwap::default(),
             in_flight: AtomicUsize::new(0),
             serving: AtomicBool::new(false),
+            has_served: AtomicBool::new(false),
             waits_for: ArcSwapOption::from_pointee(STARTING.to_owned()),
             changes: (AtomicU64::new(1), Notify::new()),
             epoch_listener: OnceLock::new(),
@@ -412,7 +414,13 @@ impl<W: World> NodeContext<W> {
         self.0.serving.load(Ordering::Acquire)
     }
 
+    /// Returns whether this node has served clients since it started.
+    pub(crate) fn has_served(&self) -> bool {
+        self.0.has_served.load(Ordering::Acquire)
+    }
+
     pub(crate) fn set_serving(&self, serving: bool) {
+        self.0.has_served.fetch_or(serving, Ordering::AcqRel);
         self.0.serving.store(serving, Ordering::Release);
         self.notify_change();
     }

@@ -46,7 +46,6 @@ impl<W: World> LocalReplica<W> {
 
     /// Returns the times from which recovery decides which writes to hand over.
     pub(crate) fn directory_history(&self) -> DirectoryHistory {
-        let has_served = self.waits_for().load().is_none();
         let started_secs = u32::try_from(self.started_micros() / 1_000_000).unwrap_or(0);
         let generations = self.fence().earlier_generations().into_iter();
         DirectoryHistory {
@@ -54,7 +53,7 @@ impl<W: World> LocalReplica<W> {
             earlier_starts: generations
                 .filter_map(|generation| u32::try_from(generation.0).ok())
                 .collect(),
-            serving_since: has_served.then_some(started_secs),
+            serving_since: self.has_served().then_some(started_secs),
         }
     }
 }

@@ -117,6 +117,7 @@ impl<W: World> Archiver<'_, W> {
         self.service.context()
     }
 
+    /// Reads the wall clock, by which the commit log dates its records. [`Self::check_clock`] notices a wrong one.
     fn now_secs(&self) -> u32 {
         (self.context().world().unix_micros() / 1_000_000) as u32
     }
