@@ -9,6 +9,7 @@ mod failing_log;
 mod fencing;
 mod foreign_files;
 mod forks;
+mod keyed_counters;
 mod kill;
 mod stalled_disk;
 mod truncate;

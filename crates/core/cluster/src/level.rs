@@ -59,6 +59,8 @@ impl Level {
     pub const CONSISTENCY: Self = Self(4);
     /// The first level at which nodes store and exchange the clocks of finished runs.
     pub const RUN_CLOCKS: Self = Self(5);
+    /// The first level at which every coordinator claims the idempotency key of a counter update.
+    pub const KEY_CLAIMS: Self = Self(5);
     /// The first level at which nodes exchange reports and reply trailers.
     pub const REPORTS: Self = Self(4);
     /// The first level with settings in the metadata log.

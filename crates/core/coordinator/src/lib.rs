@@ -27,7 +27,7 @@ pub mod write;
 
 pub use batch::batch_log_replicas;
 pub use block_for::{BlockFor, Tally, one_partition_only};
-pub use claim::ClaimQuorum;
+pub use claim::{Claim, ClaimAnswer};
 pub use clock::HybridClock;
 pub use cluster_time::{ClockFault, ClockTrust, ClockVote, ClusterTime};
 pub use error_budget::ErrorBudget;
@@ -40,7 +40,7 @@ pub use receipt::{
 };
 pub use recovery::{Source, sources_cover_quorums, sources_suffice};
 pub use ring_read::{RingRead, ring_pieces};
-pub use silence::SilenceDetector;
+pub use silence::{ProbeRound, SilenceDetector};
 
 use quorate_cluster::Replica;
 use smallvec::SmallVec;

@@ -35,6 +35,7 @@ impl<W: World> NodeContext<W> {
         deadline: Deadline,
     ) -> impl Future<Output = Result<PeerReply, PeerFailure>> + Send + 'static {
         let (context, is_answer) = (self.clone(), request.answered_by());
+        self.silence().note_call(host, &request);
         let call = self.route_to(host).map(|to| {
             let remaining = deadline.remaining(self.now());
             let to = Destination::clone(&to);
@@ -58,6 +59,7 @@ impl<W: World> NodeContext<W> {
         wanted: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<PeerReply, PeerFailure>, ReplyTrailer) + Send + 'static,
     ) {
+        self.silence().note_call(host, &request);
         let Some(to) = self.route_to(host) else {
             return on_complete(Err(not_found()), ReplyTrailer::NONE);
         };

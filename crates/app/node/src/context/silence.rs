@@ -1,4 +1,4 @@
-//! Probes all nodes, and tells requests which of them are silent. [`SilenceDetector`] has the rule.
+//! Probes nodes, and tells requests which of them are silent. [`SilenceDetector`] has the rule.
 //!
 //! A silent node is the last choice, but is never treated as down. A false alarm therefore makes no consistency level
 //! unavailable and causes no hints.
@@ -8,17 +8,20 @@ use crate::World;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_coordinator::SilenceDetector;
+use quorate_coordinator::{ProbeRound, SilenceDetector};
 use quorate_engine::Engine;
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;
-use quorate_types::{HostId, Monotonic};
+use quorate_types::{Deadline, HostId, Monotonic};
+use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 
+/// With more live nodes than this, a node probes only the peers that it uses.
+const ALWAYS_PROBED_MAX: usize = 12;
 /// How long a probe waits. Such a late reply no longer ends a silence.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a probe checks whether the commit log has made progress.
@@ -32,6 +35,10 @@ pub(crate) struct Silence {
     /// Whether `hosts` has an entry. Requests in a healthy cluster read only this.
     has_hosts: AtomicBool,
     changed: Notify,
+    /// Whether there are too many nodes to probe them all.
+    is_selective: AtomicBool,
+    /// In that case, whether each live node has been called since the last round.
+    used: ArcSwap<BTreeMap<HostId, AtomicBool>>,
     /// The start of the write to the metadata log that is in progress.
     metadata_write: Mutex<Option<Monotonic>>,
 }
@@ -72,6 +79,46 @@ impl Silence {
         !self.is_empty() && self.hosts.load().contains(&host)
     }
 
+    /// Notes a call to a peer, so that it is probed.
+    #[inline]
+    pub(super) fn note_call(&self, host: HostId, request: &PeerRequest) {
+        // Barriers go to all nodes, also in an idle cluster.
+        if self.is_selective.load(Ordering::Relaxed) && !matches!(request, PeerRequest::Lag(_)) {
+            self.mark_used(host);
+        }
+    }
+
+    fn mark_used(&self, host: HostId) {
+        // Reading first keeps the threads from contending for the cache line.
+        if let Some(is_used) = self.used.load().get(&host)
+            && !is_used.load(Ordering::Relaxed)
+        {
+            is_used.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether a node may have stopped answering long ago without being silent.
+    pub(crate) fn is_unprobed(&self, host: HostId) -> bool {
+        self.is_selective.load(Ordering::Relaxed) && !self.detector().has_answered_recently(host)
+    }
+
+    fn begin_round(&self, live: &[HostId], me: HostId) -> ProbeRound {
+        let is_selective = live.len() > ALWAYS_PROBED_MAX;
+        let used = self.used.load_full();
+        if is_selective && !used.keys().eq(live) {
+            let unused = live.iter().map(|host| (*host, AtomicBool::new(false)));
+            self.used.store(Arc::new(unused.collect()));
+        }
+        self.is_selective.store(is_selective, Ordering::Relaxed);
+        self.detector().begin_round(live, |host| {
+            !is_selective
+                || host == me
+                || used
+                    .get(&host)
+                    .is_none_or(|is_used| is_used.swap(false, Ordering::Relaxed))
+        })
+    }
+
     pub(crate) fn hosts(&self) -> Vec<HostId> {
         self.hosts.load().to_vec()
     }
@@ -94,6 +141,22 @@ impl Silence {
     }
 }
 
+impl<W: World> NodeContext<W> {
+    /// Probes a peer now. Returns whether it is found silent before it replies.
+    pub(crate) async fn turns_silent(&self, host: HostId, deadline: Deadline) -> bool {
+        let call = pin!(self.ask_peer(host, probe_request(), deadline));
+        self.silence()
+            .unless(call, || self.silence().contains(host))
+            .await
+            .is_none()
+    }
+}
+
+/// Every release replies to a read without a command, if only with an error, so probes need no format level.
+const fn probe_request() -> PeerRequest {
+    PeerRequest::ReadDigest(Bytes::new())
+}
+
 /// Sends rounds of probes until the node stops.
 pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
     while !context.requests().is_stopping() {
@@ -106,10 +169,10 @@ pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
                 *host == context.me() || !context.liveness().up_for(*host, now).is_zero()
             })
             .collect();
-        let (round, silent) = context.silence().detector().begin_round(&hosts);
-        publish(&context, silent);
-        for host in hosts {
-            probe(&context, host, round);
+        let round = context.silence().begin_round(&hosts, context.me());
+        publish(&context, round.silent);
+        for host in round.targets {
+            probe(&context, host, round.number);
         }
         context.world().sleep(context.config().probe_interval).await;
     }
@@ -140,8 +203,7 @@ fn probe<W: World>(context: &NodeContext<W>, host: HostId, round: u64) {
             prober.silence().detector().on_reply(host, round);
         });
     } else if let Some(to) = context.route_to(host) {
-        // Every release replies to a read without a command, if only with an error, so probes need no format level.
-        let request = PeerRequest::ReadDigest(Bytes::new());
+        let request = probe_request();
         let header = context.message_header();
         context
             .world()
@@ -176,6 +238,27 @@ mod tests {
     use quorate_types::ConsistencyLevel::{All, Quorum};
 
     const SELECT: &str = "SELECT v FROM ks.t WHERE k = 1";
+
+    #[test]
+    fn large_cluster_sends_no_idle_probes_and_still_avoids_a_silent_leader() {
+        let nodes = ALWAYS_PROBED_MAX as u32 + 1;
+        with_nodes(nodes, async |cluster| {
+            cluster.create_table(3, 86_400);
+            cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+            let context = cluster.node(1).context().clone();
+            context.world().spawn(probe_rounds(context.clone()));
+            for silent in 2..=nodes {
+                cluster.sleep(Duration::from_secs(5)).await;
+                assert!((2..=nodes).all(|peer| context.silence().is_unprobed(host(peer))));
+                cluster.silence(silent, true);
+                for key in 0..2 {
+                    let add = format!("UPDATE ks.n SET c = c + 1 WHERE k = {key}");
+                    cluster.execute(1, &add, Quorum).await.unwrap();
+                }
+                cluster.silence(silent, false);
+            }
+        });
+    }
 
     #[test]
     fn first_read_retries_speculatively_without_probes_or_samples() {

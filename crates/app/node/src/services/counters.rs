@@ -231,8 +231,13 @@ impl Counters {
 
     /// Notes that this node was out of contact and may have missed deletions (**CO4**).
     pub(crate) fn suspect_missed_deletions<W: World>(&self, context: &NodeContext<W>) {
-        self.suspect_before
-            .fetch_max(context.next_timestamp().micros(), Ordering::AcqRel);
+        let now = context.next_timestamp().micros();
+        if context.has_served() {
+            self.suspect_before.fetch_max(now, Ordering::AcqRel);
+        } else {
+            // The earlier value may come from a wall clock that is ahead, and would keep every shard suspect.
+            self.suspect_before.store(now, Ordering::Release);
+        }
         self.known.invalidate();
     }
 
@@ -334,6 +339,7 @@ impl Counters {
             .map(|admission| admission.leaders.as_slice());
         let leaders = leaders(service, request, &planned, admitted);
         let mut is_refused = false;
+        let last_choice = leaders.last().map(|leader| leader.host_id);
         for leader in leaders {
             if leader.host_id == service.me() {
                 if attempt.is_none() {
@@ -349,6 +355,14 @@ impl Counters {
                 if let LeaderOutcome::Counted(receipt) = led {
                     return Ok(receipt);
                 }
+                continue;
+            }
+            // CO1: once the increment is sent, no other leader can take over.
+            if attempt.is_none()
+                && service.silence().is_unprobed(leader.host_id)
+                && last_choice != Some(leader.host_id)
+                && Box::pin(service.turns_silent(leader.host_id, request.deadline)).await
+            {
                 continue;
             }
             let message = PeerRequest::Increment {

@@ -5,7 +5,7 @@
 //! the partition ([`key::hidden_clustering`]): no statement can read it, and replicas treat it like any other row.
 //!
 //! ```text
-//!   first attempt     claims the key on a majority, of which one replica then counts it
+//!   first attempt     claims the key on the replicas, one of which then counts it
 //!   later attempts    ask every replica whether the operation was counted
 //!                       one has it          that replica sends it to the others
 //!                       none has it         count it now: each has promised to count no earlier attempt
@@ -18,7 +18,7 @@
 //! * **OP2** Records outlive the period in which their operation is accepted.
 //! * **OP3** A replica that may have lost records neither counts nor promises the operations that they may have
 //!   covered.
-//! * **OP4** At most one attempt claims a key: all claims have the same ballot, which a replica promises only once.
+//! * **OP4** A replica grants a key to at most one attempt: all claims have the same ballot, which it promises once.
 
 use crate::counter::Increments;
 use crate::read::digest::murmur3;

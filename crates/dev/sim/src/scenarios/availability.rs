@@ -260,7 +260,7 @@ impl ScenarioRunner {
     }
 
     /// Returns the number of lost rows, or all of them if the join does not finish. Depending on the seed, the stalled
-    /// node keeps running, is stopped, or is stopped after it hung without reporting its disk.
+    /// node is stopped late, soon, or after it hung without reporting its disk. The join must wait until then.
     pub(super) async fn join_beside_stalled_disk(&self) -> Result<usize, String> {
         let variant = self.0.plan().seed % 3;
         self.create_cluster(3).await?;
@@ -281,9 +281,13 @@ impl ScenarioRunner {
         self.begin_fault(LAGGING_NODE, fault, 0);
         self.query_each_key(0, INSERT, Quorum).await?;
         self.sleep(5 * MOMENT).await;
-        if variant > 0 {
-            self.0.crash(LAGGING_NODE);
+        if variant == 0 {
+            self.sleep(Duration::from_mins(1)).await;
+            if self.0.node(NODES).is_some_and(|node| node.is_serving()) {
+                return Err("the join gave up a node that is still running".to_owned());
+            }
         }
+        self.0.crash(LAGGING_NODE);
         let has_joined = |cluster: &Cluster| match cluster.node(NODES) {
             Some(node) if node.is_serving() => Ok(()),
             _ => Err("the new node does not serve".to_owned()),

@@ -21,6 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{MutexGuard, mpsc};
 
+/// How long a change waits to be known on a silent node, which may have just recovered.
+const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(100);
 /// The maximum backoff after the first failed round.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// The interval at which a change is retried while this node waits for other members after a restart.
@@ -35,6 +37,18 @@ impl<W: World> MetadataService<W> {
             .into_iter()
             .filter(|host| *host != self.me() && self.is_peer_up(*host));
         join_all(others.map(|host| self.catch_up_with(host))).await;
+    }
+
+    /// Like [`Self::catch_up`], but leaves out silent replicas if the others are a majority.
+    async fn catch_up_with_responsive(&self) {
+        let mut replicas = self.current_metadata().metadata_replicas.clone();
+        let majority = replicas.len() / 2 + 1;
+        replicas.retain(|host| self.is_peer_up(*host) && !self.silence().contains(*host));
+        if replicas.len() < majority {
+            return self.catch_up().await;
+        }
+        replicas.remove(&self.me());
+        join_all(replicas.into_iter().map(|host| self.catch_up_with(host))).await;
     }
 
     /// Commits a transformation as the next entry of the log, and waits until the live nodes have it. A
@@ -100,7 +114,7 @@ impl<W: World> MetadataService<W> {
             transformation,
             Transformation::Schema(SchemaChange::FinishTruncate { .. })
         ) {
-            self.catch_up().await;
+            self.catch_up_with_responsive().await;
         }
         loop {
             if let Some((epoch, change)) = self.applied_entry(id).await {
@@ -281,10 +295,17 @@ impl<W: World> MetadataService<W> {
     /// Waits until every live node has the epoch, so that a client sees the change on any node. A slow node
     /// delays this by at most one round timeout.
     async fn wait_until_known(&self, epoch: Epoch, deadline: Deadline) {
-        let ends = self.now().after(ROUND_TIMEOUT).min(deadline.0);
         let metadata = self.current_metadata();
-        let all = metadata.present_nodes().map(|node| node.host_id);
-        self.peers_at_epoch(epoch, all, Deadline(ends)).await;
+        let waits = metadata.present_nodes().map(|node| {
+            let timeout = if self.silence().contains(node.host_id) {
+                SILENT_NODE_TIMEOUT
+            } else {
+                ROUND_TIMEOUT
+            };
+            let ends = Deadline(self.now().after(timeout).min(deadline.0));
+            self.peers_at_epoch(epoch, std::iter::once(node.host_id), ends)
+        });
+        join_all(waits).await;
     }
 
     /// Brings the live nodes among `hosts` up to `epoch`, and returns those that have reached it.

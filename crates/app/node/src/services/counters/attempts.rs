@@ -1,20 +1,23 @@
 //! Decides whether an increment with an idempotency key may be counted, and by which replicas.
 //!
-//! A retry need not be marked as one, so every unmarked attempt must first *claim* its key on a majority (**OP4**).
+//! A retry need not be marked as one, so every unmarked attempt must first *claim* its key (**OP4**).
 
+use super::errors::{IncrementError, Refusal};
 use super::{CounterService, unknown};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_coordinator::ClaimQuorum;
+use quorate_cluster::Level;
+use quorate_coordinator::{Claim, ClaimAnswer};
 use quorate_data::Mutation;
 use quorate_data::counter::operation::{AHEAD_MAX_MICROS, Attempt, clustering, named_at};
 use quorate_data::key::row_suffix;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_request::Operation;
-use quorate_types::{ConsistencyLevel, HostId, RequestError};
+use quorate_types::{HostId, RequestError};
+use std::pin::pin;
 use uuid::Uuid;
 
 /// An attempt that may be sent to a leader.
@@ -39,6 +42,19 @@ pub(super) fn is_first(attempt: Attempt) -> bool {
     attempt.ballot.is_none() || attempt == claim_of(attempt.operation)
 }
 
+/// Classifies a refused claim. Every release gives the reason only as text.
+fn answer_in(failure: &PeerFailure) -> ClaimAnswer {
+    if failure.message == Refusal::Superseded.to_string()
+        || failure.message == IncrementError::KeyReused.to_string()
+    {
+        ClaimAnswer::Contested
+    } else if failure.message == Refusal::RecordLost.to_string() {
+        ClaimAnswer::RecordLost
+    } else {
+        ClaimAnswer::Failed
+    }
+}
+
 impl<W: World> CounterService<W> {
     /// Makes sure that no other attempt of an operation is counted in addition to the returned one.
     pub(super) async fn admit_attempt(
@@ -47,10 +63,50 @@ impl<W: World> CounterService<W> {
         planned: &PlannedWrite,
         operation: Operation,
     ) -> Result<Admission, RequestError> {
-        if !operation.is_repeated
-            && let Some(admission) = self.claim(request, planned, operation).await?
-        {
-            return Ok(admission);
+        let Some(set) = request
+            .metadata
+            .replicas_in(planned.mutation.table, planned.mutation.token())
+        else {
+            return self.supersede(request, planned, operation).await;
+        };
+        if let ([only], None) = (&*set.natural, &set.next) {
+            if operation.is_repeated {
+                return self.supersede(request, planned, operation).await;
+            }
+            // Every attempt reaches the same replica, whose record is enough.
+            let attempt = Attempt {
+                operation: operation.id,
+                ballot: None,
+            };
+            return Ok(Admission {
+                attempt,
+                leaders: vec![only.host_id],
+            });
+        }
+        let live: Vec<HostId> = planned
+            .plan
+            .contacts
+            .iter()
+            .map(|replica| replica.host_id)
+            .filter(|host| set.is_natural(*host))
+            .collect();
+        let claim = Claim::new(
+            &set,
+            live,
+            request.level,
+            &self.identity().datacenter,
+            operation.is_repeated,
+        );
+        // Coordinators of earlier releases count a first attempt without a claim.
+        let excludes_earlier = claim.is_exclusive() && request.metadata.level >= Level::KEY_CLAIMS;
+        if !operation.is_repeated || excludes_earlier {
+            if let Some(admission) = self.claim(request, planned, operation, claim).await? {
+                return Ok(admission);
+            }
+            if !planned.plan.down.is_empty() {
+                // Superseding needs every replica, and would only stop the attempt that holds the claim.
+                return Err(unknown(request, planned.plan.block_for.total()));
+            }
         }
         self.supersede(request, planned, operation).await
     }
@@ -61,59 +117,48 @@ impl<W: World> CounterService<W> {
         request: &WriteRequest,
         planned: &PlannedWrite,
         operation: Operation,
+        mut claim: Claim,
     ) -> Result<Option<Admission>, RequestError> {
-        let Some(set) = request
-            .metadata
-            .replicas_in(planned.mutation.table, planned.mutation.token())
-        else {
-            return Ok(None);
-        };
-        if let ([only], None) = (&*set.natural, &set.next) {
-            // Every attempt reaches the same replica, whose record is enough.
-            let attempt = Attempt {
-                operation: operation.id,
-                ballot: None,
-            };
-            return Ok(Some(Admission {
-                attempt,
-                leaders: vec![only.host_id],
-            }));
-        }
-        let live: Vec<HostId> = planned
-            .plan
-            .contacts
-            .iter()
-            .map(|replica| replica.host_id)
-            .filter(|host| set.is_natural(*host))
-            .collect();
-        let quorum = ClaimQuorum::new(
-            &set.natural,
-            &live,
-            request.level,
-            &self.identity().datacenter,
-        )?;
         let attempt = claim_of(operation.id);
         let mut answers = FuturesUnordered::new();
-        for host in live {
-            answers.push(self.ask_for_promise(request, planned, host, attempt));
+        for host in claim.pending() {
+            answers.push(self.ask_for_promise(request, planned, *host, attempt));
         }
-        let mut leaders = Vec::new();
-        while !quorum.is_met(&leaders) {
-            match answers.next().await {
+        let is_silent = |host| self.silence().contains(host);
+        while !claim.is_won(is_silent) {
+            let Some(answer) = self
+                .silence()
+                .unless(pin!(answers.next()), || claim.is_won(is_silent))
+                .await
+            else {
+                break;
+            };
+            match answer {
                 Some((host, Ok(true))) => {
                     return Ok(Some(Admission {
-                        attempt,
+                        attempt: self.later_attempt(operation),
                         leaders: vec![host],
                     }));
                 }
-                Some((host, Ok(false))) => leaders.push(host),
-                Some((_, Err(_))) => {}
+                Some((host, Ok(false))) => claim.on_answer(host, ClaimAnswer::Granted),
+                Some((host, Err(failure))) => claim.on_answer(host, answer_in(&failure)),
                 None => return Ok(None),
             }
         }
         drop(answers);
         self.copy_claim_if_moving(request, planned, attempt).await?;
-        Ok(Some(Admission { attempt, leaders }))
+        Ok(Some(Admission {
+            attempt,
+            leaders: claim.into_granted(),
+        }))
+    }
+
+    /// Returns an attempt that follows all earlier ones.
+    fn later_attempt(&self, operation: Operation) -> Attempt {
+        Attempt {
+            operation: operation.id,
+            ballot: Some(self.next_timestamp().micros()),
+        }
     }
 
     /// Writes a claim to the pending replicas too. A majority after the movement could otherwise grant it again.
@@ -136,14 +181,11 @@ impl<W: World> CounterService<W> {
             row_suffix(&clustering(attempt.operation)),
             &attempt.record(None, self.now_in_seconds()),
         );
-        let level = if request.level.is_datacenter_local() {
-            ConsistencyLevel::LocalQuorum
-        } else {
-            ConsistencyLevel::Quorum
-        };
         let write = WriteRequest {
             deadline: request.deadline,
-            ..self.writer().internal_write_request(&metadata, level)
+            ..self
+                .writer()
+                .internal_write_request(&metadata, request.level)
         };
         let written = self.writer().write(&write, vec![claim]).await;
         written
@@ -158,10 +200,7 @@ impl<W: World> CounterService<W> {
         planned: &PlannedWrite,
         operation: Operation,
     ) -> Result<Admission, RequestError> {
-        let attempt = Attempt {
-            operation: operation.id,
-            ballot: Some(self.next_timestamp().micros()),
-        };
+        let attempt = self.later_attempt(operation);
         let mut answers = FuturesUnordered::new();
         for replica in &planned.plan.contacts {
             answers.push(self.ask_for_promise(request, planned, replica.host_id, attempt));

@@ -374,14 +374,16 @@ fn decide<W: World>(
         match request {
             _ if record.counted == Some(request.digest()) => Decision::WasCounted,
             _ if record.counted.is_some() => Decision::KeyReused,
+            // A record that has survived a crash still shows that there is another attempt.
+            IncrementRequest::Promise(..) if !attempt.is_later(&record) => {
+                Decision::Refuse(Refusal::Superseded)
+            }
             _ if named_at < service.inner().counters.remembers_since::<W>(service) => {
                 Decision::Refuse(Refusal::RecordLost)
             }
             IncrementRequest::Count(..) if attempt.is_latest(&record) => Decision::Count,
-            IncrementRequest::Promise(..) if attempt.is_later(&record) => Decision::Promise,
-            IncrementRequest::Count(..) | IncrementRequest::Promise(..) => {
-                Decision::Refuse(Refusal::Superseded)
-            }
+            IncrementRequest::Count(..) => Decision::Refuse(Refusal::Superseded),
+            IncrementRequest::Promise(..) => Decision::Promise,
         }
     };
     requests.iter().map(decide).collect()

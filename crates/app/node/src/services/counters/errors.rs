@@ -3,7 +3,7 @@
 use quorate_data::CorruptFragment;
 use quorate_engine::EngineError;
 
-/// The reason why a request had no effect.
+/// The reason why a request had no effect. Coordinators of other releases compare these texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("too many counter updates are queued for this partition")]

@@ -260,41 +260,84 @@ fn late_attempt_of_an_operation_is_not_counted_after_another_attempt() {
 }
 
 #[test]
-fn keyed_increment_needs_a_majority_and_no_retry_flag() {
+fn keyed_increment_at_one_needs_one_replica_and_no_retry_flag() {
     with_nodes(3, async |cluster| {
         create_counters(cluster);
+        cluster.finalize();
         let one = ConsistencyLevel::One;
-        for through in [1, 2, 3] {
-            let operation = Some(operation(cluster, through as u8));
-            let (second, third) = (1 + through % 3, 1 + (through + 1) % 3);
-            cluster.set_up(second, false);
-            cluster.set_up(third, false);
-            let alone = cluster.execute_named(through, ADD, one, operation).await;
-            assert!(
-                matches!(
-                    alone,
-                    Err(RequestError::Unavailable {
-                        required: 2,
-                        alive: 1,
-                        ..
-                    })
-                ),
-                "{alone:?}"
-            );
-            cluster.set_up(second, true);
+        for alone in 1..=3 {
+            let key = operation(cluster, alone as u8);
+            let other = 1 + alone % 3;
+            (1..=3).for_each(|node| cluster.set_up(node, node == alone));
             cluster
-                .execute_named(through, ADD, ConsistencyLevel::Quorum, operation)
+                .execute_named(alone, ADD, one, Some(key))
                 .await
                 .unwrap();
-            cluster.set_up(through, false);
-            cluster.set_up(third, true);
+            (1..=3).for_each(|node| cluster.set_up(node, node != alone));
+            let marked = cluster
+                .execute_named(other, ADD, one, Some(again(key)))
+                .await;
+            assert!(is_unknown(&marked), "{marked:?}");
+            cluster.set_up(alone, true);
             cluster
-                .execute_named(third, ADD, one, operation)
+                .execute_named(other, ADD, one, Some(key))
                 .await
                 .unwrap();
-            cluster.set_up(through, true);
-            assert_eq!(value(cluster).await, Some(i64::from(through)), "OP4");
+            assert_eq!(value(cluster).await, Some(i64::from(alone)), "OP4");
         }
+    });
+}
+
+#[test]
+fn retry_beside_a_down_replica_succeeds_unless_that_replica_may_have_counted_it() {
+    use ConsistencyLevel::{LocalQuorum, One, Quorum};
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        cluster.finalize();
+        // This attempt leaves promises on nodes 2 and 3, like one whose leader has crashed.
+        let key = operation(cluster, 0);
+        cluster.set_up(1, false);
+        assert!(is_unknown(
+            &cluster.execute_named(2, ADD, One, Some(again(key))).await
+        ));
+        cluster.set_up(1, true);
+        cluster.set_up(3, false);
+        for (level, key) in [(One, key), (Quorum, key), (Quorum, again(key))] {
+            assert!(
+                is_unknown(&cluster.execute_named(1, ADD, level, Some(key)).await),
+                "{level:?}"
+            );
+        }
+        for (number, level) in [(1, Quorum), (2, LocalQuorum), (1, Quorum)] {
+            let retry = Some(again(operation(cluster, number)));
+            cluster.execute_named(1, ADD, level, retry).await.unwrap();
+        }
+        cluster.set_up(3, true);
+        assert_eq!(value(cluster).await, Some(2));
+    });
+}
+
+#[test]
+fn keyed_increment_succeeds_when_one_of_two_replicas_has_crashed() {
+    with_nodes(2, async |cluster| {
+        cluster.create_table(2, 864_000);
+        cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+        let crashed = cluster.node(2);
+        crashed
+            .counter_service()
+            .counters()
+            .assume_lost_writes(crashed.context());
+        for (is_up, level) in [
+            (false, ConsistencyLevel::One),
+            (true, ConsistencyLevel::Quorum),
+        ] {
+            cluster.set_up(2, is_up);
+            let key = Some(operation(cluster, is_up.into()));
+            for _ in 0..2 {
+                cluster.execute_named(1, ADD, level, key).await.unwrap();
+            }
+        }
+        assert_eq!(value(cluster).await, Some(2));
     });
 }
 

@@ -15,7 +15,9 @@ pub(super) enum MovementError {
     NoMajority { datacenter: Arc<str> },
     #[error("waiting for node {name} to be up")]
     NodeDown { name: String },
-    #[error("waiting for node {name}, whose disk is stalled")]
+    #[error(
+        "waiting for node {name}, whose disk is stalled; repair the disk, or stop the node to continue without it"
+    )]
     DiskStalled { name: String },
     #[error("{}", .0.message)]
     Replica(PeerFailure),

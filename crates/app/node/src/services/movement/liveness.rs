@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// How long a movement waits for a stalled node that it can do without.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a movement waits for a stalled node that was stopped, in case it is being restarted.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time at which the current movement first found each node stalled.
+/// The time at which the current movement first found each stalled node stopped.
 #[derive(Default)]
 pub(super) struct Stalls(Mutex<BTreeMap<HostId, Monotonic>>);
 
@@ -21,27 +21,35 @@ impl Stalls {
         lock(&self.0).clear();
     }
 
-    /// Like [`view`], but a stalled node is down, because it can neither repair nor be repaired. After
-    /// [`STALL_TIMEOUT`], it counts as having been down for longer than any timeout.
+    /// Like [`view`], but a stalled node is down, because it can neither repair nor be repaired. Once it has been
+    /// stopped for [`RESTART_TIMEOUT`], it counts as having been down for longer than any timeout.
     pub(super) fn view<'a, W: World>(
         &self,
         context: &'a NodeContext<W>,
     ) -> impl LivenessView + use<'a, W> {
-        let mut stalls = lock(&self.0);
+        let mut stopped = lock(&self.0);
+        let mut stalled = Vec::new();
         for host in context.current_metadata().nodes.keys().copied() {
+            let is_reported = context.has_condition(host, Condition::DiskStalled);
+            let is_running = context.gossip().is_up(host);
+            let detector = context.silence().detector();
             // A stall that blocks the thread that gossips is never reported. It shows only as a hang.
-            if context.has_condition(host, Condition::DiskStalled)
-                || context.silence().detector().was_stopped_while_hung(host)
-            {
-                stalls.entry(host).or_insert_with(|| context.now());
+            let is_stalled = is_reported || !is_running && detector.was_stopped_while_hung(host);
+            if is_stalled {
+                stalled.push(host);
+            }
+            // The node may have the only copy of a write, so only the operator can give it up, by stopping it.
+            if is_stalled && !is_running && detector.has_exited(host) {
+                stopped.entry(host).or_insert_with(|| context.now());
             } else {
-                stalls.remove(&host);
+                stopped.remove(&host);
             }
         }
         LocalView {
             context,
             is_up: context.liveness_check(),
-            stalls: stalls.clone(),
+            stalled,
+            stopped: stopped.clone(),
         }
     }
 }
@@ -49,7 +57,8 @@ impl Stalls {
 struct LocalView<'a, W: World, F> {
     context: &'a NodeContext<W>,
     is_up: F,
-    stalls: BTreeMap<HostId, Monotonic>,
+    stalled: Vec<HostId>,
+    stopped: BTreeMap<HostId, Monotonic>,
 }
 
 /// Returns this node's current view of the liveness of all nodes.
@@ -58,13 +67,14 @@ pub(super) fn view<W: World>(context: &NodeContext<W>) -> impl LivenessView {
     LocalView {
         context,
         is_up,
-        stalls: BTreeMap::new(),
+        stalled: Vec::new(),
+        stopped: BTreeMap::new(),
     }
 }
 
 impl<W: World, F: Fn(HostId) -> bool> LivenessView for LocalView<'_, W, F> {
     fn is_up(&self, host: HostId) -> bool {
-        (self.is_up)(host) && !self.stalls.contains_key(&host)
+        (self.is_up)(host) && !self.stalled.contains(&host)
     }
 
     fn has_heartbeats(&self, host: HostId) -> bool {
@@ -76,8 +86,8 @@ impl<W: World, F: Fn(HostId) -> bool> LivenessView for LocalView<'_, W, F> {
 
     fn down_for(&self, host: HostId) -> Duration {
         let now = self.context.now();
-        match self.stalls.get(&host) {
-            Some(since) if now.since(*since) > STALL_TIMEOUT => Duration::MAX,
+        match self.stopped.get(&host) {
+            Some(since) if now.since(*since) > RESTART_TIMEOUT => Duration::MAX,
             _ => self.context.liveness().down_for(host, now),
         }
     }
