@@ -91,8 +91,8 @@ impl Metadata {
             hash: murmur3_h1(&input).cast_unsigned().max(1),
         };
         let marks = &self.history.0;
-        let kept = marks.iter().skip(usize::from(marks.len() >= MARKS_MAX));
-        self.history = History(kept.copied().chain([mark]).collect());
+        let (_, kept) = marks.split_at(marks.len().saturating_sub(MARKS_MAX - 1));
+        self.history = History([kept, &[mark]].concat().into());
     }
 
     fn column_identities(&self) -> Vec<u8> {
@@ -145,8 +145,10 @@ impl Metadata {
         let Some(own) = self.table_by_id(table.id) else {
             return false;
         };
-        // The engine would reject this history's writes as planned before that truncation.
-        if table.truncated > shared && table.truncated != own.truncated {
+        // The engine would reject this history's writes as planned before that truncation. If both sides truncated
+        // at the same epoch, it would instead keep the rows that this history has removed.
+        let may_precede_chain = shared == Epoch::NONE && table.truncated == own.truncated;
+        if table.truncated > shared && !may_precede_chain {
             return false;
         }
         if table.epoch <= shared {

@@ -313,7 +313,11 @@ fn apply(metadata: &Metadata, value: &[u8]) -> Result<(Metadata, Change, u64), E
     if next.epoch != epoch || next.cluster_id != entry.cluster {
         return Err(refused(InvalidEntry::WrongResult));
     }
-    next.extend_history(value);
+    // Entries from builds without the chain have random bytes here. Hashing them would start the chain wherever a node's
+    // replay starts, which differs between nodes.
+    if entry.parent == head {
+        next.extend_history(value);
+    }
     Ok((next, change, entry.id))
 }
 
@@ -836,10 +840,14 @@ mod tests {
     }
 
     fn entry(cluster: ClusterId, transformation: Transformation) -> Bytes {
+        entry_after(0, cluster, transformation)
+    }
+
+    fn entry_after(parent: u64, cluster: ClusterId, transformation: Transformation) -> Bytes {
         Entry {
             cluster,
             id: 0,
-            parent: 0,
+            parent,
             transformation,
         }
         .encode()
@@ -954,6 +962,18 @@ mod tests {
         state.extend_history(b"another entry");
         let error = apply(&state, &entry(cluster(7), keyspace(0))).unwrap_err();
         assert_eq!(error.reason, InvalidEntry::OtherHistory);
+    }
+
+    #[test]
+    fn chain_starts_at_the_first_entry_that_names_its_parent() {
+        let mut state = states(3).0.pop().unwrap();
+        state.level = quorate_cluster::Level::HISTORY;
+        state.history = quorate_cluster::History::default();
+        for (number, parent) in [(0, 17), (1, 18), (2, 0)] {
+            let value = entry_after(parent, cluster(7), keyspace(number));
+            state = apply(&state, &value).unwrap().0;
+            assert_eq!(state.history.head() != 0, parent == 0);
+        }
     }
 
     #[test]

@@ -226,7 +226,10 @@ impl<W: World> ReadinessProbe<W> {
     fn missed_by(&self) -> Option<HostId> {
         let me = self.me().to_string();
         let gossip = self.gossip();
-        let mut live = gossip.peers().filter(|(.., verdict)| verdict.up);
+        // A forked peer treats this node as down until the fork is resolved.
+        let mut live = gossip
+            .peers()
+            .filter(|(host, _, verdict)| verdict.up && !self.is_forked_from(*host));
         let names_me = |hosts_text: &str| hosts_text.split(' ').any(|host| host == me);
         live.find(|(_, state, _)| state.value(ApplicationState::Missed).is_some_and(names_me))
             .map(|(host, ..)| host)

@@ -7,7 +7,7 @@
 use super::{Ancestry, HistoryMark};
 use crate::Metadata;
 use quorate_types::{Epoch, HostId, Monotonic};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a restarted majority waits for the other members before it changes the metadata.
@@ -31,6 +31,8 @@ pub struct PeerHistories {
     /// The forked peers, each with an epoch at which its history differs.
     forks: BTreeMap<HostId, Epoch>,
     claims: BTreeMap<HostId, PeerClaim>,
+    /// The members that an operator has declared lost since this node started.
+    given_up: BTreeSet<HostId>,
     is_confirmed: bool,
     /// When this node had first heard from a majority of the metadata replicas.
     majority_since: Option<Monotonic>,
@@ -43,6 +45,7 @@ impl PeerHistories {
             me,
             forks: BTreeMap::new(),
             claims: BTreeMap::new(),
+            given_up: BTreeSet::new(),
             is_confirmed: stored.history.head() == 0,
             majority_since: None,
         }
@@ -69,6 +72,11 @@ impl PeerHistories {
         self.is_confirmed = true;
     }
 
+    /// Ends the wait for these members.
+    pub fn give_up(&mut self, lost: &BTreeSet<HostId>) {
+        self.given_up.extend(lost);
+    }
+
     /// Returns the members that metadata changes must wait for, other than the `lost` ones. If there are none, this
     /// node is confirmed from then on.
     pub fn awaited(&mut self, metadata: &Metadata, lost: &[HostId], now: Monotonic) -> Vec<HostId> {
@@ -82,30 +90,41 @@ impl PeerHistories {
         if heard.count() > replicas.len() / 2 {
             self.majority_since.get_or_insert(now);
         }
-        let is_dead = |host| {
-            metadata
-                .movement
-                .as_ref()
-                .is_some_and(|movement| movement.dead.contains(&host))
+        let is_lost = |host| {
+            lost.contains(&host)
+                || self.given_up.contains(&host)
+                || metadata
+                    .movement
+                    .as_ref()
+                    .is_some_and(|movement| movement.dead.contains(&host))
         };
+        let mut has_confirmed_peer = false;
+        let mut is_behind = false;
         let mut awaited = Vec::new();
         for node in metadata
             .present_nodes()
             .filter(|node| node.state.owns_ranges())
         {
             let host = node.host_id;
-            match self.claims.get(&host) {
-                _ if host == self.me || lost.contains(&host) || is_dead(host) => {}
-                Some(claim) if metadata.ancestry(claim.head) == Ancestry::Included => {
-                    self.is_confirmed |= claim.is_confirmed
-                }
-                _ => awaited.push(host),
+            if host == self.me || is_lost(host) {
+                continue;
+            }
+            let Some(claim) = self.claims.get(&host) else {
+                awaited.push(host);
+                continue;
+            };
+            if metadata.ancestry(claim.head) == Ancestry::Included {
+                has_confirmed_peer |= claim.is_confirmed;
+            } else {
+                // A confirmed peer may have been cut off, and so lack the same entries as this node.
+                is_behind |= !self.forks.contains_key(&host);
+                awaited.push(host);
             }
         }
         let has_expired = self
             .majority_since
             .is_some_and(|since| now.since(since) >= RESTART_HOLD);
-        self.is_confirmed |= has_expired || awaited.is_empty();
+        self.is_confirmed |= has_expired || awaited.is_empty() || has_confirmed_peer && !is_behind;
         if self.is_confirmed {
             Vec::new()
         } else {

@@ -93,3 +93,39 @@ fn restarted_node_waits_for_all_members_or_a_confirmed_one() {
     assert_eq!(peers.awaited(&local, &[], later), [host(3)]);
     assert_eq!(peers.awaited(&local, &[], later.after(RESTART_HOLD)), []);
 }
+
+#[test]
+fn confirmed_peer_does_not_end_the_wait_for_known_newer_entries() {
+    let local = after("a");
+    let mut peers = PeerHistories::new(host(1), &local);
+    peers.observe(&local, host(2), claim("ab", true));
+    peers.observe(&local, host(3), claim("a", true));
+    assert_eq!(peers.awaited(&local, &[], Monotonic(0)), [host(2)]);
+    peers.give_up(&[host(2)].into());
+    assert_eq!(peers.awaited(&local, &[], Monotonic(0)), []);
+}
+
+#[test]
+fn full_chain_drops_its_oldest_hash() {
+    let mut metadata = after("a");
+    let marks = (1..=MARKS_MAX as u64).map(|hash| HistoryMark {
+        epoch: Epoch(hash),
+        hash,
+    });
+    metadata.history = History(marks.collect());
+    metadata.epoch = Epoch(MARKS_MAX as u64 + 1);
+    metadata.extend_history(b"b");
+    assert_eq!(metadata.history.0.len(), MARKS_MAX);
+    let ancestry = |epoch, hash| {
+        metadata.ancestry(HistoryMark {
+            epoch: Epoch(epoch),
+            hash,
+        })
+    };
+    assert_eq!(ancestry(1, 1), Ancestry::Included);
+    assert_eq!(ancestry(2, 1), Ancestry::Forked);
+    assert_eq!(
+        Metadata::decode(&metadata.encode()).unwrap().mark(),
+        metadata.mark()
+    );
+}

@@ -108,6 +108,7 @@ impl<W: World> NodeContext<W> {
                 )));
             }
         }
+        self.peer_histories().give_up(lost);
         let mut tables = self.engine().corrupt_tables();
         let mut state = lock(&self.fence().state);
         if state.cause.is_some() {

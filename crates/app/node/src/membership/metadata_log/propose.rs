@@ -76,9 +76,12 @@ impl<W: World> MetadataService<W> {
             let outcome = self
                 .propose_until_decided(transformation.clone(), deadline)
                 .await;
-            if !matches!(outcome, Err(CommitError::Unconfirmed(_)))
-                || deadline.remaining(self.now()) < ROUND_TIMEOUT
-            {
+            if !matches!(outcome, Err(CommitError::Unconfirmed(_))) {
+                return outcome;
+            }
+            if deadline.remaining(self.now()) < ROUND_TIMEOUT {
+                // Without a majority the wait never ends, so the operator needs the advice of that error.
+                self.check_can_decide(&self.current_metadata().metadata_replicas)?;
                 return outcome;
             }
             self.world().sleep(CONFIRMATION_POLL_INTERVAL).await;
@@ -98,7 +101,7 @@ impl<W: World> MetadataService<W> {
         let mut proposal = Entry {
             cluster,
             id,
-            parent: self.world().random(),
+            parent: 0,
             transformation: transformation.clone(),
         };
         let mut seen = Ballot::NONE;
@@ -125,9 +128,7 @@ impl<W: World> MetadataService<W> {
                 return Ok((change, self.current_metadata()));
             }
             let metadata = self.current_metadata();
-            if metadata.history.head() != 0 {
-                proposal.parent = metadata.history.head();
-            }
+            proposal.parent = metadata.history.head();
             let entry = proposal.encode();
             let (next, change) = match self.log().cache.apply(&metadata, &entry) {
                 Ok((next, change, _)) => (next, change),

@@ -24,7 +24,7 @@ const ENTRY_BYTES_KEPT: usize = 512 << 10;
 pub(super) struct Entry {
     pub(super) cluster: ClusterId,
     pub(super) id: u64,
-    /// The hash of the history that the entry extends. Below format level 5, it is a random part of the id.
+    /// The hash of the history that the entry extends, or zero if there is none. Older builds wrote a random number.
     pub(super) parent: u64,
     pub(super) transformation: Transformation,
 }
