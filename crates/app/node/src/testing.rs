@@ -675,6 +675,10 @@ impl Engine for TestEngine {
     // This engine has no snapshots and no commit log. The simulator's has both.
     async fn set_snapshots(&self, _: Vec<SnapshotRequest>) {}
 
+    async fn resume_snapshots_after(&self, _: Epoch) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
         Vec::new()
     }

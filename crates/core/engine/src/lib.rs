@@ -106,6 +106,13 @@ pub trait Engine: Send + Sync + 'static {
     /// A failure is logged, and leaves that table out.
     fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) -> impl Future<Output = ()> + Send;
 
+    /// Durably marks the snapshots up to `epoch` as attempted and all later ones as new, because another metadata
+    /// history will use those epochs again. The exports of later epochs must have been deleted.
+    fn resume_snapshots_after(
+        &self,
+        epoch: Epoch,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+
     /// Returns the snapshots that this node has exported.
     fn stored_snapshots(&self) -> Vec<StoredSnapshot>;
 

@@ -450,6 +450,11 @@ impl Engine for SimEngine {
         snapshots::export(&mut lock(&self.0.disk), snapshots, self.0.injected);
     }
 
+    async fn resume_snapshots_after(&self, epoch: Epoch) -> Result<(), EngineError> {
+        lock(&self.0.disk).resume_snapshots_after(epoch);
+        Ok(())
+    }
+
     fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
         lock(&self.0.disk).stored_snapshots()
     }

@@ -344,6 +344,15 @@ impl Engine for DiskEngine {
         }
     }
 
+    fn resume_snapshots_after(
+        &self,
+        epoch: Epoch,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("snapshots", move |inner| {
+            inner.state.snapshots.reset_handled(epoch)
+        })
+    }
+
     fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
         self.inner.state.snapshots.list()
     }

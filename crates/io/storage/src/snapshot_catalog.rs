@@ -216,21 +216,31 @@ impl Catalog {
         self.raise_marker(Epoch(self.handled.load(Relaxed)));
     }
 
-    /// The epoch is stored in a file's name, because renaming works on a full disk.
+    /// Durably sets the handled epoch, even to a lower one.
+    pub(crate) fn reset_handled(&self, epoch: Epoch) -> Result<(), EngineError> {
+        self.handled.store(epoch.0, Relaxed);
+        self.move_marker(&mut lock(&self.marker), epoch)
+    }
+
     fn raise_marker(&self, epoch: Epoch) {
         let mut marker = lock(&self.marker);
-        if *marker >= Some(epoch) {
-            return;
+        if *marker < Some(epoch)
+            && let Err(error) = self.move_marker(&mut marker, epoch)
+        {
+            tracing::error!(%error, "failed to record the last snapshot attempt; a restart may repeat it with later data");
         }
+    }
+
+    /// The epoch is stored in a file's name, because renaming works on a full disk.
+    fn move_marker(&self, marker: &mut Option<Epoch>, epoch: Epoch) -> Result<(), EngineError> {
         let path = self.path(epoch, ".handled");
         let renamed = marker.and_then(|old| fs::rename(self.path(old, ".handled"), &path).ok());
-        let stored = renamed.map_or_else(|| fs::write(&path, []), Ok);
-        match stored.and_then(|()| sync_directory(&self.directory)) {
-            Ok(()) => *marker = Some(epoch),
-            Err(error) => {
-                tracing::error!(path = %path.display(), %error, "failed to record the last snapshot attempt; a restart may repeat it with later data");
-            }
-        }
+        renamed
+            .map_or_else(|| fs::write(&path, []), Ok)
+            .and_then(|()| sync_directory(&self.directory))
+            .map_err(|error| error::io("write", &path, &error))?;
+        *marker = Some(epoch);
+        Ok(())
     }
 
     /// Completes a snapshot whose tables have been exported. A snapshot without tables is not stored.

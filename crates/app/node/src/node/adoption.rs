@@ -11,6 +11,7 @@ use crate::membership::metadata_log::{engine_snapshots, engine_tables, replace_s
 use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
 use crate::replica::watermarks::RepairState;
+use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::movement_progress::COPIED_BLOB;
 use crate::{NodeConfig, World};
 use bytes::Bytes;
@@ -92,7 +93,7 @@ impl<W: World> Adoption<'_, W> {
             "this node has adopted the metadata of {source}"
         )));
         self.fence.persist(self.world).await?;
-        self.record_losses(&adopted, &discarded).await?;
+        self.record_losses(&adopted, &kept, &discarded).await?;
         self.discard_progress(&kept, shared).await?;
         self.discard_hints().await?;
         self.discard_tables(&adopted, kept, shared).await?;
@@ -185,6 +186,7 @@ impl<W: World> Adoption<'_, W> {
     async fn record_losses(
         &self,
         adopted: &Metadata,
+        kept: &[Arc<TableSchema>],
         discarded: &[Arc<TableSchema>],
     ) -> Result<(), BlobError> {
         let losses = LossStore::load(self.world, adopted, self.me);
@@ -199,6 +201,17 @@ impl<W: World> Adoption<'_, W> {
                 .or_else(|| adopted.table(&table.keyspace, &table.name).ok());
             if let Some(successor) = successor {
                 losses.record(adopted, successor.id, TokenRange::FULL, self.me);
+            }
+        }
+        // Repair merges this node's rows into the base table, but writes no view entries for them.
+        let is_kept = |id| kept.iter().any(|table| table.id == id);
+        for (view, definition) in adopted.views() {
+            if definition.built_through.is_some() && is_kept(definition.base) && !is_kept(view.id) {
+                tracing::warn!(
+                    view = view.full_name(),
+                    "a materialized view lacks the rows that this node's side wrote during the fork; drop it and create it again"
+                );
+                losses.record(adopted, view.id, TokenRange::FULL, self.me);
             }
         }
         losses.persist(self.world).await
@@ -218,6 +231,7 @@ impl<W: World> Adoption<'_, W> {
             valid.extend(kept.iter().map(|table| table.id));
         }
         self.world.persist_blob(COPIED_BLOB, Bytes::new()).await?;
+        invalidate_restore_checkpoint(self.world).await?;
         // A fenced peer would empty its own copy in favor of an emptied one that has a newer watermark.
         RepairState::retain_stored(self.world, self.config.purge_delay, |table| {
             valid.contains(&table)
@@ -244,16 +258,10 @@ impl<W: World> Adoption<'_, W> {
         shared: Epoch,
     ) -> Result<(), EngineError> {
         let engine = self.world.engine();
-        let (mut snapshots, missed): (Vec<_>, Vec<_>) = engine_snapshots(adopted)
-            .into_iter()
-            .partition(|snapshot| snapshot.epoch <= shared);
-        engine.set_snapshots(snapshots.clone()).await;
-        // Otherwise the next start would export this node's rows for them.
-        for mut snapshot in missed {
-            snapshot.tables.clear();
-            snapshots.push(snapshot);
-        }
+        let mut snapshots = engine_snapshots(adopted);
+        snapshots.retain(|snapshot| snapshot.epoch <= shared);
         engine.set_snapshots(snapshots).await;
+        engine.resume_snapshots_after(adopted.epoch).await?;
         for table in &mut kept {
             Arc::make_mut(table)
                 .indexes

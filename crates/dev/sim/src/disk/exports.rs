@@ -41,6 +41,10 @@ impl Disk {
         }
     }
 
+    pub(crate) const fn resume_snapshots_after(&mut self, epoch: Epoch) {
+        self.exports.handled = epoch;
+    }
+
     fn export(&self, id: TableId, truncated: Epoch) -> Option<Export> {
         match self
             .truncated
