@@ -144,6 +144,11 @@ fn a_restored_copy_is_fenced_until_it_has_repaired_itself() -> anyhow::Result<()
         ensure!(forked.is_err(), "two entries were decided for one epoch");
 
         cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let verdict = cluster
+            .admin(1, &["verify", "shop.locks", "--repair"])
+            .await?;
+        ensure!(verdict.contains("for quorum writes only"), "{verdict}");
         expect_recovery(cluster).await
     })
 }

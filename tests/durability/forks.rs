@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, copy_directory, until, with_cluster};
+use quorate_tests::{Cluster, Setup, copy_directory, paths_below, until, with_cluster};
 use std::fmt::Debug;
 use std::fs;
 use std::time::Duration;
@@ -77,6 +77,7 @@ async fn restore_majority(cluster: &mut Cluster) -> anyhow::Result<String> {
     ] {
         execute(cluster, 1, cql, Consistency::All).await?;
     }
+    cluster.admin(1, &["snapshot", "create", "newest"]).await?;
     let address = cluster.internode_address(1)?;
     let nodes = cluster.direct(1)?.status().await?.nodes;
     let first = nodes
@@ -171,6 +172,14 @@ fn forked_nodes_exchange_no_rows_until_one_side_adopts_the_other() -> anyhow::Re
         assert_eq!(count(cluster, "shop.users").await?, 2);
         assert_eq!(count(cluster, "shop.items").await?, 1);
         ensure!(!cluster.admin(2, &["status"]).await?.contains("forked"));
+        // This snapshot has a lower epoch than the one that node 1 has discarded.
+        cluster.admin(2, &["snapshot", "create", "later"]).await?;
+        until("every node has the snapshot", WITHIN, async || {
+            let list = cluster.admin(2, &["snapshot", "list"]).await?;
+            ensure!(list.contains("restorable"), "{list}");
+            Ok(())
+        })
+        .await?;
         Ok(())
     })
 }
@@ -181,7 +190,16 @@ fn verify_reports_a_detected_loss_until_it_is_accepted() -> anyhow::Result<()> {
         restore_majority(cluster).await?;
         (1..=3).try_for_each(|number| cluster.start(number))?;
         cluster.wait_until_ready().await?;
+        let record = |number| anyhow::Ok(cluster.data_directory(number)?.join("blobs/losses"));
+        let [intact, second, third] = [record(1)?, record(2)?, record(3)?];
+        until("the intact node has the record", WITHIN, async || {
+            Ok(fs::metadata(&intact).map(drop)?)
+        })
+        .await?;
         cluster.kill_all()?;
+        // The record must outlast the disks of the nodes that made it.
+        fs::remove_file(second)?;
+        fs::remove_file(third)?;
         (1..=3).try_for_each(|number| cluster.start(number))?;
         cluster.wait_until_ready().await?;
         fails_with(
@@ -195,11 +213,39 @@ fn verify_reports_a_detected_loss_until_it_is_accepted() -> anyhow::Result<()> {
             cluster
                 .admin(2, &["verify", "shop"])
                 .await?
-                .contains("Verified")
+                .contains("Verified:")
         );
         fails_with(
             cluster.admin(1, &["verify", "single", "--repair"]).await,
             "data_lost",
         )
+    })
+}
+
+#[test]
+fn verify_fails_while_a_table_has_a_corrupt_file() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        for cql in [
+            "CREATE KEYSPACE single WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+            "CREATE TABLE single.notes (k int PRIMARY KEY)",
+            "INSERT INTO single.notes (k) VALUES (1)",
+        ] {
+            execute(cluster, 1, cql, Consistency::One).await?;
+        }
+        cluster.stop(1).await?;
+        for path in paths_below(&cluster.data_directory(1)?.join("rocksdb")) {
+            if path.extension().is_some_and(|extension| extension == "sst") {
+                let mut bytes = fs::read(&path)?;
+                *bytes.get_mut(10).context("the file is too short")? ^= 0x10;
+                fs::write(&path, bytes)?;
+            }
+        }
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        until("verify reports the file", WITHIN, async || {
+            drop(count(cluster, "single.notes").await);
+            fails_with(cluster.admin(1, &["verify"]).await, "read_failed")
+        })
+        .await
     })
 }

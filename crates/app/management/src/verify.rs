@@ -81,6 +81,7 @@ fn table(verdicts: &TableVerification, obstacles: &mut Vec<Obstacle>) -> wire::T
         keyspace: verdicts.table.keyspace.clone(),
         table: verdicts.table.name.clone(),
         spans: spans.collect(),
+        replica_lost_data: verdicts.has_replica_loss,
     }
 }
 

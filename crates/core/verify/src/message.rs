@@ -21,6 +21,13 @@ pub enum Request {
         /// Whether to delete the records first.
         accept: bool,
     },
+    /// Passes on recorded losses. Sent from format level 5.
+    StoreLosses {
+        /// The epoch that the recipient needs to know the tables.
+        epoch: u64,
+        /// The records.
+        losses: Losses,
+    },
 }
 
 /// The reply to the [`Request`] of the same name.
@@ -46,6 +53,8 @@ pub enum Reply {
     History(HistoryPage),
     /// The recorded losses.
     Losses(Losses),
+    /// The records are durable.
+    StoreLosses,
 }
 
 /// Encodes a request or a reply.

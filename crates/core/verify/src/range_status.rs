@@ -45,7 +45,7 @@ pub enum Cause {
     GapOpen,
     /// The replica lacks a sampled write that another replica has.
     WriteMissing,
-    /// The replica failed to read a sampled row.
+    /// The replica failed to read a sampled row, or has a corrupt file.
     ReadFailed,
     /// Neither this replica nor any other has a sampled write.
     WriteLost,
@@ -88,7 +88,7 @@ impl Cause {
             Self::GapOpen => {
                 "may lack writes after a crash, a lost hint, a restore or a topology change; use --repair"
             }
-            Self::ReadFailed => "failed to read a sampled row; check its log and try again",
+            Self::ReadFailed => "cannot read some rows; check its log and try again",
             Self::WriteLost => {
                 "and all other replicas lack an acknowledged write; repair cannot restore it"
             }

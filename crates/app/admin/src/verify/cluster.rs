@@ -29,6 +29,9 @@ pub(super) fn outcome(response: &VerifyResponse, accepts_loss: bool) -> Outcome 
     }
     let success = if accepts_loss {
         "Losses accepted: the remaining writes were delivered to all replicas."
+    } else if response.tables.iter().any(|table| table.replica_lost_data) {
+        "Verified for quorum writes only: a replica has lost data, and any write at ONE or ANY that only it had. \
+         --output json names the tables, and --accept-loss removes this remark."
     } else {
         "Verified: the acknowledged writes were delivered to all replicas."
     };
@@ -181,6 +184,7 @@ fn table_json(table: &Table, response: &VerifyResponse) -> Value {
         "delivered": count(table, "delivered"),
         "repaired": count(table, "repaired"),
         "unverified": count(table, "unverified"),
+        "replica_lost_data": table.replica_lost_data,
         "spans": spans.collect::<Value>(),
     })
 }

@@ -18,6 +18,8 @@ pub(crate) struct LossStore {
     current: Mutex<Losses>,
     /// The contents of the blob, or `None` if it is unreadable. The lock orders the writes.
     stored: tokio::sync::Mutex<Option<Losses>>,
+    /// Held while records are on their way to a peer, so that none arrives after this node has deleted it.
+    pub(crate) sending: tokio::sync::Mutex<()>,
 }
 
 impl LossStore {
@@ -38,6 +40,7 @@ impl LossStore {
         Self {
             current: Mutex::new(current),
             stored: tokio::sync::Mutex::new(stored),
+            sending: tokio::sync::Mutex::new(()),
         }
     }
 
@@ -61,6 +64,22 @@ impl LossStore {
         }
     }
 
+    /// Records in memory that one of these replicas has lost data, while the others cover every quorum.
+    pub(crate) fn record_replica_loss(
+        &self,
+        metadata: &Metadata,
+        table: TableId,
+        set: &ReplicaSet,
+    ) {
+        if metadata.level >= Level::HISTORY
+            && set.policy.allows_single_copy()
+            && let Some(table) = metadata.table_by_id(table)
+        {
+            self.current()
+                .record_replica_loss(table.id, table.truncated);
+        }
+    }
+
     /// Makes the changes durable.
     pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
         let mut stored = self.stored.lock().await;
@@ -78,8 +97,8 @@ impl<W: World> NodeContext<W> {
         &self.inner().losses
     }
 
-    /// Records the ranges that lose a whole quorum if `next` completes the removal or replacement of dead nodes.
-    pub(crate) async fn record_removed_quorums(&self, next: &Metadata) -> Result<(), BlobError> {
+    /// Records the ranges that lose replicas if `next` completes the removal or replacement of dead nodes.
+    pub(crate) async fn record_removed_replicas(&self, next: &Metadata) -> Result<(), BlobError> {
         let metadata = self.current_metadata();
         let removed: BTreeSet<HostId> = metadata
             .movement
@@ -94,10 +113,17 @@ impl<W: World> NodeContext<W> {
         if removed.is_empty() {
             return Ok(());
         }
-        for table in metadata.base_tables() {
+        for table in metadata
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values())
+        {
             for (range, set) in metadata.ranges_of(table) {
                 if let Some(node) = member_of_lost_quorum(&set, &removed) {
                     self.loss_store().record(&metadata, table.id, range, node);
+                } else if removed.iter().any(|host| set.is_natural(*host)) {
+                    self.loss_store()
+                        .record_replica_loss(&metadata, table.id, &set);
                 }
             }
         }

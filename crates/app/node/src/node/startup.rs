@@ -36,6 +36,7 @@ use crate::services::movement::{LayoutChange, MovementService, SILENCE};
 use crate::services::recovery::{Recovery, RecoveryService};
 use crate::services::repair::RepairService;
 use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::verify::share_losses;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
 use crate::statements::requests::Executor;
@@ -540,6 +541,7 @@ impl<W: World> Startup<W> {
         jobs.spawn("repair", self.repairer(), RepairService::repair_rounds);
         jobs.spawn("gap repair", self.repairer(), RepairService::repair_gaps);
         jobs.spawn("barriers", &self.0.barriers, BarrierService::barrier_rounds);
+        jobs.spawn("loss records", &self.0.context, share_losses);
         jobs.spawn("view builds", self.views(), ViewService::build_views);
         jobs.spawn("view cleanup", self.views(), ViewService::clean_views);
         jobs.spawn("backup jobs", &self.0.backups, BackupService::follow_jobs);

@@ -97,7 +97,7 @@ impl<W: World> MetadataListener for LocalReplica<W> {
     ) -> BoxFuture<'a, Result<(), ListenerError>> {
         Box::pin(async move {
             self.clear_gained(metadata).await?;
-            self.record_removed_quorums(metadata).await?;
+            self.record_removed_replicas(metadata).await?;
             self.log_changed_catalog(metadata).await;
             Ok(())
         })

@@ -388,11 +388,7 @@ impl<W: World> Recovery<W> {
             if set.contains(self.service.me()) {
                 let sources = Sources::of(&self.service, table, &set);
                 let hosts = sources.choose()?;
-                if !sources.cover_quorums() {
-                    self.service
-                        .loss_store()
-                        .record(&metadata, table, part, self.service.me());
-                }
+                sources.record_loss(&metadata, part);
                 let session = self.session(table, metadata.epoch, hosts);
                 part = watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);

@@ -7,9 +7,11 @@
 mod audit;
 mod delivery;
 mod history;
+mod loss_sharing;
 mod losses;
 mod peers;
 
+pub(crate) use loss_sharing::share_losses;
 pub(crate) use peers::answer;
 
 use crate::World;
@@ -65,6 +67,8 @@ pub struct TableVerification {
     pub table: Arc<TableSchema>,
     /// The ranges of the whole ring, in order.
     pub ranges: Vec<(TokenRange, RangeStatus)>,
+    /// Whether a replica has lost data, so that the verdicts do not hold for writes below a quorum.
+    pub has_replica_loss: bool,
 }
 
 impl<W: World> Verifier<W> {
@@ -107,7 +111,7 @@ impl<W: World> Verifier<W> {
         if !repaired.is_empty() {
             self.survey(tables, options.wait, &mut result).await;
         }
-        for TableVerification { table, ranges } in &mut result.tables {
+        for TableVerification { table, ranges, .. } in &mut result.tables {
             for (range, status) in ranges {
                 if status.is_verified() && repaired.contains(&(table.id, *range)) {
                     *status = RangeStatus::Repaired;
@@ -131,7 +135,7 @@ impl<W: World> Verifier<W> {
     /// Repairs the ranges that need it, and returns them. The next survey shows whether the repairs succeeded.
     async fn repair(&self, tables: &[TableVerification]) -> BTreeSet<(TableId, TokenRange)> {
         let mut attempted = BTreeSet::new();
-        for TableVerification { table, ranges } in tables {
+        for TableVerification { table, ranges, .. } in tables {
             for &(range, status) in ranges {
                 if status.needs_repair() {
                     self.repairs

@@ -8,6 +8,7 @@ use super::error::RecoveryError;
 use super::sources::Sources;
 use super::{Recovery, watermark};
 use crate::World;
+use crate::replica::storage_error::StorageError;
 use crate::services::repair::session::RepairSession;
 use quorate_data::ReadTarget;
 use quorate_repair::{first_part, remainder};
@@ -88,8 +89,23 @@ impl<W: World> Recovery<W> {
         let mut others = readable.hosts;
         let is_readable_here = others.contains(&service.me());
         others.retain(|host| *host != service.me());
-        if service.fence().accepts_loss_in(session.table)
-            || unreadable <= 1 && !others.is_empty()
+        let has_other_copies = unreadable <= 1 && !others.is_empty();
+        if !has_other_copies && service.fence().accepts_loss_in(session.table) {
+            // The consent does not survive a restart, so the record must be durable before the rows are discarded.
+            let losses = service.loss_store();
+            losses.record(
+                &service.current_metadata(),
+                session.table,
+                part,
+                service.me(),
+            );
+            losses
+                .persist(service.world())
+                .await
+                .map_err(StorageError::from)?;
+            return Ok(());
+        }
+        if has_other_copies
             || unreadable == 2
                 && !is_readable_here
                 && self.is_any_current(&others, session.table).await

@@ -4,7 +4,7 @@ use super::error::RecoveryError;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::sources::{is_reachable, source_of};
-use quorate_cluster::ReplicaSet;
+use quorate_cluster::{Metadata, ReplicaSet};
 use quorate_coordinator::{Source, sources_cover_quorums, sources_suffice};
 use quorate_types::{HostId, TableId, TokenRange};
 
@@ -65,9 +65,25 @@ impl<'a, W: World> Sources<'a, W> {
         }
     }
 
-    /// Returns whether the healthy replicas have every write that a quorum acknowledged.
-    pub(super) fn cover_quorums(&self) -> bool {
-        self.satisfy(sources_cover_quorums, |host| self.classify(host))
+    /// Records for `quorate admin verify` which writes a repair of `range` from these replicas may not restore.
+    pub(super) fn record_loss(&self, metadata: &Metadata, range: TokenRange) {
+        let context = self.context;
+        // Repair skips the rows that a source cannot read. Only an ordinary rebuild has handed those over before.
+        let may_skip_last_copy =
+            context.fence().is_raised() || context.fence().accepts_loss_in(self.table);
+        let classify = |host| {
+            if may_skip_last_copy && context.is_corrupt(host, self.table) {
+                Source::Incomplete
+            } else {
+                self.classify(host)
+            }
+        };
+        let losses = context.loss_store();
+        if self.satisfy(sources_cover_quorums, classify) {
+            losses.record_replica_loss(metadata, self.table, self.set);
+        } else {
+            losses.record(metadata, self.table, range, context.me());
+        }
     }
 
     pub(super) fn healthy(&self) -> Vec<HostId> {

@@ -101,16 +101,28 @@ impl<W: World> Verifier<W> {
                 }
             }
             for table in chunk {
+                let mut corrupt = members(metadata);
+                corrupt.retain(|host| {
+                    self.replica.is_corrupt(*host, table.id)
+                        || self.replica.is_rebuilding(*host, table.id)
+                });
                 let ranges = metadata.ranges_of(table).into_iter().map(|(range, set)| {
                     let obstacles = set.natural.iter().filter_map(|replica| {
-                        let gap = gaps.get(&(table.id, range.end().value(), replica.host_id));
-                        undelivered.get(&replica.host_id).or(gap).copied()
+                        let node = replica.host_id;
+                        let gap = gaps.get(&(table.id, range.end().value(), node));
+                        // Delivery proves nothing about rows that the replica can no longer read.
+                        let corruption = corrupt.contains(&node).then_some(Obstacle {
+                            cause: Cause::ReadFailed,
+                            node,
+                        });
+                        undelivered.get(&node).or(gap).copied().or(corruption)
                     });
                     (range, RangeStatus::of(obstacles))
                 });
                 verdicts.push(TableVerification {
                     table: Arc::clone(table),
                     ranges: ranges.collect(),
+                    has_replica_loss: false,
                 });
             }
         }

@@ -28,11 +28,24 @@ impl<W: World> Verifier<W> {
         }
         for chunk in tables.chunks_mut(TABLES_PER_REQUEST) {
             let tables = chunk.iter().map(|verdicts| verdicts.table.id.0).collect();
-            // Ranges may have moved since a loss, so its record need not be on a replica.
-            let replies = self
-                .ask_all(members(&metadata), &Request::Losses { tables, accept })
-                .await;
-            for TableVerification { table, ranges } in chunk {
+            let request = Request::Losses { tables, accept };
+            if accept {
+                // During this first round, a node can pass a record to one that has already deleted it.
+                self.ask_all(members(&metadata), &request).await;
+            }
+            let replies = self.ask_all(members(&metadata), &request).await;
+            for TableVerification {
+                table,
+                ranges,
+                has_replica_loss,
+            } in chunk
+            {
+                *has_replica_loss = replies.iter().any(|(_, reply)| match reply {
+                    Some(Reply::Losses(losses)) => {
+                        losses.has_replica_loss(table.id, table.truncated)
+                    }
+                    _ => false,
+                });
                 for (range, status) in ranges.iter_mut().filter(|(_, status)| status.is_verified())
                 {
                     let obstacle = replies.iter().find_map(|(host, reply)| match reply {

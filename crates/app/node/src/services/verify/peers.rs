@@ -1,6 +1,6 @@
 //! Sends and answers the messages of a verification.
 
-use super::Verifier;
+use super::{Verifier, loss_sharing};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use quorate_cluster::Metadata;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lag::{Backlog, GapCause};
-use quorate_types::{Deadline, FailureReason, HostId, TableId};
+use quorate_types::{Deadline, Epoch, HostId, TableId};
 use quorate_verify::Cause;
 use quorate_verify::message::{Reply, Request, decode, encode};
 
@@ -57,14 +57,14 @@ async fn reply_to<W: World>(
             Reply::History(context.history_page(&tables, *from))
         }
         Request::Losses { tables, accept } => {
-            let store = context.loss_store();
             if *accept {
-                store.current().remove(tables);
-                store.persist(context.world()).await.map_err(|error| {
-                    PeerFailure::new(FailureReason::Unknown, &error.to_string())
-                })?;
+                loss_sharing::delete(context, tables).await?;
             }
-            Reply::Losses(store.current().of_tables(tables))
+            Reply::Losses(context.loss_store().current().of_tables(tables))
+        }
+        Request::StoreLosses { epoch, losses } => {
+            loss_sharing::store(context, Epoch(*epoch), losses).await?;
+            Reply::StoreLosses
         }
     })
 }

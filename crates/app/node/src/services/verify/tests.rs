@@ -199,3 +199,29 @@ fn replica_that_cannot_read_a_sampled_row_is_unverified() {
         );
     });
 }
+
+#[test]
+fn loss_record_reaches_a_node_that_was_down_and_outlasts_its_origin() {
+    after_a_write(3, async |cluster| {
+        let origin = cluster.node(1).context().clone();
+        let table = cluster.table().id;
+        origin
+            .loss_store()
+            .record(&origin.current_metadata(), table, TokenRange::FULL, host(1));
+        cluster.set_up(2, false);
+        origin.world().spawn(share_losses(origin.clone()));
+        cluster.sleep(Duration::from_secs(2)).await;
+        cluster.set_up(2, true);
+        origin.notify_change();
+        cluster.sleep(Duration::from_secs(2)).await;
+        for number in [1, 3] {
+            cluster
+                .node(number)
+                .context()
+                .loss_store()
+                .current()
+                .remove(&[table.0]);
+        }
+        assert_eq!(status(cluster, true).await, unverified(Cause::DataLost, 1));
+    });
+}
