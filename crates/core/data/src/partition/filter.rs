@@ -7,12 +7,12 @@ use crate::read::digest::murmur3;
 use crate::read::{Chosen, NearestRows, ReadOutput, ReplicaFilter, Test, put_content};
 use crate::{CorruptFragment, FragmentView, PartitionData, Position, RowDigest};
 use quorate_types::{NowInSeconds, Token};
-use quorate_value::Scalar;
 
 /// The maximum size of the keys in a reply to a nearest-neighbour search.
 const NEAREST_BYTES_MAX: usize = 4 << 20;
-/// The bytes of long decimals that a scan compares for one reply. The coordinator checks its deadline between replies.
-const SLOW_BYTES_MAX: usize = 2 << 20;
+/// The work of comparisons after which a reply ends, so that the coordinator can check its deadline. One unit is the
+/// cost of comparing one byte of a long decimal.
+const WORK_MAX: usize = 2 << 20;
 
 /// The filtering state of a read in progress.
 #[derive(Debug)]
@@ -22,10 +22,12 @@ pub(super) struct FilterState<'c> {
     now: NowInSeconds,
     /// The number of predicates on key columns.
     key_tests: usize,
-    /// Whether this is a scan with a predicate on decimals.
+    /// Whether a predicate reads decimals.
     compares_decimals: bool,
-    /// The sum of [`Self::slow_bytes_of`] so far.
-    slow_bytes: usize,
+    /// The work of going through the operands for one row. It matters for long IN lists.
+    operand_work: usize,
+    /// The work so far; see [`WORK_MAX`].
+    work: usize,
     digest: u128,
     count: u64,
     /// The number of live rows that were candidates.
@@ -56,6 +58,16 @@ pub(super) struct Candidate<'a> {
     pub(super) fragment: &'a [u8],
 }
 
+/// Returns the work of comparing a short value with all operands of a predicate.
+fn operand_work(test: &Test) -> usize {
+    let bytes: usize = test
+        .comparison
+        .operands()
+        .map(|operand| 16 + operand.len())
+        .sum();
+    bytes / if test.reads_decimals() { 16 } else { 128 }
+}
+
 impl<'c> FilterState<'c> {
     pub(super) fn new(choice: &'c ReplicaFilter, now: NowInSeconds) -> Box<Self> {
         Box::new(Self {
@@ -66,13 +78,9 @@ impl<'c> FilterState<'c> {
                 .iter()
                 .filter(|test| test.source.column().is_none())
                 .count(),
-            compares_decimals: choice.indexed == 0
-                && choice.nearest().is_none()
-                && choice
-                    .tests
-                    .iter()
-                    .any(|test| test.cql_type == Scalar::Decimal),
-            slow_bytes: 0,
+            compares_decimals: choice.tests.iter().any(Test::reads_decimals),
+            operand_work: choice.tests.iter().map(operand_work).sum(),
+            work: 0,
             digest: 0,
             count: 0,
             candidates: 0,
@@ -102,6 +110,11 @@ impl<'c> FilterState<'c> {
         self.is_done || self.rows_read() >= self.choice.rows_read_max
     }
 
+    /// Returns whether a search in a vector index, which cannot be resumed, must give way to a scan.
+    pub(super) const fn is_search_too_slow(&self) -> bool {
+        self.work > 16 * WORK_MAX
+    }
+
     /// Returns the bytes of long decimals that evaluating a row compares.
     #[inline]
     fn slow_bytes_of(&self, fragment: &[u8]) -> usize {
@@ -116,28 +129,38 @@ impl<'c> FilterState<'c> {
             let length = cell.state.live_value(self.now).map_or(0, <[u8]>::len);
             for test in &self.choice.tests {
                 if length > Test::LONG_NUMBER_BYTES
-                    && test.cql_type == Scalar::Decimal
+                    && test.reads_decimals()
                     && test.source.column() == Some(cell.column)
                 {
-                    bytes += length * test.comparison.operands().count();
+                    bytes += length
+                        * test
+                            .comparison
+                            .operands()
+                            .take(Test::LONG_COMPARISONS_MAX)
+                            .count();
                 }
             }
         }
         bytes
     }
 
+    /// Counts the work for a row and its clustering key, or for a static row and its partition key.
     #[inline]
-    fn count_slow_bytes(&mut self, fragment: &[u8]) {
+    fn count_work(&mut self, key: &[u8], fragment: &[u8]) {
+        self.work += self.operand_work;
         if self.compares_decimals {
-            self.slow_bytes += self.slow_bytes_of(fragment);
-            self.is_done |= self.slow_bytes > SLOW_BYTES_MAX;
+            self.work += self.slow_bytes_of(fragment);
+            if key.len() > Test::LONG_NUMBER_BYTES {
+                self.work += key.len() * self.key_tests * Test::LONG_COMPARISONS_MAX;
+            }
         }
+        self.is_done |= self.work > WORK_MAX;
     }
 
     /// Enters a partition. `statics` is its live static row, or empty. Returns whether its rows must be read.
     pub(super) fn enter(&mut self, key: &[u8], statics: &[u8]) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
-        self.count_slow_bytes(statics);
+        self.count_work(key, statics);
         self.partition_matches = choice.match_mask(statics, self.now, true)?;
         if self.key_tests > 0 {
             self.partition_matches |= choice.key_match_mask(key, None);
@@ -187,7 +210,7 @@ impl<'c> FilterState<'c> {
     /// separately and returns `false`.
     pub(super) fn selects(&mut self, row: Candidate<'_>) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
-        self.count_slow_bytes(row.fragment);
+        self.count_work(row.suffix, row.fragment);
         let mut match_mask =
             self.partition_matches | choice.match_mask(row.fragment, self.now, false)?;
         if self.key_tests > 0 {

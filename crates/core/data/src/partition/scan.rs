@@ -127,6 +127,13 @@ impl<'c> Scan<'c> {
         }
     }
 
+    /// See [`FilterState::is_search_too_slow`].
+    pub(super) fn is_search_too_slow(&self) -> bool {
+        self.filter_state
+            .as_ref()
+            .is_some_and(|state| state.is_search_too_slow())
+    }
+
     /// Ends a filtered scan once `dead` has reached a fifth of the tombstone limit, and returns whether it has. Such a
     /// reply contains no tombstones, so its byte limit would never end it.
     fn end_before_tombstone_limit(&mut self, dead: u32) -> bool {

@@ -130,6 +130,9 @@ impl Pending {
         while let Some((at_most, start, end)) = entries.pop()
             && Some(at_most) > farthest(scan)
         {
+            if scan.is_search_too_slow() {
+                return Ok(false);
+            }
             // A partition's range tombstones are read again for each of its rows, whereas a scan would read them once.
             let cost = 1 + std::mem::take(&mut scan.ranges_read) / 8;
             let Some(left) = rows_left.checked_sub(cost) else {

@@ -5,7 +5,7 @@ use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, re
 use crate::text::{Folding, Pattern};
 use crate::{ColumnId, EntryKind};
 use bytes::Bytes;
-use quorate_value::ordered::decode_component;
+use quorate_value::ordered::{decode_component, encode_component};
 use quorate_value::{CqlType, Scalar, partition_key_components};
 
 /// A predicate on one column of a row or partition.
@@ -122,6 +122,17 @@ impl Comparison {
         let compare = |other: &Bytes| cql_type.compare(value, other);
         match self {
             Self::Anything => true,
+            // Each comparison would parse the whole value again.
+            Self::OneOf(wanted)
+                if wanted.len() > Test::LONG_COMPARISONS_MAX
+                    && value.len() > Test::LONG_NUMBER_BYTES
+                    && !matches!(
+                        cql_type.scalar(),
+                        Some(Scalar::Ascii | Scalar::Text | Scalar::Blob)
+                    ) =>
+            {
+                has_equal_key(cql_type, value, wanted)
+            }
             Self::OneOf(wanted) => wanted.iter().any(|wanted| compare(wanted).is_eq()),
             Self::Between(from, to) => {
                 let is_after = from.as_ref().is_none_or(|(from, is_inside)| {
@@ -138,6 +149,18 @@ impl Comparison {
             Self::Tokens(search) => search.matches(value),
         }
     }
+}
+
+/// Returns whether a value equals one of the operands, by comparing their key encodings.
+fn has_equal_key(cql_type: &CqlType, value: &[u8], operands: &[Bytes]) -> bool {
+    let mut key = Vec::new();
+    encode_component(cql_type, value, false, &mut key);
+    let mut operand_key = Vec::new();
+    operands.iter().any(|operand| {
+        operand_key.clear();
+        encode_component(cql_type, operand, false, &mut operand_key);
+        operand_key == key
+    })
 }
 
 const ROW: u8 = 0;
@@ -170,6 +193,18 @@ const TYPE_DEPTH_MAX: usize = 128;
 impl Test {
     /// The length above which a `decimal` or `varint` is slow to compare.
     pub const LONG_NUMBER_BYTES: usize = 256;
+    /// The number of comparisons with a long value that cost about as much as encoding it.
+    pub(crate) const LONG_COMPARISONS_MAX: usize = 8;
+
+    /// Returns whether the predicate compares or decodes decimals, which takes milliseconds for a long one.
+    pub fn reads_decimals(&self) -> bool {
+        match &self.source {
+            Source::Clustering(columns) => columns
+                .iter()
+                .any(|(cql_type, _)| cql_type.contains(Scalar::Decimal)),
+            _ => self.cql_type.contains(Scalar::Decimal),
+        }
+    }
 
     /// Returns whether a cell, or the value of a key column, matches the predicate.
     pub(crate) fn fits(&self, path: Option<&[u8]>, value: &[u8]) -> bool {

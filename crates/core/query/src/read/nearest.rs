@@ -175,6 +175,7 @@ impl Filters {
                 continue;
             }
             let framed = entry.suffix.get(1..).unwrap_or_default();
+            budget.work(framed.len())?;
             values.cells.clone_from(&shared.cells);
             shape.add_clustering(framed, 0, &mut values)?;
             shape.add_cells(&row, now, &mut values)?;

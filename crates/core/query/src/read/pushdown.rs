@@ -15,6 +15,8 @@ pub(super) const ROWS_READ_MAX: u32 = 100_000;
 const ROWS_READ_FIRST: u32 = 10_000;
 /// The longest IN list that replicas compare with every row.
 const OPERANDS_MAX: usize = 1_024;
+/// The number of predicates on the decimals of one column that replicas evaluate. They cannot stop within a row.
+const DECIMAL_TESTS_MAX: usize = 2;
 
 /// Returns the work to push down to replicas, and whether it includes all filters. Returns `None` if replicas
 /// should return unfiltered rows.
@@ -41,6 +43,18 @@ pub(super) fn of(
         (!leads, *leads && is_range, test.source.is_of_partition())
     });
     tests.truncate(ReplicaFilter::PREDICATES_MAX);
+    let mut decimal_sources = Vec::new();
+    tests.retain(|(test, _)| {
+        if !test.reads_decimals() {
+            return true;
+        }
+        decimal_sources.push(test.source.clone());
+        decimal_sources
+            .iter()
+            .filter(|source| **source == test.source)
+            .count()
+            <= DECIMAL_TESTS_MAX
+    });
     let indexed = tests.iter().filter(|(_, leads)| *leads).count() as u8;
     let is_all = tests.len() == filters.len();
     let wanted = match nearest {
