@@ -125,7 +125,7 @@ fn bound_collections_are_refused_before_they_are_expanded() -> anyhow::Result<()
                 .context("the write succeeded")?;
             ensure!(error.to_string().contains(expected), "{error}");
         }
-        node.execute(insert, vec![integers(65_535)], Consistency::One)
+        node.execute(insert, vec![integers(250_000)], Consistency::One)
             .await?;
         node.execute(
             "INSERT INTO k.t (k, f) VALUES (3, ?)",
@@ -315,6 +315,45 @@ fn scan_of_long_decimals_loses_no_rows_between_replies() -> anyhow::Result<()> {
             let rows = node.read_all_pages(&count, Consistency::One, 100).await?;
             ensure!(rows == [[integer(80)]], "{table}: {rows:?}");
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn indexed_reads_with_long_decimals_and_in_lists_finish_in_time() -> anyhow::Result<()> {
+    with_node(Setup::nodes(1), async |cluster| {
+        let node = cluster.direct(1)?;
+        for statement in [
+            "CREATE TABLE k.d (k int, c int, i int, d decimal, e vector<float, 1>, PRIMARY KEY (k, c))",
+            "CREATE INDEX ON k.d (i) USING 'sai'",
+            "CREATE INDEX ON k.d (e) USING 'sai'",
+            &format!(
+                "INSERT INTO k.d (k, c, i, d) VALUES (0, 0, 0, 1.{}1)",
+                "0".repeat(60_000)
+            ),
+        ] {
+            node.execute(statement, Vec::new(), Consistency::One)
+                .await?;
+        }
+        // These rows take several replies.
+        node.execute(
+            "UPDATE k.d SET i = 1, e = [1], d = ? WHERE k IN (1, 2, 3, 4, 5, 6) AND c IN (1, 2, 3, 4, 5)",
+            vec![wire(long_decimal(1))],
+            Consistency::One,
+        ).await?;
+        let range = "i = 1 AND d > 0.5 AND d < 1e999999";
+        for (condition, expected) in [
+            (format!("i = 0 AND d IN ({}1)", "1.5,".repeat(1_000)), 0),
+            (range.to_owned(), 30),
+            (format!("{range} ORDER BY e ANN OF [1] LIMIT 40"), 30),
+        ] {
+            let select = format!("SELECT k FROM k.d WHERE {condition} ALLOW FILTERING");
+            let rows = node.read_all_pages(&select, Consistency::One, 100).await?;
+            ensure!(rows.len() == expected, "{select:.80}: {} rows", rows.len());
+        }
+        let count = format!("SELECT count(*) FROM k.d WHERE {range} ALLOW FILTERING");
+        let rows = node.read_all_pages(&count, Consistency::One, 100).await?;
+        ensure!(rows == [[integer(30)]], "{rows:?}");
         Ok(())
     })
 }

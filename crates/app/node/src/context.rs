@@ -98,6 +98,7 @@ struct Inner<W: World> {
     config: NodeConfig,
     live: live_settings::LiveSettings,
     leader_memory: Arc<Memory>,
+    overflow_memory: Arc<Memory>,
     metadata: ArcSwap<Metadata>,
     gossip: Mutex<Gossip>,
     liveness: Liveness,
@@ -143,6 +144,7 @@ impl<W: World> NodeContext<W> {
     ) -> Self {
         Self(Arc::new(Inner {
             leader_memory: Memory::new(config.leader_memory_bytes),
+            overflow_memory: Memory::new(config.overflow_memory_bytes),
             live: live_settings::LiveSettings::new(&config, &metadata),
             lag: lag::Lag::new(identity.host_id, fence.incarnation),
             runs: runs::Runs::default(),

@@ -532,6 +532,7 @@ impl Settings {
                 .min(quorate_internode::PAYLOAD_BYTES_MAX),
             prepared_statements_max: self.prepared_statements_max,
             leader_memory_bytes: self.budget().clients,
+            overflow_memory_bytes: self.budget().limit / 4,
             prepared_statements_bytes_max: self.budget().clients / 4,
             node_certificate_name: (!self.internode_tls_name.is_empty())
                 .then(|| self.internode_tls_name.clone()),

@@ -11,46 +11,93 @@ use std::time::Duration;
 /// were read in time.
 const GRACE: Duration = Duration::from_millis(250);
 
+/// The memory of the overflow pool that a write may use for each byte of its request. An element of two bytes in JSON
+/// becomes a cell of more than two hundred.
+const OVERFLOW_PER_REQUEST_BYTE: usize = 128;
+
 struct EvaluationAccount<W: World> {
     context: NodeContext<W>,
     held: Reservation,
-    bytes_max: usize,
+    held_bytes_max: usize,
+    /// The reservation beyond `held_bytes_max`, in the overflow pool.
+    overflow: Option<Reservation>,
+    overflow_bytes_max: usize,
     deadline: Deadline,
     grace_end: Option<Deadline>,
     timeout_error: RequestError,
 }
 
 impl<W: World> NodeContext<W> {
-    /// Opens an account that reserves memory in `share`, and fails with `timeout_error` after the deadline.
+    /// Opens an account that reserves memory in `share`, and fails with `timeout_error` after the deadline. A
+    /// large write can also use the overflow pool.
     pub(crate) fn evaluation_account(
         &self,
         share: Option<&Share>,
         deadline: Deadline,
         timeout_error: RequestError,
     ) -> Box<dyn Account> {
+        let write_bytes = match (share, &timeout_error) {
+            (Some(share), RequestError::WriteTimeout { .. }) => share.used(),
+            _ => 0,
+        };
+        Box::new(self.open_account(share, write_bytes, deadline, timeout_error))
+    }
+
+    /// Opens an account for an LWT that this node leads. Its client may be connected to another node.
+    pub(crate) fn leader_account(
+        &self,
+        write_bytes: usize,
+        deadline: Deadline,
+        timeout_error: RequestError,
+    ) -> Box<dyn Account> {
+        let share = self.0.leader_memory.share();
         Box::new(EvaluationAccount {
-            context: self.clone(),
-            held: share.map(Share::nothing).unwrap_or_default(),
-            bytes_max: share.map_or(EVALUATION_BYTES_MAX, Share::evaluation_bytes_max),
-            deadline,
-            grace_end: None,
-            timeout_error,
+            // The requests of a round share their deadline, and would otherwise each add a grace period.
+            grace_end: Some(Deadline(deadline.0.after(GRACE))),
+            ..self.open_account(Some(&share), write_bytes, deadline, timeout_error)
         })
     }
 
-    /// Returns a share of the memory for LWTs that this node leads. Their clients may be connected to other nodes.
-    pub(crate) fn leader_share(&self) -> Share {
-        self.0.leader_memory.share()
+    fn open_account(
+        &self,
+        share: Option<&Share>,
+        write_bytes: usize,
+        deadline: Deadline,
+        timeout_error: RequestError,
+    ) -> EvaluationAccount<W> {
+        EvaluationAccount {
+            context: self.clone(),
+            held: share.map(Share::nothing).unwrap_or_default(),
+            held_bytes_max: share.map_or(EVALUATION_BYTES_MAX, Share::evaluation_bytes_max),
+            overflow: None,
+            overflow_bytes_max: (write_bytes * OVERFLOW_PER_REQUEST_BYTE)
+                .min(self.config().overflow_memory_bytes),
+            deadline,
+            grace_end: None,
+            timeout_error,
+        }
     }
 }
 
 impl<W: World> Account for EvaluationAccount<W> {
     fn bytes_max(&self) -> usize {
-        self.bytes_max
+        (self.held_bytes_max + self.overflow_bytes_max).min(EVALUATION_BYTES_MAX)
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), RequestError> {
-        Ok(self.held.resize(bytes)?)
+        let excess = bytes
+            .saturating_sub(self.held_bytes_max)
+            .min(self.overflow_bytes_max);
+        self.held.resize(bytes - excess)?;
+        if excess == 0 {
+            self.overflow = None;
+            return Ok(());
+        }
+        let pool = &self.context.0.overflow_memory;
+        Ok(self
+            .overflow
+            .get_or_insert_with(|| pool.share().nothing())
+            .resize(excess)?)
     }
 
     fn is_late(&mut self) -> Result<bool, RequestError> {

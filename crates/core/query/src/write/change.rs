@@ -353,11 +353,17 @@ impl Stamp {
         row: &mut Row,
     ) -> Result<(), RequestError> {
         budget.charge(cells_bytes(cql_type, wire))?;
-        let parts = parts(cql_type, wire).map_err(of_value)?;
+        let parts = iter_parts(cql_type, wire).map_err(of_value)?;
+        let count = parts.len();
+        // Growing by doubling would need up to three times the memory of the cells.
+        row.cells.reserve(if matches!(cql_type, CqlType::Map(..)) {
+            count / 2
+        } else {
+            count
+        });
         let mut present = parts
-            .iter()
             .enumerate()
-            .filter_map(|(index, (_, part))| Some((index, wire.slice_ref((*part)?))));
+            .filter_map(|(index, (_, part))| Some((index, wire.slice_ref(part?))));
         let cell = |path, value| self.cell(column, Some(path), Some(value));
         match cql_type.unfrozen() {
             CqlType::UserType(_) => row
@@ -377,7 +383,7 @@ impl Stamp {
                 }
             }
             _ => {
-                let elements = new_paths(parts.len()).into_iter().zip(present);
+                let elements = new_paths(count).into_iter().zip(present);
                 row.cells
                     .extend(elements.map(|(path, (_, element))| cell(path, element)));
             }
@@ -433,14 +439,14 @@ pub(super) fn path_of_key(
     try_encode_component(cql_type, wire, false, &mut path, &|bytes| {
         budget.work(bytes)
     })?;
-    Ok(path.into())
+    Ok(Bytes::copy_from_slice(&path))
 }
 
 /// Encodes the time UUID of a list element as a cell path.
 fn path_of_id(id: Uuid) -> Bytes {
     let mut path = Vec::new();
     encode_component(&Scalar::Timeuuid.into(), id.as_bytes(), false, &mut path);
-    path.into()
+    Bytes::copy_from_slice(&path)
 }
 
 /// Returns the cell path of a UDT field. It is the field's index, so that fields can be renamed.

@@ -7,11 +7,11 @@ use quorate_cluster::Setting;
 use quorate_data::ReadCommand;
 use quorate_data::paxos_state::RequestKind;
 use quorate_lwt::batch::ReadSet;
-use quorate_query::{Budget, Conditional, Context, Plan, TimestampLimits};
+use quorate_query::{BoundValue, Budget, Conditional, Context, Plan, TimestampLimits};
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, NowInSeconds, RequestError, WriteTimestamp, WriteType,
 };
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 impl<W: World> Rounds<W> {
     /// Binds as many requests as fit into a round, and rejects invalid ones. Also returns the round's reads.
@@ -22,6 +22,7 @@ impl<W: World> Rounds<W> {
     ) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
         let (mut items, mut read_set) = (Vec::new(), ReadSet::default());
         let now = self.lwt.now();
+        let deadline = OnceLock::new();
         let open = requests.iter().filter(|one| one.is_open(now));
         for queued in open.take(self.state.batch_max()) {
             if read_set.is_full() {
@@ -33,7 +34,7 @@ impl<W: World> Rounds<W> {
                     .add_serial_read(command.clone())
                     .map(|reads| (None, reads)),
                 RequestKind::Write { .. } => self
-                    .bind_write(queued)
+                    .bind_write(queued, &deadline)
                     .map(|(conditional, reads)| (Some(conditional), read_set.add(reads))),
             };
             match bound {
@@ -52,6 +53,7 @@ impl<W: World> Rounds<W> {
     fn bind_write<'r>(
         &self,
         queued: &'r QueuedRequest,
+        deadline: &OnceLock<Deadline>,
     ) -> Result<(Conditional<'r>, Vec<ReadCommand>), RequestError> {
         let is_batch = matches!(
             queued.request.kind,
@@ -66,7 +68,7 @@ impl<W: World> Rounds<W> {
             Ok((rows, values.as_slice(), None))
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
-        self.with_context(queued, WriteTimestamp::MIN, |context| {
+        self.with_context(queued, deadline, WriteTimestamp::MIN, |context| {
             let conditional = Conditional::bind(&statements, is_batch, context)?;
             let conditional = conditional.of_partition(self.instance.key.clone());
             let reads = conditional.reads(context);
@@ -75,9 +77,12 @@ impl<W: World> Rounds<W> {
     }
 
     /// Calls `act` with a binding context that has the coordinator's time for the request, and id generators.
+    ///
+    /// The requests of a round share `deadline`, so that slow ones do not add up their timeouts.
     pub(super) fn with_context<T>(
         &self,
         queued: &QueuedRequest,
+        deadline: &OnceLock<Deadline>,
         timestamp: WriteTimestamp,
         act: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
@@ -105,9 +110,10 @@ impl<W: World> Rounds<W> {
                 block_for: 1,
                 write_type: WriteType::Simple,
             };
-            lwt.evaluation_account(
-                Some(&lwt.leader_share()),
-                Deadline(lwt.now().after(timeout)),
+            let values = queued.statements.iter().flat_map(|(_, values)| values);
+            lwt.leader_account(
+                values.map(value_bytes).sum(),
+                *deadline.get_or_init(|| Deadline(lwt.now().after(timeout))),
                 error,
             )
         };
@@ -131,5 +137,15 @@ impl<W: World> Rounds<W> {
             queued.hold(Some(account));
         }
         result
+    }
+}
+
+/// Returns the approximate size of a value in its request.
+fn value_bytes(value: &BoundValue) -> usize {
+    match value {
+        BoundValue::Wire(wire) => wire.len(),
+        BoundValue::Text(text) => text.len(),
+        BoundValue::Parts(parts) => parts.iter().map(value_bytes).sum(),
+        _ => size_of::<i64>(),
     }
 }

@@ -10,7 +10,8 @@ use quorate_lwt::evaluate::{
     ConditionCheck, Evaluated, Evaluation, EvaluationStep, RoundReply, Snapshot,
 };
 use quorate_lwt::{RequestState, RoundError};
-use quorate_types::RequestError;
+use quorate_types::{Deadline, RequestError};
+use std::sync::OnceLock;
 
 /// The reply to each request of a round, and the outcomes and rows to propose, if a proposal is needed.
 type RoundResult = (Vec<RoundReply>, Option<(LwtOutcomes, Mutation)>);
@@ -34,15 +35,17 @@ impl<W: World> Rounds<W> {
         let write_reads = writes.flat_map(|item| &item.reads).copied();
         let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads);
         let mut replies = Vec::with_capacity(items.len());
+        let deadline = OnceLock::new();
         for (index, item) in items.iter().enumerate() {
             let queued = item.queued;
             let candidate =
                 queued.with_state(|state| state.candidate(&queued.request, &item.reads));
             let evaluated = match evaluation.begin(index, candidate)? {
                 EvaluationStep::Done(evaluated) => evaluated,
-                EvaluationStep::Check(check) => {
-                    evaluation.on_checked(&check, self.check_conditions(metadata, item, &check))
-                }
+                EvaluationStep::Check(check) => evaluation.on_checked(
+                    &check,
+                    self.check_conditions(metadata, item, &check, &deadline),
+                ),
             };
             replies.push(match evaluated {
                 Evaluated::Reply(reply) => reply,
@@ -66,12 +69,13 @@ impl<W: World> Rounds<W> {
         metadata: &Metadata,
         item: &Item<'_>,
         check: &ConditionCheck,
+        deadline: &OnceLock<Deadline>,
     ) -> Result<Option<Mutation>, RequestError> {
         let conditional = item
             .conditional
             .as_ref()
             .expect("every write in a round is bound");
-        self.with_context(item.queued, check.timestamp, |context| {
+        self.with_context(item.queued, deadline, check.timestamp, |context| {
             if !conditional.holds(&check.tested, metadata, context)? {
                 return Ok(None);
             }
