@@ -6,30 +6,74 @@
 
 use super::{MIB, RESERVED_MAX, TOO_LARGE, list, measure};
 use crate::support::TestDb;
+use quorate_cql::ast::{
+    ArithmeticOperator, CellMetadata, Expression, RowStatement, Selection, Statement,
+};
+use quorate_cql::parse_statement;
 use quorate_query::{BoundValue, function_names, plan_bytes};
 use quorate_random::Random;
 use quorate_value::Scalar;
 
-const CONSTRUCTORS: &[&str] = &[
-    "[@, @]",
-    "{@, @}",
-    "{@: @}",
-    "(@, @)",
-    "(frozen<pair>){a: @, b: @}",
-    "(vector<text, 2>)[@, @]",
-    "(@).a",
-    "@[@]",
-    "@[@..]",
-    "-(@)",
-    "(@ + @)",
-    "(@ - @)",
-    "(@ * @)",
-    "(@ / @)",
-    "(@ % @)",
-    "writetime(@)",
-    "maxwritetime(@)",
-    "ttl(@)",
-];
+/// Defines the forms of the constructors. A kind of expression without a form does not compile.
+macro_rules! constructors {
+    ($($kind:pat => [$($form:literal),+],)+) => {
+        const CONSTRUCTORS: &[&str] = &[$($($form),+),+];
+
+        fn forms_of(expression: &Expression) -> &'static [&'static str] {
+            match expression {
+                $($kind => &[$($form),+],)+
+                // These are leaves, or `forms` takes them from the lists of functions and types.
+                Expression::Column(_)
+                | Expression::Literal(_)
+                | Expression::Null
+                | Expression::Marker(_)
+                | Expression::CountRows
+                | Expression::Function { .. }
+                | Expression::Cast { .. } => &[],
+            }
+        }
+    };
+}
+
+constructors! {
+    Expression::List(_) => ["[@, @]"],
+    Expression::Set(_) => ["{@, @}"],
+    Expression::MapOrUserType(_) => ["{@: @}"],
+    Expression::Tuple(_) => ["(@, @)"],
+    Expression::TypeHint { .. } => ["(frozen<pair>){a: @, b: @}", "(vector<text, 2>)[@, @]"],
+    Expression::Field { .. } => ["(@).a"],
+    Expression::Element { .. } => ["@[@]"],
+    Expression::Slice { .. } => ["@[@..]"],
+    Expression::Negate(_) => ["-(@)"],
+    Expression::Binary { operator: ArithmeticOperator::Add, .. } => ["(@ + @)"],
+    Expression::Binary { operator: ArithmeticOperator::Subtract, .. } => ["(@ - @)"],
+    Expression::Binary { operator: ArithmeticOperator::Multiply, .. } => ["(@ * @)"],
+    Expression::Binary { operator: ArithmeticOperator::Divide, .. } => ["(@ / @)"],
+    Expression::Binary { operator: ArithmeticOperator::Remainder, .. } => ["(@ % @)"],
+    Expression::CellMetadata { kind: CellMetadata::WriteTime, .. } => ["writetime(@)"],
+    Expression::CellMetadata { kind: CellMetadata::MaxWriteTime, .. } => ["maxwritetime(@)"],
+    Expression::CellMetadata { kind: CellMetadata::Ttl, .. } => ["ttl(@)"],
+}
+
+#[test]
+fn each_form_generates_its_constructor() {
+    for form in CONSTRUCTORS {
+        let text = form.replacen('@', "c", 1).replace('@', "3");
+        let Ok(Statement::Rows(RowStatement::Select(select))) =
+            parse_statement(&format!("SELECT {text} FROM t"))
+        else {
+            panic!("{text} is not a selector");
+        };
+        let Selection::Items(items) = select.selection else {
+            panic!("{text} selects all columns");
+        };
+        let expression = match &items[0].expression {
+            Expression::Tuple(inner) if inner.len() == 1 => &inner[0],
+            other => other,
+        };
+        assert!(forms_of(expression).contains(form), "{form}");
+    }
+}
 
 /// Returns the type and the text form of each column's value.
 fn columns() -> Vec<(&'static str, String)> {
