@@ -7,7 +7,6 @@ The generators avoid these others:
 - `to_date` of a time before 1970, for which Cassandra returns the next day.
 - `floor` by months from a start late in a month, for which Cassandra returns a time after the argument.
 - Decimals with trailing zeros as JSON numbers, which Cassandra rounds to a double.
-- Tuples with trailing nulls in a clustering column, which Quorate returns without them. Drivers read both alike.
 """
 
 import re
@@ -69,8 +68,6 @@ def rejection_reason(request, cassandra, quorate):
         return "an empty JSON string is valid if the empty value is"
     if "RENAME IF EXISTS" in text and theirs.startswith("Undefined column name"):
         return "RENAME IF EXISTS ignores a missing column"
-    if text.startswith("SELECT [") and ours.startswith("null is not supported inside"):
-        return "a selected list cannot contain null" if cassandra["rows"] == [["00000001ffffffff"]] else None
     # With a long key, Cassandra's measure is the smaller one, and the limit must be the same.
     if theirs == "Batch too large" and "kkkk" not in text and int(re.search(r"«(\d+) bytes", text)[1]) < 50 << 10:
         return "a batch passes if its encoded size is within the limit"

@@ -1,6 +1,6 @@
 """The schema that both servers get."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from values import COUNTER, INT, LIST, MAP, PAIR, SCALARS, SET, TEXT, TUPLE, Type, frozen
 
@@ -47,9 +47,7 @@ WRITTEN = [
     Table("frozen_values", {}, {}, FROZEN),
     Table("nested", {}, {}, NESTED),
 ]
-ORDERED_TYPES = [Type(name) for name in SCALARS if name != "duration"] + [
-    replace(of, complete=True) for of in FROZEN.values()
-]
+ORDERED_TYPES = [Type(name) for name in SCALARS if name != "duration"] + list(FROZEN.values())
 TYPED = [
     Table(f"typed_{index}", {"c": of}, {}, {"v": of, "l": Type("list", (of,))})
     for index, of in enumerate(ORDERED_TYPES)

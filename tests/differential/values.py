@@ -65,8 +65,6 @@ class Type:
     kind: str
     parts: tuple = ()
     frozen: bool = False
-    # Whether the last field of a tuple or pair is never null.
-    complete: bool = False
 
     def __str__(self):
         if self.kind == "vector":
@@ -85,8 +83,6 @@ class Type:
             return f"[{', '.join(text for text, _ in items)}]", b"".join(data for _, data in items)
         if self.kind in ("tuple", "pair"):
             items = [("null", None) if random.random() < 0.2 else part.value(random) for part in self.parts]
-            if self.complete:
-                items[-1] = self.parts[-1].value(random)
             texts, data = [text for text, _ in items], b"".join(pack(data) for _, data in items)
             if self.kind == "tuple":
                 return f"({', '.join(texts)})", data

@@ -67,6 +67,8 @@ pub(crate) enum Expr {
     Composite {
         cql_type: CqlType,
         parts: Vec<Self>,
+        /// Whether the value is part of a selection, where list elements and map values can be null.
+        is_selected: bool,
     },
     /// The tuple component or UDT field with this index.
     Component(Box<Typed>, usize),
@@ -245,12 +247,21 @@ impl Expr {
                     _ => None,
                 }
             }
-            Self::Composite { cql_type, parts } => {
+            Self::Composite {
+                cql_type,
+                parts,
+                is_selected,
+            } => {
                 budget.charge_each(parts.len(), 2 * VALUE_BYTES)?;
                 let parts = parts
                     .iter()
                     .map(|part| part.evaluate(scope, row, aggregates));
-                Some(compose(cql_type, parts.collect::<Result<_, _>>()?, budget)?)
+                Some(compose(
+                    cql_type,
+                    parts.collect::<Result<_, _>>()?,
+                    *is_selected,
+                    budget,
+                )?)
             }
             Self::Component(of, index) => match of.expr.value(scope, row, aggregates)? {
                 Some(whole) => {
@@ -483,6 +494,7 @@ fn slice(
 pub(crate) fn compose(
     cql_type: &CqlType,
     parts: Vec<Bound>,
+    is_selected: bool,
     budget: &Budget<'_>,
 ) -> Result<Bytes, RequestError> {
     let wanted = cql_type.unfrozen();
@@ -495,6 +507,8 @@ pub(crate) fn compose(
         values.push(match (part, wanted) {
             (Bound::Value(value), _) => Some(value),
             (Bound::Null, CqlType::Tuple(_) | CqlType::UserType(_)) => None,
+            (Bound::Null, CqlType::List(_)) if is_selected => None,
+            (Bound::Null, CqlType::Map(..)) if is_selected && index % 2 == 1 => None,
             (Bound::Unset, CqlType::Tuple(_)) => {
                 return Err(invalid(format!(
                     "Invalid unset value for tuple field number {index}"

@@ -159,7 +159,7 @@ impl<'a> Compiler<'a> {
                     ..receiver
                 };
                 let only = self.receive(node, receiver_of_one)?;
-                composite::of_parts(receiver.cql_type, vec![only], self.names.budget)
+                self.of_parts(receiver.cql_type, vec![only])
             }
             (Expression::Literal(literal), _) => literal::value(
                 literal.kind,

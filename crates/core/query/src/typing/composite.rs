@@ -4,7 +4,6 @@
 
 use super::inference::{Fit, InferredExpr, field_name, is_user_type};
 use super::{Compiler, Receiver};
-use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, compose};
 use bytes::Bytes;
@@ -60,7 +59,7 @@ impl Compiler<'_> {
         {
             return Err(wrong_count(node, receiver));
         }
-        of_parts(receiver.cql_type, parts, self.names.budget)
+        self.of_parts(receiver.cql_type, parts)
     }
 
     /// Compiles a UDT literal. Omitted fields are null.
@@ -98,31 +97,38 @@ impl Compiler<'_> {
                 *slot = value;
             }
         }
-        let expr = of_parts(receiver.cql_type, parts, budget)?;
+        let expr = self.of_parts(receiver.cql_type, parts)?;
         if let Expr::Constant(Some(value)) = &expr {
             budget.keep(mark, value.len())?;
         }
         Ok(expr)
     }
-}
 
-/// Returns the expression for a composite value, folded to a constant if all parts are constants.
-pub(super) fn of_parts(
-    cql_type: &CqlType,
-    parts: Vec<Expr>,
-    budget: &Budget<'_>,
-) -> Result<Expr, RequestError> {
-    let constants = parts.iter().map(|part| match part {
-        Expr::Constant(value) => Some(value.clone().into()),
-        _ => None,
-    });
-    Ok(match constants.collect::<Option<Vec<_>>>() {
-        Some(constants) => Expr::Constant(Some(compose(cql_type, constants, budget)?)),
-        None => Expr::Composite {
-            cql_type: cql_type.clone(),
-            parts,
-        },
-    })
+    /// Returns the expression for a composite value, folded to a constant if all parts are constants.
+    pub(super) fn of_parts(
+        &self,
+        cql_type: &CqlType,
+        parts: Vec<Expr>,
+    ) -> Result<Expr, RequestError> {
+        let is_selected = self.selection.is_some();
+        let constants = parts.iter().map(|part| match part {
+            Expr::Constant(value) => Some(value.clone().into()),
+            _ => None,
+        });
+        Ok(match constants.collect::<Option<Vec<_>>>() {
+            Some(constants) => Expr::Constant(Some(compose(
+                cql_type,
+                constants,
+                is_selected,
+                self.names.budget,
+            )?)),
+            None => Expr::Composite {
+                cql_type: cql_type.clone(),
+                parts,
+                is_selected,
+            },
+        })
+    }
 }
 
 /// Parses the text form of a tuple: components separated by colons, with `@` for null.

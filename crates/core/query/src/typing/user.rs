@@ -40,7 +40,11 @@ impl Compiler<'_> {
             let cql_type = aggregate.argument_tuple.clone();
             let tuple = Typed {
                 cql_type: cql_type.clone(),
-                expr: Expr::Composite { cql_type, parts },
+                expr: Expr::Composite {
+                    cql_type,
+                    parts,
+                    is_selected: false,
+                },
             };
             let function = AggregateFunction::User(Arc::new(aggregate));
             return self.aggregate(function, Some(tuple), routine.returns.clone());

@@ -122,3 +122,14 @@ fn column_added_again_with_another_type_is_empty_and_needs_level_5() {
     db.ok(add);
     assert_eq!(db.rows("SELECT k, v FROM t"), "1 null");
 }
+
+#[test]
+fn selected_lists_and_map_values_can_be_null() {
+    run_script(
+        &mut TestDb::with(&["CREATE TABLE t (k int PRIMARY KEY, a int, b int)"]),
+        r#"INSERT INTO t (k, a) VALUES (1, 2)
+        SELECT [a, b] FROM t => [2, null]
+        SELECT [max(b), max(a)] FROM t => [null, 2]
+        SELECT toJson((map<int, int>){1: b}) FROM t => {"1": null}"#,
+    );
+}
