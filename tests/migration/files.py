@@ -107,6 +107,8 @@ IMPORTED: list[Case] = [
     ("set<text>", "{'a', 'b'}", pa.large_list(pa.large_string()), ["b", "a", "b"]),
     ("list<int>", "[1, 2]", TEXT, "[1, 2]"),
     ("map<text, int>", "{'a': 1}", pa.struct([("a", INT), ("b", INT)]), {"a": 1}),
+    ("map<int, int>", "{1: 2}", pa.list_(pa.struct([("value", INT), ("key", INT)])), [(2, 1)]),
+    ("text", "'24:00:00'", pa.time64("us"), 86_400 * 10**6),
 ]
 
 WRITER_OPTIONS: list[dict[str, Any]] = [
@@ -224,7 +226,12 @@ class Files(unittest.TestCase):
         self.assertEqual(rows("parts"), ["0,a/é", "1,a/é", "2,b", "3,b", "4,", "5,"])
         shell("TRUNCATE parts; COPY parts FROM 'parts' WITH SKIPROWS = 3 AND MAXROWS = 2")
         self.assertEqual(rows("parts"), ["1,a/é", "2,b"])
+        shell("TRUNCATE parts; COPY parts FROM 'parts/region=b'", "'region' is not loaded from the directory name")
+        Path("run=1").symlink_to("parts")
+        shell("COPY parts FROM 'run=1/region=b/*.parquet'")
+        self.assertEqual(rows("parts"), ["2,b", "3,b"])
         Path("parts/_delta_log").mkdir()
+        fails("COPY parts FROM 'parts/region=b/*'", "Delta Lake")
         fails("COPY parts FROM 'parts'", "Delta Lake")
 
     def test_pandas_indexes_and_periods_are_restored(self) -> None:
@@ -275,6 +282,24 @@ class Files(unittest.TestCase):
         fails("COPY days FROM 'hive' WITH HEADER = true", "only for Parquet")
         pq.write_table(pa.table({"k": [4]}), "hive/d=2024-01-01/0.parquet")
         shell("COPY days FROM 'hive/**/*.parquet'; SELECT * FROM days", "4,2024-01-01")
+
+    def test_sentinels_and_doubles_are_not_loaded_silently(self) -> None:
+        shell("CREATE TABLE special (k int PRIMARY KEY, d date, t timestamp, v text)")
+        for column, kind, largest in [("d", pa.date32(), 2**31 - 1), ("t", pa.timestamp("us"), 2**63 - 1)]:
+            pq.write_table(pa.table({"k": [1, 2], column: pa.array([largest, -largest], kind)}), "special")
+            fails("COPY special FROM 'special'", "0 rows imported", "'-infinity'. CQL has no infinite dates")
+        pq.write_table(pa.table({"k": [1, 2], "v": pa.array([2**63 - 1, -(2**63)], pa.timestamp("ns"))}), "special")
+        shell("COPY special FROM 'special'; SELECT v FROM special", "2262-04-11", "NaT")
+        Path("special").write_bytes(Path("special").read_bytes().replace(b"parquet-cpp", b"DuckDB     "))
+        shell("COPY special FROM 'special'; SELECT v FROM special", "infinity")
+        pq.write_table(pa.table({"k": [1], "v": [12345678.0]}), "special")
+        shell("COPY special FROM 'special'", "floating-point numbers that are loaded as text")
+
+    def test_oversized_row_is_rejected_alone(self) -> None:
+        shell("CREATE TABLE blobs (k int PRIMARY KEY, b blob)")
+        pq.write_table(pa.table({"k": [1, 2], "b": [bytes(40 << 20), b"a"]}), "blobs", compression="zstd")
+        fails("COPY blobs FROM 'blobs'", "1 rows imported", "row 1: the row is larger")
+        fails("COPY blobs FROM 'import_files_blobs.err' WITH COMMENT = '#' AND FORMAT = 'jsonl'", "invalid JSON")
 
     def test_delta_encoded_lists_span_pages(self) -> None:
         shell("CREATE TABLE deltas (k int PRIMARY KEY, l frozen<list<text>>)")

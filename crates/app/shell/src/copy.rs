@@ -7,6 +7,7 @@
 //!   TO    token ranges ─▶ concurrent pages ─▶ encode ─▶ file
 //! ```
 
+mod column;
 mod command;
 mod csv;
 mod dataset;
@@ -48,6 +49,7 @@ pub(crate) use command::{CopyCommand, is_complete_command};
 pub(crate) use decode::{decode, needs_decoding};
 pub(crate) use options::{Direction, option_names};
 pub(crate) use source::discard_inline_data;
+pub(crate) use text_files::CountingFile;
 
 use crate::errors::ShellError;
 use crate::session::Session;

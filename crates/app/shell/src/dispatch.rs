@@ -97,7 +97,7 @@ impl Session {
         source: Box<dyn Read + Send>,
         name: &str,
     ) -> Result<Flow, ShellError> {
-        let limit = SCRIPT_BYTES_MAX - self.script_bytes;
+        let limit = SCRIPT_BYTES_MAX.saturating_sub(self.script_bytes);
         let text = read_script(source, name, limit, &mut self.output)?;
         self.script_bytes += text.len();
         let result = self.run_script(&text, name).await;

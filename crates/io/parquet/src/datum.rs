@@ -89,7 +89,16 @@ impl Datum {
     pub fn as_entry(&self) -> Option<(&Self, &Self)> {
         match self {
             Self::List(items) => items.as_array().map(|[key, value]| (key, value)),
-            Self::Struct(fields) => fields.as_array().map(|[(_, key), (_, value)]| (key, value)),
+            Self::Struct(fields) => {
+                let [(first_name, first), (second_name, second)] = fields.as_array()?;
+                let is_reversed = first_name.eq_ignore_ascii_case("value")
+                    || second_name.eq_ignore_ascii_case("key");
+                Some(if is_reversed {
+                    (second, first)
+                } else {
+                    (first, second)
+                })
+            }
             Self::Null | Self::Scalar(_) | Self::Count(..) => None,
         }
     }

@@ -1,6 +1,7 @@
 //! Reads a leaf column one row at a time, and converts its values to CQL scalars.
 
 use crate::error::decoding;
+use crate::sentinel::Creator;
 use crate::{Datum, Error, Unit};
 use bytes::Bytes;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit};
@@ -11,9 +12,10 @@ use quorate_value::{Duration, Scalar, Value};
 use std::collections::VecDeque;
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
+const NANOS_PER_DAY: i64 = 86_400_000 * NANOS_PER_MILLI;
 
 /// The maximum size of a row's values. Dictionaries let a small file describe a huge row.
-const ROW_BYTES_MAX: usize = 32 << 20;
+const ROW_BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of values in a row, including lists and structs. That many integers fill a request.
 pub(crate) const ROW_VALUES_MAX: usize = 1 << 21;
@@ -168,6 +170,7 @@ pub(crate) struct LeafReader {
     column: ColumnReader,
     annotation: Annotation,
     unit: Option<Unit>,
+    creator: Creator,
     pub(crate) entries: Entries,
 }
 
@@ -176,11 +179,13 @@ impl LeafReader {
         column: ColumnReader,
         descriptor: &ColumnDescriptor,
         unit: Option<Unit>,
+        creator: Creator,
     ) -> Self {
         Self {
             column,
             annotation: Annotation::of(descriptor),
             unit,
+            creator,
             entries: Entries::default(),
         }
     }
@@ -197,6 +202,7 @@ impl LeafReader {
     /// Reads the entries of the next row. Without `stats`, the row is discarded.
     pub(crate) fn advance(&mut self, stats: Option<&mut RowStats>) -> Result<(), Error> {
         let (entries, annotation) = (&mut self.entries, self.annotation);
+        let creator = self.creator;
         match &mut self.column {
             ColumnReader::BoolColumnReader(column) => {
                 entries.read(column, stats, |value, _| Ok(Value::Boolean(value)))
@@ -210,12 +216,19 @@ impl LeafReader {
             ColumnReader::Int32ColumnReader(column) => {
                 entries.read(column, stats, |value: i32, stats| match annotation {
                     Annotation::Unsigned => Ok(Value::Bigint(value.cast_unsigned().into())),
-                    Annotation::Date => Ok(Value::Date(value.abs_diff(i32::MIN))),
+                    Annotation::Date => Ok(creator
+                        .date_sentinel(value)
+                        .unwrap_or_else(|| Value::Date(value.abs_diff(i32::MIN)))),
                     _ => Ok(integer(value.into(), annotation, stats)),
                 })
             }
             ColumnReader::Int64ColumnReader(column) => {
                 entries.read(column, stats, |value, stats| {
+                    if let Annotation::Timestamp { unit_nanos } = annotation
+                        && let Some(name) = creator.timestamp_sentinel(value, unit_nanos)
+                    {
+                        return Ok(name);
+                    }
                     Ok(integer(value, annotation, stats))
                 })
             }
@@ -258,7 +271,16 @@ fn integer(value: i64, annotation: Annotation, stats: &mut RowStats) -> Value {
             scale,
             unscaled: value.into(),
         },
-        Annotation::Time { unit_nanos } => Value::Time(value.saturating_mul(unit_nanos)),
+        Annotation::Time { unit_nanos } => match value.saturating_mul(unit_nanos) {
+            nanos @ 0..NANOS_PER_DAY => Value::Time(nanos),
+            // SQL has this time, but CQL does not.
+            NANOS_PER_DAY => Value::Text("24:00:00".to_owned()),
+            nanos => Value::Duration(Duration {
+                months: 0,
+                days: 0,
+                nanos,
+            }),
+        },
         Annotation::Timestamp { unit_nanos } => {
             let per_milli = NANOS_PER_MILLI / unit_nanos;
             stats.has_truncated |= value % per_milli != 0;

@@ -27,6 +27,7 @@ mod pandas;
 mod reader;
 mod schema;
 mod schema_check;
+mod sentinel;
 #[cfg(test)]
 mod tests;
 mod thrift;

@@ -8,6 +8,7 @@ use crate::footer::{Footer, RowGroup};
 use crate::leaf_reader::{LeafReader, ROW_VALUES_MAX, RowStats};
 use crate::pages::Pages;
 use crate::pandas::Pandas;
+use crate::sentinel::Creator;
 use crate::{Datum, Error, RangeIndex, Unit, arrow, footer, pandas};
 use parquet::column::reader::get_column_reader;
 use parquet::schema::types::{SchemaDescPtr, TypePtr};
@@ -90,6 +91,7 @@ pub struct Reader {
     file: Arc<File>,
     schema: SchemaDescPtr,
     groups: Vec<RowGroup>,
+    creator: Creator,
     checksums: Vec<Checksum>,
     /// The unit of each leaf, if the file has an Arrow schema.
     arrow_units: Option<Vec<Option<Unit>>>,
@@ -127,6 +129,7 @@ impl Reader {
         Ok(Self {
             file: Arc::new(file),
             checksums: from_metadata(&footer)?,
+            creator: Creator::of(footer.created_by),
             schema: footer.schema,
             groups: footer.groups,
             arrow_units,
@@ -276,7 +279,7 @@ impl Reader {
                     None => self.pandas.units.get(&column.name).copied(),
                 };
                 let decoder = get_column_reader(Arc::clone(&descriptor), Box::new(pages));
-                let mut reader = LeafReader::new(decoder, &descriptor, unit);
+                let mut reader = LeafReader::new(decoder, &descriptor, unit, self.creator);
                 for _ in group.rows.start..self.position {
                     reader.advance(None)?;
                 }

@@ -20,7 +20,11 @@ pub(super) type Constant = (String, Option<String>);
 pub(super) struct Part {
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
+    /// The values of the directories that the search has found. Each must belong to a column.
     pub(super) constants: Vec<Constant>,
+    /// The values of all directories in the path, outermost first. Some may be unrelated to the table.
+    pub(super) path_constants: Vec<Constant>,
+    pub(super) is_from_pattern: bool,
 }
 
 /// Returns whether a name is a pattern or a list. The name of an existing file is neither.
@@ -42,6 +46,9 @@ pub(super) fn list(path: &Path) -> io::Result<Vec<Part>> {
         parts.retain(|part| {
             paths.insert(fs::canonicalize(&part.path).unwrap_or_else(|_| part.path.clone()))
         });
+        for part in &mut parts {
+            part.is_from_pattern = true;
+        }
     } else {
         visit(path, Vec::new(), &mut parts)?;
     }
@@ -80,6 +87,9 @@ fn visit_matches(
         _ => return Ok(()),
     };
     if !name.contains(WILDCARDS) {
+        if name.contains('=') {
+            check_no_table_log(path)?;
+        }
         return visit_matches(&path.join(name), rest, constants, parts);
     }
     if name == "**" {
@@ -110,6 +120,8 @@ fn visit(path: &Path, constants: Vec<Constant>, parts: &mut Vec<Part>) -> io::Re
             path: path.to_owned(),
             bytes: metadata.len(),
             constants,
+            path_constants: constants_in(path),
+            is_from_pattern: false,
         });
         return Ok(());
     }
@@ -127,14 +139,42 @@ fn visit(path: &Path, constants: Vec<Constant>, parts: &mut Vec<Part>) -> io::Re
     Ok(())
 }
 
-/// Returns the entries of a directory, sorted by name.
-fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+fn constants_in(file: &Path) -> Vec<Constant> {
+    let mut names = Vec::new();
+    for name in file.parent().into_iter().flatten() {
+        if name == ".." {
+            names.pop();
+        } else {
+            names.push(name);
+        }
+    }
+    names
+        .into_iter()
+        .filter_map(|name| {
+            let (column, value) = name.to_str()?.split_once('=')?;
+            constant(column, value).ok()
+        })
+        .collect()
+}
+
+fn constant(column: &str, value: &str) -> io::Result<Constant> {
+    let value = (value != NULL_VALUE).then(|| unescape(value)).transpose()?;
+    Ok((unescape(column)?, value))
+}
+
+fn check_no_table_log(directory: &Path) -> io::Result<()> {
     if TABLE_LOGS.iter().any(|log| directory.join(log).exists()) {
         return Err(io::Error::other(
             "it is a Delta Lake or Hudi table, whose files include deleted rows. Export the \
              table as plain Parquet first.",
         ));
     }
+    Ok(())
+}
+
+/// Returns the entries of a directory, sorted by name.
+fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    check_no_table_log(directory)?;
     let mut paths = fs::read_dir(directory.join("."))
         .map_err(|error| io::Error::other(format!("'{}': {error}", directory.display())))?
         .map(|entry| Ok(directory.join(entry?.file_name())))
@@ -149,8 +189,7 @@ fn enter(path: &Path, constants: &mut Vec<Constant>) -> io::Result<bool> {
     if let Some((column, value)) = name.split_once('=')
         && path.is_dir()
     {
-        let value = (value != NULL_VALUE).then(|| unescape(value)).transpose()?;
-        constants.push((unescape(column)?, value));
+        constants.push(constant(column, value)?);
         return Ok(true);
     }
     let is_from_import =

@@ -3,6 +3,7 @@
 //! Counter values are added to the counters. An increment is not idempotent, so each row is sent
 //! alone and without a timestamp, and a row with an unknown outcome goes to the error file.
 
+use super::column::Column;
 use super::load::{Loader, WriteResult};
 use super::open::warning;
 use super::options::CopyOptions;
@@ -12,7 +13,7 @@ use super::reader::{Event, Events, Reader};
 use super::rejects::{self, Rejects};
 use super::resume::{Checkpoint, CheckpointFile, Prefix};
 use super::source::Source;
-use super::table::{Column, Writes, columns_of};
+use super::table::{Writes, columns_of};
 use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
 use crate::format::escape_controls;

@@ -1,7 +1,7 @@
 //! Matches the names in a header, or the keys of a JSON object, with columns.
 
+use super::column::Column;
 use super::record::Record;
-use super::table::Column;
 use super::values::excerpt;
 use quorate_client::ColumnKind;
 

@@ -21,6 +21,8 @@ pub(super) struct JsonWriter {
     limit: Option<usize>,
     /// Whether a value was left out.
     pub(super) is_cut: bool,
+    /// Whether a whole floating-point number will be read as text.
+    pub(super) has_whole_double_as_text: bool,
 }
 
 impl JsonWriter {
@@ -187,6 +189,10 @@ impl JsonWriter {
             (Value::Float(number), _) if is_integer => {
                 self.coerce(&Value::Double((*number).into()), target)
             }
+            (Value::Double(number), Text | Ascii) => {
+                self.has_whole_double_as_text |= number.fract() == 0.0;
+                None
+            }
             // pandas stores integer columns with nulls as doubles.
             (Value::Double(number), _) if is_integer => {
                 let is_exact = number.fract() == 0.0 && number.abs() < EXACT_INTEGER_LIMIT;
@@ -214,6 +220,7 @@ impl JsonWriter {
     fn scalar(&mut self, value: &Value) {
         let is_bare = match value {
             Value::Text(text) | Value::Ascii(text) => return self.string(text),
+            Value::Blob(bytes) if !self.fits(|| 2 * bytes.len()) => return,
             Value::Float(number) => number.is_finite(),
             Value::Double(number) => number.is_finite(),
             Value::Boolean(_) | Value::Counter(_) => true,

@@ -5,6 +5,7 @@
 //! The comma wins a tie.
 
 use super::CopyCommand;
+use super::column::Column;
 use super::csv::{Sample, Syntax};
 use super::escape_detection::Trials;
 use super::header::{DELIMITERS, Names, Target, delimiter_option};
@@ -13,7 +14,6 @@ use super::json::JsonLines;
 use super::options::{CopyOptions, FileFormat};
 use super::record::{Form, Record, line_length};
 use super::row::Converter;
-use super::table::Column;
 use super::values::{Notation, detect_notation};
 use std::cmp::Reverse;
 use std::path::Path;

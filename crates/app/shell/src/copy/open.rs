@@ -1,12 +1,12 @@
 //! Opens the input of COPY FROM: decodes it, detects its layout, and moves to the first data record.
 
 use super::CopyCommand;
+use super::column::Column;
 use super::decode::{SAMPLE_BYTES, decode};
 use super::input::{Buffer, Parser, Records};
 use super::layout::Layout;
 use super::record::Record;
 use super::row::Converter;
-use super::table::Column;
 use super::values::Notation;
 use crate::format::Dialect;
 use quorate_client::ColumnKind;

@@ -4,7 +4,8 @@
 //! other formats, and the error file is JSON Lines that can be corrected and loaded.
 
 use super::CopyCommand;
-use super::dataset::Part;
+use super::column::Column;
+use super::dataset::{Constant, Part};
 use super::decode::SAMPLE_BYTES;
 use super::header::{Names, Target};
 use super::input::RECORD_BYTES_MAX;
@@ -14,17 +15,26 @@ use super::layout::{SAMPLE_RECORDS, positional_targets};
 use super::open::{Opened, RecordSource, warning};
 use super::record::{FileName, Form, Record};
 use super::row::Converter;
-use super::table::Column;
 use super::values::{Notation, excerpt};
 use quorate_client::ColumnKind;
 use quorate_parquet::{Datum, RangeIndex, Reader};
 use quorate_value::{Scalar, Value};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The start of the name under which pandas stores an unnamed index.
 const PANDAS_INDEX: &str = "__index_level_";
+
+const LOST_INDEX: &str = "is a pandas index whose values were lost when the rows were split or \
+    filtered. Write the file with index=True, or list the other columns.";
+
+const TRUNCATED: &str = "has timestamps that are truncated to milliseconds. Rows whose keys differ by \
+    less than that overwrite each other.";
+
+const DOUBLES_AS_TEXT: &str = "has floating-point numbers that are loaded as text, such as 1.0E7. \
+    pandas stores integers in this way if some are missing; convert them with astype('Int64').";
 
 /// Checks the footer and columns of every file, so that a bad one is found before any row is written.
 /// `position` receives an estimate of the bytes read.
@@ -62,6 +72,7 @@ pub(super) fn open(
         let mut part = mapping.open(part)?;
         if messages.is_empty() {
             messages.extend(part.metadata_warning());
+            messages.append(&mut part.warnings);
         }
         // A corrupt row is reported when the load reaches it.
         while has_dates
@@ -104,6 +115,12 @@ enum Origin {
     Missing,
 }
 
+impl Origin {
+    fn directory(text: Option<String>) -> Self {
+        Self::Directory(text.map(Value::Text).map_or(Datum::Null, Datum::Scalar))
+    }
+}
+
 /// Matches the columns of files with those of the table.
 struct Mapping {
     names: Names,
@@ -122,12 +139,33 @@ impl Mapping {
         let origins = self
             .origins(part, &mut reader)
             .map_err(|error| located(&error))?;
+        let mut warnings = Vec::new();
+        for (origin, target) in origins.iter().zip(&self.targets) {
+            if matches!(origin, Origin::Missing)
+                && let Some((column, _)) = self.directory_of(part, *target)
+            {
+                warnings.push(warning(&format!(
+                    "'{name}': the column {} is not loaded from the directory name. To load it, \
+                     use a pattern that ends with /*.parquet.",
+                    excerpt(column)
+                )));
+            }
+        }
         Ok(OpenPart {
+            warnings,
+            doubles_as_text: BTreeSet::new(),
             name,
             bytes: part.bytes,
             reader,
             origins,
         })
+    }
+
+    /// Returns the innermost directory of a file's path that is named after a column.
+    fn directory_of<'p>(&self, part: &'p Part, target: Target) -> Option<&'p Constant> {
+        part.path_constants
+            .iter()
+            .rfind(|(name, _)| self.names.resolve(name) == target)
     }
 
     /// Finds each loaded column, and selects it in the reader.
@@ -143,20 +181,18 @@ impl Mapping {
             } else if let Some((_, text)) =
                 find(&in_path).and_then(|index| part.constants.get(index))
             {
-                Origin::Directory(
-                    text.clone()
-                        .map(Value::Text)
-                        .map_or(Datum::Null, Datum::Scalar),
-                )
-} else if let Some(index) = reader.range_index() && self.names.resolve(&index.name) == *target {
-    if !index.has_rows(reader.rows()) {
-        return Err(format!(
-            "the column {} is a pandas index whose values were lost when the rows were split \
-             or filtered. Write the file with index=True, or list the other columns.",
-            column.name
-        ));
-    }
-    Origin::Index(index.clone())
+                Origin::directory(text.clone())
+            } else if let Some(index) = reader.range_index()
+                && self.names.resolve(&index.name) == *target
+            {
+                if !index.has_rows(reader.rows()) {
+                    return Err(format!("the column {} {LOST_INDEX}", column.name));
+                }
+                Origin::Index(index.clone())
+            } else if let Some((_, text)) = self.directory_of(part, *target)
+                && (part.is_from_pattern || self.is_required(column))
+            {
+                Origin::directory(text.clone())
             } else if self.is_required(column) {
                 return Err(format!("the file lacks the column {}", column.name));
             } else {
@@ -202,6 +238,9 @@ struct OpenPart {
     bytes: u64,
     reader: Reader,
     origins: Vec<Origin>,
+    warnings: Vec<String>,
+    /// The text columns that have received whole floating-point numbers.
+    doubles_as_text: BTreeSet<String>,
 }
 
 impl OpenPart {
@@ -233,19 +272,26 @@ impl OpenPart {
                 }
                 Origin::Missing => None,
             };
-            match datum {
-                Some(datum) => push_value(
-                    json.member(&column.name, &datum, Some(&column.cql_type)),
-                    &mut record,
-                )?,
-                None => record.push_field(b"", Form::Missing),
-            }
+            let Some(datum) = datum else {
+                record.push_field(b"", Form::Missing);
+                continue;
+            };
+            let pushed = push_value(
+                json.member(&column.name, &datum, Some(&column.cql_type)),
+                &mut record,
+            );
             if json.is_cut {
-                return Err(format!(
-                    "{}: the row is larger than {} MiB as JSON",
-                    record.position(),
+                record.error = Some(format!(
+                    "the row is larger than {} MiB as JSON",
                     RECORD_BYTES_MAX >> 20
                 ));
+                // The object stays open, so that the incomplete row cannot be loaded from the error file.
+                record.raw = json.text;
+                return Ok(Some(record));
+            }
+            pushed?;
+            if std::mem::take(&mut json.has_whole_double_as_text) {
+                self.doubles_as_text.insert(column.name.clone());
             }
             if let Some(mismatch) = json.mismatch.take() {
                 record.error = Some(format!("column {}: {mismatch}", column.name));
@@ -264,8 +310,8 @@ struct ParquetRecords {
     rows_to_skip: u64,
     finished_bytes: u64,
     position: Arc<AtomicU64>,
-    /// The columns whose truncated timestamps have been reported.
-    warned: Vec<String>,
+    /// The warnings that have been given, each with its column.
+    warned: Vec<(String, &'static str)>,
 }
 
 impl RecordSource for ParquetRecords {
@@ -297,12 +343,23 @@ impl RecordSource for ParquetRecords {
     }
 
     fn take_warning(&mut self) -> Option<String> {
-        let mut columns = self.current.as_ref()?.reader.truncated_columns();
-        let name = columns.find(|name| !self.warned.iter().any(|warned| warned == name))?;
-        self.warned.push(name.to_owned());
-        Some(format!(
-            "column {name} has timestamps that are truncated to milliseconds. Rows whose keys \
-             differ by less than that overwrite each other."
-        ))
+        let part = self.current.as_ref()?;
+        let (name, text) = part
+            .reader
+            .truncated_columns()
+            .map(|name| (name, TRUNCATED))
+            .chain(
+                part.doubles_as_text
+                    .iter()
+                    .map(|name| (name.as_str(), DOUBLES_AS_TEXT)),
+            )
+            .find(|pending| {
+                !self
+                    .warned
+                    .iter()
+                    .any(|(name, text)| (name.as_str(), *text) == *pending)
+            })?;
+        self.warned.push((name.to_owned(), text));
+        Some(format!("column {name} {text}"))
     }
 }

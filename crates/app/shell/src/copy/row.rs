@@ -1,8 +1,8 @@
 //! Converts a record to the values of a row, and checks its primary key.
 
+use super::column::Column;
 use super::header::{Target, delimiter_hint};
 use super::record::{Form, Record};
-use super::table::Column;
 use super::values::{Notation, Warning, excerpt, excerpt_of_bytes};
 use quorate_client::{ColumnKind, REQUEST_BYTES_MAX, Value};
 use quorate_value::Scalar;

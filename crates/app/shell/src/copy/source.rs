@@ -1,10 +1,10 @@
 //! The source of COPY FROM: one or more files, or standard input up to a line that contains only `\.`.
 
+use super::column::Column;
 use super::command::reads_stdin;
 use super::input::RECORD_BYTES_MAX;
 use super::open::{Opened, open};
 use super::options::FileFormat;
-use super::table::Column;
 use super::text_files::CountingFile;
 use super::{CopyCommand, dataset, parquet, text_files};
 use crate::errors::ShellError;

@@ -1,31 +1,12 @@
 //! The columns of the table that COPY FROM loads, and the statements that write its rows.
 
+use super::column::Column;
 use super::qualified;
 use crate::errors::ShellError;
-use quorate_client::{Client, ColumnKind, CqlType, PreparedStatement, Value};
+use quorate_client::{Client, ColumnKind, PreparedStatement, Value};
 use quorate_cql::quote_identifier;
-use quorate_value::Scalar;
 
 const COLUMN_KINDS: &str = "SELECT column_name, kind FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
-
-/// A column of the table.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Column {
-    pub(super) name: String,
-    pub(super) cql_type: CqlType,
-    pub(super) kind: ColumnKind,
-}
-
-impl Column {
-    pub(super) fn is_counter(&self) -> bool {
-        self.cql_type == Scalar::Counter
-    }
-
-    /// Returns whether the column has one value for the whole partition.
-    pub(super) const fn is_per_partition(&self) -> bool {
-        matches!(self.kind, ColumnKind::PartitionKey | ColumnKind::Static)
-    }
-}
 
 /// Returns the columns in the order of `SELECT *`. The schema is queried because the driver's
 /// view of the cluster may not yet have a table that the previous statement created.
@@ -183,6 +164,7 @@ fn increment(table: &str, counters: &[&Column], keys: &[&Column]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_value::Scalar;
 
     fn column(name: &str) -> Column {
         Column {

@@ -8,8 +8,8 @@ mod sessions;
 mod values;
 
 use super::CopyCommand;
+use super::column::Column;
 use super::open::{open, warning};
-use super::table::Column;
 use quorate_client::{ColumnKind, CqlType, Value};
 use quorate_value::{Scalar, UserType};
 use std::io::{Cursor, Write};

@@ -4,11 +4,11 @@
 //! fields and delimiter, because their rejected records go to one error file with one header.
 
 use super::CopyCommand;
+use super::column::Column;
 use super::dataset::Part;
 use super::header::{Names, Target};
 use super::open::{Opened, RecordSource};
 use super::record::{FileName, Record};
-use super::table::Column;
 use super::values::Notation;
 use std::collections::HashSet;
 use std::fs::File;
@@ -17,13 +17,13 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A file that adds the bytes that are read to `position`.
-pub(super) struct CountingFile {
-    pub(super) file: File,
-    pub(super) position: Arc<AtomicU64>,
+/// A source that adds the bytes that are read to `position`.
+pub(crate) struct CountingFile<R> {
+    pub(crate) file: R,
+    pub(crate) position: Arc<AtomicU64>,
 }
 
-impl Read for CountingFile {
+impl<R: Read> Read for CountingFile<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read(buffer)?;
         self.position.fetch_add(count as u64, Ordering::Relaxed);
@@ -114,7 +114,7 @@ impl Opener {
         };
         let is_in_file =
             |column| file.opened.is_csv && file.opened.converter.columns.contains(column);
-        for (name, _) in &part.constants {
+        for (name, _) in &part.path_constants {
             if self.command.columns.is_none()
                 && let Target::Column(index) = names.resolve(name)
                 && !self.table.get(index).is_some_and(is_in_file)

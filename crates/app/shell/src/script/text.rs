@@ -1,14 +1,19 @@
 //! Decodes a script file and normalizes the invisible characters that editors leave in it.
 
-use crate::copy::decode;
+use crate::copy::{CountingFile, decode};
 use crate::errors::ShellError;
 use crate::format::escape_controls;
 use crate::output::Output;
 use quorate_cql::{TokenKind, Unterminated, tokens};
 use std::io::{self, BufRead, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The maximum decoded size of a script file and of those that are running it with SOURCE, together.
+/// The decoded size beyond which [`EXPANSION_MAX`] applies, for a script and those that run it with SOURCE together.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 256 << 20;
+
+/// The maximum compression ratio of a large script. gzip can reach 1,000.
+const EXPANSION_MAX: u64 = 200;
 
 /// Reads a whole script, which may be compressed or in any encoding that COPY FROM detects.
 pub(crate) fn read_script(
@@ -18,11 +23,16 @@ pub(crate) fn read_script(
     output: &mut Output,
 ) -> Result<String, ShellError> {
     let unreadable = |error| ShellError::command(format!("could not read '{name}': {error}"));
-    let mut decoded = decode(source, None).map_err(unreadable)?;
-    let Some(bytes) = read_up_to(&mut decoded.text, limit).map_err(unreadable)? else {
+    let position = Arc::default();
+    let source = CountingFile {
+        file: source,
+        position: Arc::clone(&position),
+    };
+    let mut decoded = decode(Box::new(source), None).map_err(unreadable)?;
+    let Some(bytes) = read_up_to(&mut decoded.text, limit, &position).map_err(unreadable)? else {
         return Err(ShellError::command(format!(
-            "could not read '{name}': scripts are limited to {} MiB of text. Pass a longer one on \
-             standard input, as uncompressed UTF-8.",
+            "could not read '{name}': a script that is compressed more than {EXPANSION_MAX} times is \
+             limited to {} MiB. Decompress it first.",
             SCRIPT_BYTES_MAX >> 20
         )));
     };
@@ -35,18 +45,23 @@ pub(crate) fn read_script(
     utf8(bytes, name, 0).map(normalize)
 }
 
-/// Reads all of a stream, or returns `None` if it is longer than `limit`.
-fn read_up_to(text: &mut dyn BufRead, limit: usize) -> io::Result<Option<Vec<u8>>> {
+/// Reads all of a stream, or returns `None` if it is longer than `limit` and expands too much. `position` counts
+/// the bytes that were read before decoding.
+fn read_up_to(
+    text: &mut dyn BufRead,
+    limit: usize,
+    position: &AtomicU64,
+) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     while let chunk @ [_, ..] = text.fill_buf()? {
         let count = chunk.len();
         let length = bytes.len() + count;
-        if length > limit {
+        if length > limit && length as u64 > EXPANSION_MAX * position.load(Ordering::Relaxed) {
             return Ok(None);
         }
         // The allocator keeps each outgrown buffer mapped, so there are only a few small ones.
         if length > bytes.capacity() {
-            let capacity = if length > limit / 16 {
+            let capacity = if (limit / 16..=limit).contains(&length) {
                 limit
             } else {
                 2 * length
@@ -57,6 +72,12 @@ fn read_up_to(text: &mut dyn BufRead, limit: usize) -> io::Result<Option<Vec<u8>
         text.consume(count);
     }
     bytes.shrink_to_fit();
+    if bytes.len() > limit {
+        // Normalizing and running the script make copies, whose failure would abort the process.
+        let mut probe = Vec::<u8>::new();
+        probe.try_reserve_exact(bytes.len().max(SCRIPT_BYTES_MAX))?;
+        std::hint::black_box(&probe);
+    }
     Ok(Some(bytes))
 }
 
@@ -111,6 +132,14 @@ pub(crate) fn normalize(text: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_highly_compressed_script_is_limited() {
+        let text = vec![b' '; 10_000];
+        let read = |stored| read_up_to(&mut &text[..], 100, &AtomicU64::new(stored)).unwrap();
+        assert_eq!(read(50).as_ref(), Some(&text));
+        assert_eq!(read(49), None);
+    }
 
     #[test]
     fn strings_are_not_normalized() {

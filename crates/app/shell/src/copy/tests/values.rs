@@ -252,6 +252,9 @@ fn literals_of_python_and_duckdb_are_exact_or_rejected() {
         ("list<text>", "[datetime.date(2024, 1, 2)]", "as JSON"),
         ("set<text>", "{Fraction(1, 2)}", "as JSON"),
         ("list<text>", "[1 2 3]", "with commas"),
+        ("list<text>", "[ 555 1234]", "with commas"),
+        ("list<text>", "[1.5  2.25]", "with commas"),
+        ("list<text>", "[None 'a']", "with commas"),
         ("list<text>", "[a][b]", "as JSON"),
         ("list<text>", "['a', None]", "None stands for a missing"),
         ("set<text>", "[nan]", "nan stands for a missing"),
@@ -266,6 +269,11 @@ fn literals_of_python_and_duckdb_are_exact_or_rejected() {
     list(r"['x\ny', 'C:\\d']").warns(&[r"['x\ny', 'C:\\d']"], "backslashes");
     list("{f(x),b}").gives(&["['f(x)', 'b']"]);
     list("[Route 66, 7]").gives(&["['Route 66', '7']"]);
+    list("[555 1234]").gives(&["['555 1234']"]);
+    list("[12 34, 56 78]").gives(&["['12 34', '56 78']"]);
+    list("[f(x), a.b(c), a[1]]").gives(&["['f(x)', 'a.b(c)', 'a[1]']"]);
+    list(r#"[5" nail, rock 'n']"#).gives(&[r#"['5" nail', 'rock ''n''']"#]);
+    list("[None, Some]").warns(&["['None', 'Some']"], "missing value");
     list("{a,None}").warns(&["['a', 'None']"], "missing value");
     list(r#"["it's", 'None', 'C:\d', b]"#).gives(&[r"['it''s', 'None', 'C:\d', 'b']"]);
     list(r#"[{"a": [1, 2]}]"#).gives(&[r#"['{"a": [1, 2]}']"#]);

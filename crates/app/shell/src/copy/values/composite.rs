@@ -6,7 +6,8 @@
 //! that is exactly none of these, such as some of the output of Python, is an error.
 
 use super::literal::{
-    has_python_escapes, is_bare_element, is_placeholder, split, split_entry, unquote,
+    has_python_escapes, is_bare_element, is_numpy_array, is_placeholder, is_plain_text, split,
+    split_entry, unquote,
 };
 use super::{Hint, Notation, Warning, excerpt, invalid};
 use bytes::Bytes;
@@ -40,7 +41,7 @@ pub(super) fn read(
         notation,
         warning,
         elements_left: ELEMENTS_MAX,
-        may_be_postgres: !text.starts_with('[') && !text.contains('\''),
+        has_bare_text: !text.starts_with('[') && !text.contains('\''),
     };
     parser.composite(cql_type, text)
 }
@@ -67,8 +68,8 @@ struct Parser<'p> {
     notation: &'p Notation,
     warning: &'p mut Option<Warning>,
     elements_left: usize,
-    /// PostgreSQL writes the text `None` without quotes.
-    may_be_postgres: bool,
+    /// Whether the writer may leave the text `None` without quotes, as PostgreSQL and DuckDB do.
+    has_bare_text: bool,
 }
 
 impl Parser<'_> {
@@ -89,6 +90,11 @@ impl Parser<'_> {
         } else {
             split(inner, ',', self.elements_left).ok_or_else(malformed)?
         };
+        if cql_type.part_type(0).is_some_and(Notation::is_text) && is_numpy_array(text) {
+            return Err(invalid(cql_type, text, STRING_HINT));
+        }
+        self.has_bare_text |=
+            brackets == SQUARE && entries.iter().any(|entry| is_plain_text(entry.trim()));
         let count = match cql_type.unfrozen() {
             CqlType::Map(..) => 2 * entries.len(),
             CqlType::UserType(user_type) => user_type.fields.len().max(entries.len()),
@@ -189,7 +195,7 @@ impl Parser<'_> {
                 *self.warning = Some(LITERAL_BACKSLASHES);
             }
         } else if is_placeholder(text) {
-            if !self.may_be_postgres {
+            if !self.has_bare_text {
                 return Err(format!(
                     "the element {text} stands for a missing value. If it is text, put it in quotes."
                 ));

@@ -53,30 +53,77 @@ pub(super) fn is_placeholder(word: &str) -> bool {
 /// Returns whether unquoted text between these brackets is one element, and not a piece of another
 /// syntax such as `b'x'` or `Decimal('1')`. A nested JSON value is one element.
 pub(super) fn is_bare_element(text: &str, brackets: [char; 2]) -> bool {
-    let has_string =
-        text.matches('\'').count() > 1 && text.trim_end_matches([')', ']', '}']).ends_with('\'');
-    let has_syntax = has_string
-        || is_python_value(text, brackets)
-        || text.contains(brackets)
-        || text.contains(['"', ','])
-        || text.contains("\\'");
-    !has_syntax || serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok()
+    let has_syntax = if text.starts_with(['(', '[', '{']) {
+        text.contains(brackets) || text.contains('"') || before_final_string(text, '\'').is_some()
+    } else {
+        is_python_value(text) || !is_balanced(text, brackets)
+    };
+    !(has_syntax || text.contains(',') || text.contains("\\'"))
+        || serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok()
 }
 
-/// Returns whether unquoted text is a Python constructor, the start of one, or the numbers of a NumPy array.
-fn is_python_value(text: &str, brackets: [char; 2]) -> bool {
-    let is_list = brackets == ['[', ']'];
-    let is_call = text.split_once('(').is_some_and(|(name, arguments)| {
-        name.starts_with(|first: char| first.is_ascii_alphabetic())
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._".contains(&byte))
-            // PostgreSQL does not quote `f(x)` between its braces.
-            && (is_list || name.contains('.') || !arguments.contains(')'))
+/// Returns the text before the first quote, if the text ends with a string.
+fn before_final_string(text: &str, quote: char) -> Option<&str> {
+    let (before, rest) = text.split_once(quote)?;
+    rest.trim_end_matches([')', ']', '}'])
+        .ends_with(quote)
+        .then_some(before)
+}
+
+fn is_balanced(text: &str, [open, close]: [char; 2]) -> bool {
+    let depth = text.chars().try_fold(0_usize, |depth, character| {
+        (depth + usize::from(character == open)).checked_sub(usize::from(character == close))
     });
-    let is_scalar = |word: &str| {
-        word.parse::<f64>().is_ok() || matches!(word, "True" | "False") || is_placeholder(word)
+    depth == Some(0)
+}
+
+/// Returns whether unquoted text is a Python constructor, the start of one, or a string with a prefix.
+fn is_python_value(text: &str) -> bool {
+    let is_call = text.split_once('(').is_some_and(|(name, arguments)| {
+        let is_standard = matches!(
+            name.split('.').next(),
+            Some("np" | "numpy" | "datetime" | "array" | "set" | "frozenset")
+        );
+        name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"._".contains(&byte))
+            && (is_standard || !arguments.contains(')'))
+    });
+    is_call
+        || ['\'', '"']
+            .into_iter()
+            .filter_map(|quote| before_final_string(text, quote))
+            .any(|before| !before.ends_with(' ') || before.split_whitespace().all(is_python_scalar))
+}
+
+fn is_python_scalar(word: &str) -> bool {
+    word.parse::<f64>().is_ok() || matches!(word, "True" | "False") || is_placeholder(word)
+}
+
+/// Returns whether an element is unquoted text, which Python never writes.
+pub(super) fn is_plain_text(element: &str) -> bool {
+    element.starts_with(char::is_alphabetic)
+        && !element.contains(['\'', '"', '('])
+        && !is_python_scalar(element)
+}
+
+/// Returns whether a literal is an array of numbers as NumPy writes it. NumPy pads them to one width, so
+/// `[555 1234]` is not such an array.
+pub(super) fn is_numpy_array(literal: &str) -> bool {
+    let Some(inner) = literal
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    else {
+        return false;
     };
-    let mut words = text.split_whitespace();
-    is_call || (is_list && words.clone().nth(1).is_some() && words.all(is_scalar))
+    let words = || inner.split_whitespace();
+    words().all(is_python_scalar)
+        && words().nth(1).is_some_and(|second| {
+            inner.split([' ', '\n']).any(str::is_empty)
+                || words().all(|word| word.len() == second.len())
+                || words().any(is_placeholder)
+        })
 }
 
 /// Splits `key: value`.

@@ -208,6 +208,14 @@ impl Dates {
 
     /// Converts a date with a four-digit year to `YYYY-MM-DD`.
     fn iso_date(&self, text: &str) -> Result<String, Hint> {
+        if text
+            .trim_start_matches(['+', '-'])
+            .eq_ignore_ascii_case("infinity")
+        {
+            return Err(
+                "CQL has no infinite dates. Replace them with null or a date such as 9999-12-31.",
+            );
+        }
         if text.replace(',', ".").parse::<f64>().is_ok() {
             return Err(NUMBER_HINT);
         }
