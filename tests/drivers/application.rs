@@ -11,7 +11,7 @@ use crate::clients::{
 };
 use crate::ordinary_role::{LOGIN, with_ordinary_role};
 use anyhow::{Context, bail, ensure};
-use quorate_tests::{Cluster, Setup, integer, proto, with_cluster};
+use quorate_tests::{Cluster, Setup, integer, proto};
 use std::process::Command;
 
 /// The number of nodes.
@@ -39,7 +39,7 @@ pub(crate) fn check_program(mut command: Command) -> anyhow::Result<()> {
 
 /// Runs a program that logs in to a secured cluster, with the first node as its contact point.
 pub(crate) fn check_secured(mut command: Command) -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(NODES).secured(), async |cluster| {
+    with_ordinary_role(Setup::nodes(NODES).secured(), async |cluster| {
         wait_for_native_port(cluster, NODES).await?;
         pass_credentials(&mut command, cluster)?;
         command.arg(host(cluster, 1)?);

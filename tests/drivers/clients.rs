@@ -9,8 +9,9 @@
 //! A client program for a secured cluster reads its credentials from the environment: see
 //! [`pass_credentials`].
 
+use crate::ordinary_role::{PASSWORD, ROLE};
 use anyhow::{Context, bail, ensure};
-use quorate_tests::{CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, until};
+use quorate_tests::{CertificateDefect, Cluster, until};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -52,8 +53,8 @@ pub(crate) fn pass_credentials(command: &mut Command, cluster: &Cluster) -> anyh
         .env("QTEST_STRANGER", security.untrusted_ca_path())
         .env("QTEST_CERTIFICATE", security.certificate("client"))
         .env("QTEST_KEY", security.key("client"))
-        .env("QTEST_USER", SUPERUSER)
-        .env("QTEST_PASSWORD", SUPERUSER_PASSWORD);
+        .env("QTEST_USER", ROLE)
+        .env("QTEST_PASSWORD", PASSWORD);
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use crate::clients::{check_no_passwords, host, wait_for_native_port};
 use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::{Context, ensure};
 use quorate_harness::tools::cassandra_python;
-use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program};
+use quorate_tests::{Cluster, Setup, program};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -481,7 +481,7 @@ fn cqlsh_connects_with_tls_and_password() -> anyhow::Result<()> {
         std::fs::write(&rc, ssl)?;
         let rc = format!("--cqlshrc={}", rc.display());
         let tls = ["--ssl", &rc];
-        let login = ["-u", SUPERUSER, "-p", SUPERUSER_PASSWORD];
+        let login = ["-u", ROLE, "-p", PASSWORD];
         let both = [&tls[..], &login].concat();
         let mut statements = "
             CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
@@ -501,12 +501,12 @@ fn cqlsh_connects_with_tls_and_password() -> anyhow::Result<()> {
             statements.clear();
         }
         let host = host(cluster, 1)?;
-        let wrong = [&tls[..], &["-u", SUPERUSER, "-p", "wrong"]].concat();
+        let wrong = [&tls[..], &["-u", ROLE, "-p", "wrong"]].concat();
         let mut all = String::new();
         for (options, why) in [
             (
                 &wrong[..],
-                "Provided username ada and/or password are incorrect",
+                "Provided username application and/or password are incorrect",
             ),
             (&tls, "Remote end requires authentication"),
             (&login, "TLS is required on this port"),

@@ -4,9 +4,10 @@
 use crate::clients::{
     check_no_passwords, host, pass_credentials, run_client, wait_for_native_port,
 };
-use crate::ordinary_role::{LOGIN, with_ordinary_role};
+use crate::ordinary_role::{LOGIN, ROLE, with_ordinary_role};
 use quorate_harness::tools::cassandra_python;
-use quorate_tests::{SUPERUSER_PASSWORD, Setup, with_cluster};
+use quorate_tests::proto::Consistency;
+use quorate_tests::{SUPERUSER_PASSWORD, Setup};
 use std::path::Path;
 use std::process::Command;
 
@@ -35,6 +36,12 @@ fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<
         }
         command.args(arguments);
         if cluster.security().is_ok() {
+            // The script looks up its own connection.
+            let grant = format!("GRANT SELECT ON system_views.clients TO {ROLE}");
+            cluster
+                .direct(1)?
+                .execute(&grant, Vec::new(), Consistency::One)
+                .await?;
             pass_credentials(&mut command, cluster)?;
         } else {
             command.envs(LOGIN);
@@ -93,7 +100,7 @@ fn python_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
 #[test]
 fn python_driver_connects_with_a_client_certificate() -> anyhow::Result<()> {
     let mut command = program("mutual.py")?;
-    with_cluster(Setup::nodes(1).secured(), async |cluster| {
+    with_ordinary_role(Setup::nodes(1).secured(), async |cluster| {
         let authority = cluster.security()?.authority();
         cluster.stop(1).await?;
         cluster.set(1, &format!("client_tls_authority={}", authority.display()))?;

@@ -4,9 +4,10 @@ use quorate_tests::proto::Consistency;
 use quorate_tests::{Cluster, Setup, with_cluster};
 
 pub(crate) const ROLE: &str = "application";
-pub(crate) const PASSWORD: &str = "differential";
+/// Tests search logs and output for the word `canary`.
+pub(crate) const PASSWORD: &str = "canary-application";
 /// The password's hash at bcrypt's lowest cost.
-const HASH: &str = "$2a$04$Ei7n5AQmBghuGF1fRMFjgux1Legy735CoyizjAGl45O//IS/zIe72";
+const HASH: &str = "$2a$04$Ei7n5AQmBghuGF1fRMFjguu90Oc7OMvH0xMh2ZQ/DHoalVOJwUfeu";
 /// The environment variables from which client programs take the login.
 pub(crate) const LOGIN: [(&str, &str); 2] =
     [("QTEST_ROLE", ROLE), ("QTEST_ROLE_PASSWORD", PASSWORD)];

@@ -1,9 +1,10 @@
 //! Tests ScyllaDB's Rust driver with TLS and password authentication, with valid and invalid credentials.
 
 use crate::clients::{NATIVE_PORT, check_no_passwords, host, wait_for_native_port};
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::{Context, bail, ensure};
 use openssl::ssl::{SslContext, SslMethod, SslVerifyMode};
-use quorate_tests::{CertificateDefect, SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster};
+use quorate_tests::{CertificateDefect, Setup, until};
 use scylla::client::Compression;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
@@ -45,7 +46,7 @@ async fn session(
         builder = builder.tls_context(Some(tls_config_trusting(authority)?));
     }
     if let Some(password) = password {
-        builder = builder.user(SUPERUSER, password);
+        builder = builder.user(ROLE, password);
     }
     Ok(builder.build().await?)
 }
@@ -89,13 +90,13 @@ async fn refusal(
 
 #[test]
 fn scylla_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(NODES).secured(), async |cluster| {
+    with_ordinary_role(Setup::nodes(NODES).secured(), async |cluster| {
         wait_for_native_port(cluster, NODES).await?;
         let host = host(cluster, 1)?;
         let security = cluster.security()?;
         let (authority, untrusted) = (security.authority(), security.untrusted_ca_path());
         let (authority, untrusted) = (Some(&*authority), Some(&*untrusted));
-        let password = Some(SUPERUSER_PASSWORD);
+        let password = Some(PASSWORD);
 
         let good = session(&host, authority, password).await?;
         let known = good.get_cluster_state().get_nodes_info().len();

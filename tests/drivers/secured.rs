@@ -2,6 +2,7 @@
 //! with valid certificates and password, and otherwise receives a clear error.
 
 use crate::clients::{NATIVE_PORT, host};
+use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::{Context, ensure};
 use quorate_client::{Access, Client, ClientError, RequestError, Tls};
 use quorate_harness::HTTP_PORT;
@@ -41,19 +42,15 @@ async fn ready(cluster: &Cluster) -> anyhow::Result<()> {
 
 #[test]
 fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).secured(), async |cluster| {
+    with_ordinary_role(Setup::nodes(3).secured(), async |cluster| {
         ready(cluster).await?;
         let security = cluster.security()?;
-        let good = connect(cluster, security.access()?).await?;
+        let access = Access::default().tls(security.tls()?);
+        let good = connect(cluster, access.credentials(ROLE, PASSWORD)?).await?;
         good.execute("SELECT cluster_name FROM system.local", ())
             .await?;
-        good.execute(
-            "CREATE ROLE bob WITH PASSWORD = 'canary-bob' AND LOGIN = true",
-            (),
-        )
-        .await?;
 
-        for (name, password) in [(SUPERUSER, "wrong"), ("nobody", "wrong")] {
+        for (name, password) in [(ROLE, "wrong"), ("nobody", "wrong")] {
             let access = Access::default().tls(security.tls()?);
             let refused = connect(cluster, access.credentials(name, password)?).await;
             ensure!(
@@ -96,7 +93,7 @@ fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
 
 #[test]
 fn client_certificate_is_required_when_configured() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1).secured(), async |cluster| {
+    with_ordinary_role(Setup::nodes(1).secured(), async |cluster| {
         ready(cluster).await?;
         let authority = cluster.security()?.authority();
         cluster.stop(1).await?;
@@ -108,9 +105,7 @@ fn client_certificate_is_required_when_configured() -> anyhow::Result<()> {
             let tls = security
                 .tls()?
                 .identity(certificate, std::fs::read(security.key(name))?);
-            Ok(Access::default()
-                .tls(tls)
-                .credentials(SUPERUSER, SUPERUSER_PASSWORD)?)
+            Ok(Access::default().tls(tls).credentials(ROLE, PASSWORD)?)
         };
         until("the client gets in", WITHIN, async || {
             Ok(connect(cluster, shown("client")?).await.map(drop)?)

@@ -45,7 +45,7 @@ def tls(authority="QTEST_AUTHORITY", newest=ssl.TLSVersion.TLSv1_3):
     return context
 
 
-def superuser(password=None):
+def credentials(password=None):
     return PlainTextAuthProvider(os.environ["QTEST_USER"], password or os.environ["QTEST_PASSWORD"])
 
 

@@ -7,7 +7,7 @@ import os
 import ssl
 import sys
 
-from common import connected, expect, refusal, refused, say, superuser, tls, until
+from common import connected, credentials, expect, refusal, refused, say, tls, until
 
 
 def main():
@@ -15,7 +15,7 @@ def main():
     for newest in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
         shown = tls(newest=newest)
         shown.load_cert_chain(os.environ["QTEST_CERTIFICATE"], os.environ["QTEST_KEY"])
-        options = {"auth_provider": superuser(), "compression": "lz4", "ssl_context": shown}
+        options = {"auth_provider": credentials(), "compression": "lz4", "ssl_context": shown}
         # The node was just started.
         until("it gets in", lambda: refusal(host, **options) is None, within=20)
         with connected(host, **options) as session:

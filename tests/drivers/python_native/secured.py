@@ -7,7 +7,7 @@ import socket
 import ssl
 import sys
 
-from common import ask, connected, expect, keyspace, refusal, refused, say, superuser, tls, until
+from common import ask, connected, credentials, expect, keyspace, refusal, refused, say, tls, until
 
 PORT = 9042
 # How long a node may take to notice another certificate; other tests run beside.
@@ -39,7 +39,7 @@ def listed(session, version, newest):
     row = session.execute(query, (address, port), host=node).one()
     expect("Python Driver" in row.driver_name, True, f"the driver's name {row.driver_name}")
     expect(row.client_options["DRIVER_NAME"], row.driver_name, "what STARTUP said")
-    expect((row.connection_stage, row.username), ("ready", "ada"), "how far it has come, and who")
+    expect((row.connection_stage, row.username), ("ready", "application"), "how far it has come, and who")
     expect((row.protocol_version, row.request_count > 0), (version, True), "what it speaks")
     expect((row.ssl_enabled, row.ssl_protocol), (True, newest.name.replace("_", ".")), "its TLS")
     expect(row.ssl_cipher_suite.startswith("TLS_"), True, f"the cipher suite {row.ssl_cipher_suite}")
@@ -53,7 +53,7 @@ def versions(hosts):
         (5, ssl.TLSVersion.TLSv1_3),
     ):
         options = {"protocol_version": version, "compression": "lz4", "ssl_context": tls(newest=newest)}
-        with connected(hosts[1], auth_provider=superuser(), **options) as session:
+        with connected(hosts[1], auth_provider=credentials(), **options) as session:
             if version == 3:
                 keyspace(session, "shop", 3)
                 session.execute(
@@ -70,7 +70,7 @@ def versions(hosts):
 def passwords(host):
     for version in (3, 4, 5):
         options = {"protocol_version": version, "ssl_context": tls()}
-        wrong = superuser("wrong")
+        wrong = credentials("wrong")
         refused(host, "a wrong password", "AuthenticationFailed", auth_provider=wrong, **options)
         refused(host, "no password", "AuthenticationFailed", **options)
 
@@ -78,10 +78,10 @@ def passwords(host):
 def strangers(host):
     why = "certificate verify failed"
     stranger = tls("QTEST_STRANGER")
-    refused(host, "another authority", why, auth_provider=superuser(), ssl_context=stranger)
+    refused(host, "another authority", why, auth_provider=credentials(), ssl_context=stranger)
     for version in (3, 4, 5):
         why = "TLS is required on this port"
-        refused(host, "no TLS", why, auth_provider=superuser(), protocol_version=version)
+        refused(host, "no TLS", why, auth_provider=credentials(), protocol_version=version)
 
 
 def serial(host):
@@ -93,7 +93,7 @@ def serial(host):
 
 def certificates(hosts):
     """The first node gets another certificate, and another: who is connected does not notice."""
-    options = {"auth_provider": superuser(), "ssl_context": tls()}
+    options = {"auth_provider": credentials(), "ssl_context": tls()}
     host = hosts[0]
     with connected(hosts[1], **options) as session:
         before = serial(host)
