@@ -3,6 +3,7 @@
 use crate::context::NodeContext;
 use crate::{Condition, World};
 use quorate_cluster::LivenessView;
+use quorate_gossip::EndpointState;
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
@@ -32,6 +33,11 @@ impl Stalls {
         for host in context.current_metadata().nodes.keys().copied() {
             let is_reported = context.has_condition(host, Condition::DiskStalled);
             let is_running = context.gossip().is_up(host);
+            // The process cannot exit before its disk has taken the last flush.
+            let has_shut_down = context
+                .gossip()
+                .endpoint(host)
+                .is_some_and(EndpointState::is_shut_down);
             let detector = context.silence().detector();
             // A stall that blocks the thread that gossips is never reported. It shows only as a hang.
             let is_stalled = is_reported || !is_running && detector.was_stopped_while_hung(host);
@@ -39,7 +45,7 @@ impl Stalls {
                 stalled.push(host);
             }
             // The node may have the only copy of a write, so only the operator can give it up, by stopping it.
-            if is_stalled && !is_running && detector.has_exited(host) {
+            if is_stalled && !is_running && (has_shut_down || detector.has_exited(host)) {
                 stopped.entry(host).or_insert_with(|| context.now());
             } else {
                 stopped.remove(&host);
