@@ -408,3 +408,30 @@ fn a_batch_log_with_a_corrupt_file_is_rebuilt() -> anyhow::Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn a_joining_node_answers_operators_but_not_applications() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
+        // The replacement of a running node cannot proceed.
+        let running = host_id(cluster, 1).await?;
+        let joining = cluster.add_with(&["--replace", &running])?;
+        until_logged(cluster, joining, "to confirm that node").await?;
+        ensure!(
+            cluster
+                .admin(joining, &["status"])
+                .await?
+                .contains(&running)
+        );
+        let refusal = cluster
+            .direct(joining)?
+            .snapshot()
+            .await
+            .err()
+            .context("the node serves drivers")?;
+        ensure!(
+            format!("{refusal:#}").contains("cannot serve requests yet"),
+            "{refusal:#}"
+        );
+        cluster.kill(joining)
+    })
+}

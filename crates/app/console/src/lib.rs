@@ -114,7 +114,9 @@ impl Console {
         let node = node.map_err(ApiError::unavailable)?;
         self.authenticator.check_source(&node, request)?;
         // The roles of a starting node may be missing or outdated.
-        if let Some(what) = node.waits_for() {
+        if let Some(what) = node.waits_for()
+            && !node.answers_operators()
+        {
             return Err(ApiError::unavailable(format!(
                 "this node cannot serve requests yet: {what}"
             )));

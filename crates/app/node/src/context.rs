@@ -125,6 +125,7 @@ struct Inner<W: World> {
     in_flight: AtomicUsize,
     serving: AtomicBool,
     has_served: AtomicBool,
+    admits_operators: AtomicBool,
     /// The reason why a starting node does not serve clients yet, or `None` once it does.
     waits_for: ArcSwapOption<String>,
     /// Counts changes. This is not a `watch` channel, which wakes its receivers in random order and would
@@ -173,6 +174,7 @@ impl<W: World> NodeContext<W> {
             in_flight: AtomicUsize::new(0),
             serving: AtomicBool::new(false),
             has_served: AtomicBool::new(false),
+            admits_operators: AtomicBool::new(false),
             waits_for: ArcSwapOption::from_pointee(STARTING.to_owned()),
             changes: (AtomicU64::new(1), Notify::new()),
             epoch_listener: OnceLock::new(),
@@ -226,6 +228,15 @@ impl<W: World> NodeContext<W> {
     /// Returns the reason why a starting node does not serve clients yet, or `None` once it does.
     pub(crate) fn waits_for(&self) -> &ArcSwapOption<String> {
         &self.0.waits_for
+    }
+
+    /// Admits admin commands during a step of startup that can take hours or need an operator.
+    pub(crate) fn admit_operators(&self) {
+        self.0.admits_operators.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn admits_operators(&self) -> bool {
+        self.0.admits_operators.load(Ordering::Acquire)
     }
 
     /// Makes `metadata` the current snapshot. Only the metadata service calls this.

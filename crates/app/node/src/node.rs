@@ -442,6 +442,10 @@ impl<W: World> Frontend for Node<W> {
         Frontend::waits_for(&self.0.executor)
     }
 
+    fn answers_operators(&self) -> bool {
+        self.0.executor.answers_operators()
+    }
+
     fn requires_authentication(&self) -> bool {
         self.0.executor.requires_authentication()
     }

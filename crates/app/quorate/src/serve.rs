@@ -257,7 +257,7 @@ async fn run_until_stopped(
     ended
 }
 
-/// Completes when an operator restarts a fenced node that does not serve clients yet.
+/// Completes when an operator restarts a joining or fenced node that does not serve clients yet.
 async fn restart_during_startup(command_rx: &mut mpsc::UnboundedReceiver<ProcessCommand>) {
     while let Some(command) = command_rx.recv().await {
         let ProcessCommand::Drain(done) = command else {

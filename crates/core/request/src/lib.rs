@@ -355,6 +355,11 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     /// Returns the reason why a starting node cannot serve clients yet, or `None` once it can.
     fn waits_for(&self) -> Option<Arc<String>>;
 
+    /// Returns whether the node answers admin commands. A joining or fenced node does so before it serves clients.
+    fn answers_operators(&self) -> bool {
+        self.waits_for().is_none()
+    }
+
     /// Returns whether clients must log in before they send other requests.
     fn requires_authentication(&self) -> bool;
 

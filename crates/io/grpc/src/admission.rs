@@ -41,6 +41,8 @@ use tower_service::Service;
 
 /// Path prefix of the health service, which needs no authentication.
 const HEALTH: &str = "/grpc.health.v1.Health/";
+/// The path prefix of the service for applications.
+const CLIENT_SERVICE: &str = "/quorate.v1.Quorate/";
 /// The headers that this crate or tonic reads.
 const HEADERS: [&str; 8] = [
     "authorization",
@@ -335,8 +337,10 @@ async fn admit<F: Frontend>(
             traffic: peer.traffic,
             _permit: allowed.map_err(refused)?,
         });
-    } else if let Some(what) = frontend.waits_for() {
-        // Until the node is ready, it cannot check roles and permissions.
+    } else if let Some(what) = frontend.waits_for()
+        && (call.uri().path().starts_with(CLIENT_SERVICE) || !frontend.answers_operators())
+    {
+        // A starting node may lack the roles, and drivers must not settle on it.
         return Err(Status::unavailable(format!(
             "this node cannot serve requests yet: {what}"
         )));

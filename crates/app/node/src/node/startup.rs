@@ -420,9 +420,9 @@ impl<W: World> Startup<W> {
     /// Waits until recovery has lifted the fence of the node, if there is one, or the node may serve level ONE.
     async fn wait_until_unfenced(&self) {
         if self.fence().is_raised() {
-            // Recovery can take hours or need an operator, so admit admin commands, with the newest roles within reach.
+            // Logins must be checked against the newest roles within reach.
             self.metadata_service().catch_up().await;
-            self.waits_for().store(None);
+            self.admit_operators();
         }
         let mut seen = self.last_change();
         while self.fence().is_raised()
@@ -668,6 +668,7 @@ impl<W: World> Startup<W> {
 
     async fn join(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
         tracing::info!(cluster = self.config().cluster_name, "joining the cluster");
+        self.admit_operators();
         self.wait_to_be_called().await;
         heartbeats.begun = self.now();
         let mut last_logged = None;
@@ -837,6 +838,8 @@ impl<W: World> Startup<W> {
             self.log_wait(&mut last_logged, what);
             let pause = pin!(self.world().sleep(RANGES_PAUSE));
             let has_moved = select(moved, pause).await;
+            // After a restart, gossip has now had time to bring the current roles.
+            self.admit_operators();
             if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
                 continue;
             }

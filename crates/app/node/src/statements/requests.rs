@@ -378,6 +378,13 @@ impl<W: World> Frontend for Executor<W> {
         NodeContext::waits_for(self).load_full()
     }
 
+    fn answers_operators(&self) -> bool {
+        // Until a new cluster has its first role, a correct password would be reported as wrong.
+        self.waits_for().is_none()
+            || self.admits_operators()
+                && !(self.config().authentication && self.peek().roles.is_empty())
+    }
+
     fn requires_authentication(&self) -> bool {
         self.config().authentication
     }
@@ -390,7 +397,7 @@ impl<W: World> Frontend for Executor<W> {
     ) -> Result<Login, RequestError> {
         // Logins have their own limits and do not count as requests. A node that was drained or has left
         // still answers its operator.
-        if self.waits_for().is_some() {
+        if !self.answers_operators() {
             self.check_serving()?;
         }
         self.access().log_in(name, password, from).await
