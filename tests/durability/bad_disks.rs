@@ -133,6 +133,7 @@ fn a_table_with_an_unreadable_block_is_rebuilt() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_table_with_an_unreadable_footer_is_rebuilt() -> anyhow::Result<()> {
     heals_bad_sector("bad.st_size - 1")
 }
@@ -158,6 +159,7 @@ fn two_corrupt_nodes_heal(tables: [&str; 2]) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn two_nodes_rebuild_different_tables() -> anyhow::Result<()> {
     two_corrupt_nodes_heal(["logs", "orders"])
 }
@@ -169,6 +171,7 @@ fn two_nodes_rebuild_the_same_block() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
         fill(cluster, "orders", 1).await?;
@@ -250,5 +253,22 @@ fn survivors_of_a_power_failure_serve_one_and_can_accept_the_loss() -> anyhow::R
         ensure!(refusal.is_err_and(|error| error.to_string().contains("is up")));
         cluster.admin(1, &["accept-data-loss", &lost]).await?;
         expect_rows(cluster, 2, "logs", Quorum).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_corrupt_table_is_rebuilt_once_the_loss_of_another_replica_is_accepted() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        fill(cluster, "logs", 50).await?;
+        let lost = host_id(cluster, 2).await?;
+        cluster.stop(2).await?;
+        corrupt_largest_file(cluster, 3).await?;
+        drop(run(cluster, 3, "SELECT k FROM shop.logs", Quorum).await);
+        until("the loss is accepted", WITHIN, async || {
+            cluster.admin(1, &["accept-data-loss", &lost]).await
+        })
+        .await?;
+        expect_rows(cluster, 3, "logs", Quorum).await
     })
 }

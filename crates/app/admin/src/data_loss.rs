@@ -36,18 +36,23 @@ pub(crate) async fn accept(
     }
     // The connected node comes first, because its advertised address may be unreachable from here.
     service.accept_data_loss(request.clone()).await?;
+    // Fenced nodes wait for each other, so one failure must not keep the request from the rest.
+    let mut failures = Vec::new();
     for address in addresses {
-        let mut node = rpc::connect(address, access.clone())
-            .await
-            .map_err(|error| {
-                Status::unavailable(format!(
-                    "cannot reach {address}: {error}; repeat the command on that node"
-                ))
-            })?;
-        node.accept_data_loss(request.clone()).await?;
-        terminal::note(&format!(
-            "{address} now recovers without the lost data; acknowledged writes may be missing"
-        ));
+        match rpc::connect(address, access.clone()).await {
+            Ok(mut node) => match node.accept_data_loss(request.clone()).await {
+                Ok(_) => terminal::note(&format!(
+                    "{address} no longer waits for the lost data; acknowledged writes may be missing"
+                )),
+                Err(refusal) => failures.push(format!("{address}: {}", refusal.message())),
+            },
+            Err(error) => failures.push(format!(
+                "cannot reach {address}: {error}; repeat the command on that node"
+            )),
+        }
+    }
+    if !failures.is_empty() {
+        return Err(Status::failed_precondition(failures.join("\n")));
     }
     Ok(Report::status(status, None))
 }

@@ -544,7 +544,7 @@ impl<W: World> NodeContext<W> {
     /// Returns whether this node is the first live replica of a range.
     pub(crate) fn is_first_live_replica(&self, table: &TableSchema, range: TokenRange) -> bool {
         let set = self.peek().replicas_in(table.id, range.end());
-        let is_up = self.liveness_check();
+        let is_up = self.liveness_for(table.id);
         let mut replicas = set.iter().flat_map(|set| set.natural.iter());
         let first = replicas.find(|one| is_up(one.host_id));
         first.is_some_and(|first| first.host_id == self.me())

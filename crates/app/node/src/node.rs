@@ -190,7 +190,7 @@ impl<W: World> Node<W> {
     /// replicas cannot read.
     ///
     /// # Errors
-    /// If one of the nodes is running or is not a member.
+    /// If one of the nodes is running or is not a member, or if no replica is left to rebuild from.
     pub fn accept_data_loss(
         &self,
         lost: &BTreeSet<HostId>,

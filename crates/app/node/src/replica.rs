@@ -30,7 +30,7 @@ use quorate_data::paxos_state::outcomes_in;
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::{DiskAdmission, Engine, EngineError};
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_types::{Deadline, HostId, NowInSeconds, TokenRange};
+use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, TokenRange};
 use quorate_verify::RateLimit;
 use std::future::Future;
 use std::ops::Deref;
@@ -193,8 +193,17 @@ impl<W: World> LocalReplica<W> {
             ReadTarget::Partition(_) => self.begin_load_sample(),
             _ => None,
         };
+        // Only the reads of clients limit the number of tombstones.
+        let is_for_client = command.limits.tombstones != u32::MAX;
         let reply = self.engine().read(self.limit_purge_cutoff(command)).await?;
         self.end_load_sample(sample);
+        // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.
+        if self.fence().has_emptied(plan.0) && is_for_client {
+            return Err(PeerFailure::new(
+                FailureReason::NodeDown,
+                "the replica was fenced during the read",
+            ));
+        }
         if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }

@@ -134,10 +134,11 @@ impl Fence {
             .await?;
         let stored = world
             .load_blob(FENCE_BLOB)
-            .unwrap_or_else(|error| Some(error.to_string().into()))
+            .unwrap_or_else(|error| Some(format!("{error}{}", blocked::ROWS_DELETED).into()))
             .filter(|reason| !reason.is_empty());
         let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
-        let (table, stored) = tables::decode(stored);
+        let (table, mut stored) = tables::decode(stored);
+        let blocked = blocked::Blocked::restore(&mut stored);
         // A node that belongs to no cluster has acknowledged nothing.
         let reason = world
             .engine()
@@ -164,7 +165,7 @@ impl Fence {
                 }),
                 table,
                 peer_tables: BTreeMap::new(),
-                blocked: blocked::Blocked::default(),
+                blocked,
                 lineage,
                 contradicted: Generation::NONE,
             }),
@@ -196,6 +197,10 @@ impl Fence {
     pub(crate) fn raise(&self, cause: Cause) {
         let mut state = lock(&self.state);
         let has_lost_writes = matches!(cause, Cause::LostWrites(_));
+        if has_lost_writes && !matches!(state.cause, Some(Cause::LostWrites(_))) {
+            // The operator has accepted the risk to the corrupt tables, not to all of them.
+            state.blocked.lost_hosts.clear();
+        }
         if has_lost_writes || state.cause.is_none() {
             if let Cause::Table(table, reason) = &cause {
                 tracing::warn!(

@@ -92,7 +92,7 @@ impl<W: World> Adoption<'_, W> {
         self.fence.raise(Cause::LostWrites(format!(
             "this node has adopted the metadata of {source}"
         )));
-        self.fence.persist(self.world).await?;
+        self.fence.prepare_to_delete_rows(self.world).await?;
         self.record_losses(&adopted, &kept, &discarded).await?;
         self.discard_progress(&kept, shared).await?;
         self.discard_hints().await?;

@@ -928,6 +928,13 @@ impl<W: World> Startup<W> {
                 keyspace.replication,
                 ReplicationStrategy::NetworkTopology { .. }
             );
+            let is_complete = |host| {
+                self.is_peer_up(host)
+                    && !keyspace
+                        .tables
+                        .values()
+                        .any(|table| self.is_rebuilding(host, table.id))
+            };
             let tables = metadata.tables_by_policy(keyspace).into_iter();
             tables
                 .flat_map(|table| metadata.ranges_of(table))
@@ -936,7 +943,7 @@ impl<W: World> Startup<W> {
                         .natural
                         .iter()
                         .filter(|one| !is_by_datacenter || *one.datacenter == **datacenter);
-                    let away = near.clone().filter(|one| !self.is_peer_up(one.host_id));
+                    let away = near.clone().filter(|one| !is_complete(one.host_id));
                     set.is_natural(lost)
                         && away.count()
                             >= set.policy.smallest_quorum(near.count(), is_by_datacenter)

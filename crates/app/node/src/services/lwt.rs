@@ -192,6 +192,7 @@ impl<W: World> LwtService<W> {
     fn can_bypass(&self, instance: &PaxosInstance, replica: HostId, excluded: &[HostId]) -> bool {
         let is_usable = |host| {
             self.is_peer_up(host)
+                && !self.is_rebuilding(host, instance.table)
                 && !self.is_impaired(host)
                 && !self.silence().contains(host)
                 && !excluded.contains(&host)

@@ -339,7 +339,10 @@ impl<W: World> Recovery<W> {
     }
 
     async fn discard(&self, table: TableId) -> Result<(), RecoveryError> {
-        self.service.fence().prepare_to_delete_rows();
+        self.service
+            .fence()
+            .prepare_to_delete_rows(self.service.world())
+            .await?;
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
         self.service
             .replica()

@@ -7,6 +7,7 @@ use super::tables::words_of;
 use super::{Fence, PARTIAL_FENCES};
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::world::BlobError;
 use quorate_engine::Engine;
 use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError, TableId};
@@ -14,21 +15,39 @@ use std::collections::BTreeSet;
 
 /// The word among a fenced node's gossiped conditions that offers requests at level ONE.
 pub(super) const SERVES_ONE: &str = "serves_one";
+/// Ends the stored reason for a fence once the node lacks more than its recent writes.
+pub(super) const ROWS_DELETED: &str = "; rows were deleted";
 
 /// The obstacles of the current recovery, and the losses that the operator has accepted.
 #[derive(Debug, Default)]
 pub(super) struct Blocked {
     reason: Option<String>,
     has_lacked_sources: bool,
-    has_deleted_rows: bool,
-    lost_hosts: BTreeSet<HostId>,
+    pub(super) has_deleted_rows: bool,
+    pub(super) lost_hosts: BTreeSet<HostId>,
     lossy_tables: Vec<TableId>,
 }
 
 impl Blocked {
-    /// Resets the state, except for the tables that are rebuilt next.
+    /// Returns the state after a restart, and removes [`ROWS_DELETED`] from the stored reason.
+    pub(super) fn restore(reason: &mut Option<String>) -> Self {
+        let Some(rest) = reason
+            .as_ref()
+            .and_then(|text| text.strip_suffix(ROWS_DELETED))
+        else {
+            return Self::default();
+        };
+        *reason = Some(rest.to_owned());
+        Self {
+            has_deleted_rows: true,
+            ..Self::default()
+        }
+    }
+
+    /// Resets the state, except for the operator's consent, which also covers the tables that are rebuilt next.
     pub(super) fn end_recovery(&mut self) {
         *self = Self {
+            lost_hosts: std::mem::take(&mut self.lost_hosts),
             lossy_tables: std::mem::take(&mut self.lossy_tables),
             ..Self::default()
         };
@@ -49,9 +68,24 @@ impl Fence {
         lock(&self.state).blocked.has_lacked_sources = true;
     }
 
-    /// Ends requests at level ONE, because recovery is about to delete rows that it will fetch again.
-    pub(crate) fn prepare_to_delete_rows(&self) {
+    /// Durably ends requests at level ONE, because the node is about to delete rows that it will fetch again.
+    pub(crate) async fn prepare_to_delete_rows<W: World>(
+        &self,
+        world: &W,
+    ) -> Result<(), BlobError> {
         lock(&self.state).blocked.has_deleted_rows = true;
+        self.persist(world).await
+    }
+
+    /// Returns whether the current recovery may have deleted rows of a table.
+    #[inline]
+    pub(crate) fn has_emptied(&self, table: TableId) -> bool {
+        self.times_raised() > 0 && self.covers(table) && self.has_deleted_rows()
+    }
+
+    #[cold]
+    fn has_deleted_rows(&self) -> bool {
+        lock(&self.state).blocked.has_deleted_rows
     }
 
     pub(crate) fn accepts_loss_of(&self, host: HostId) -> bool {
@@ -64,10 +98,14 @@ impl Fence {
 
     /// Withdraws the consent for tables that have healed, so that it does not apply to a later fault.
     pub(crate) fn limit_accepted_loss_to(&self, corrupt: &[TableId]) {
-        lock(&self.state)
+        let mut state = lock(&self.state);
+        state
             .blocked
             .lossy_tables
             .retain(|table| corrupt.contains(table));
+        if corrupt.is_empty() && state.cause.is_none() {
+            state.blocked.lost_hosts.clear();
+        }
     }
 }
 
@@ -90,6 +128,19 @@ impl<W: World> NodeContext<W> {
             && self.peek().level >= PARTIAL_FENCES
     }
 
+    /// Returns whether each of this node's ranges of a table has another replica that is not lost.
+    fn has_other_replicas(&self, table: TableId, lost: &BTreeSet<HostId>) -> bool {
+        let metadata = self.current_metadata();
+        metadata.table_by_id(table).is_none_or(|table| {
+            metadata.ranges_of(table).iter().all(|(_, set)| {
+                !set.contains(self.me())
+                    || set.natural.iter().any(|replica| {
+                        replica.host_id != self.me() && !lost.contains(&replica.host_id)
+                    })
+            })
+        })
+    }
+
     /// See [`crate::Node::accept_data_loss`].
     pub(crate) fn accept_data_loss(
         &self,
@@ -110,13 +161,20 @@ impl<W: World> NodeContext<W> {
         }
         self.peer_histories().give_up(lost);
         let mut tables = self.engine().corrupt_tables();
+        let can_rebuild = tables
+            .iter()
+            .any(|table| self.has_other_replicas(*table, lost));
         let mut state = lock(&self.fence().state);
         if state.cause.is_some() {
-            state.blocked.lost_hosts.extend(lost);
             tables.extend(state.unrepaired.iter().flatten().map(|(table, _)| *table));
         } else if tables.is_empty() {
             return Ok(());
+        } else if !can_rebuild {
+            return Err(RequestError::Invalid(
+                "this node's corrupt tables have no other replica to be rebuilt from; restore them from a backup, or truncate them".to_owned(),
+            ));
         }
+        state.blocked.lost_hosts.extend(lost);
         if corrupt_rows {
             state.blocked.lossy_tables = tables;
         }

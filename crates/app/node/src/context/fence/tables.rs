@@ -2,7 +2,7 @@
 //!
 //! A node names its corrupt and fenced tables among its gossiped conditions, as `corrupt:ID` and `rebuilding:ID`.
 
-use super::blocked::SERVES_ONE;
+use super::blocked::{ROWS_DELETED, SERVES_ONE};
 use super::{Cause, Fence, PARTIAL_FENCES, State};
 use crate::context::NodeContext;
 use crate::{Condition, World};
@@ -22,11 +22,14 @@ const NAMED_TABLES_MAX: usize = 64;
 /// Returns the stored form of a fence: a line for the fenced table, if any, and the reason for a fence of the node.
 pub(super) fn encode(state: &State) -> String {
     let reason = match &state.cause {
-        None | Some(Cause::Table(..)) => "",
-        Some(cause) => cause.description(),
+        None | Some(Cause::Table(..)) => String::new(),
+        Some(cause) if state.blocked.has_deleted_rows => {
+            format!("{}{ROWS_DELETED}", cause.description())
+        }
+        Some(cause) => cause.description().to_owned(),
     };
     state.table.map_or_else(
-        || reason.to_owned(),
+        || reason.clone(),
         |table| format!("{REBUILDING}{table}\n{reason}"),
     )
 }

@@ -241,7 +241,8 @@ impl<W: World> Search<'_, W> {
     /// Returns whether a node is silent, and every range has enough replicas that are not.
     fn can_bypass(&self, host: HostId) -> bool {
         let silence = self.reader.silence();
-        let is_usable = |host| self.reader.is_peer_up(host) && !silence.contains(host);
+        let is_up = self.reader.liveness_for(self.request.table.id);
+        let is_usable = |host| is_up(host) && !silence.contains(host);
         let strategy = &self.keyspace.replication;
         let here = &self.reader.identity().datacenter;
         silence.contains(host)

@@ -101,7 +101,11 @@ impl<W: World> LwtCall<'_, W> {
             let sent_after = now.since(request.started);
             let leader = match redirect.take() {
                 // The leader that redirects may reach a node that this one cannot.
-                Some(leader) if lwt.is_peer_up(leader) && !lwt.silence().contains(leader) => {
+                Some(leader)
+                    if lwt.is_peer_up(leader)
+                        && !lwt.is_rebuilding(leader, request.instance.table)
+                        && !lwt.silence().contains(leader) =>
+                {
                     Some(leader)
                 }
                 _ => self.next_leader()?,

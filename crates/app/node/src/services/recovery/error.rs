@@ -2,6 +2,7 @@
 
 use crate::context::peer_calls::PeerFailure;
 use crate::context::sources::MissingSources;
+use crate::context::world::BlobError;
 use crate::replica::storage_error::StorageError;
 use quorate_engine::EngineError;
 use quorate_types::TokenRange;
@@ -25,6 +26,8 @@ pub(super) enum RecoveryError {
     NoRecipients,
     #[error("{}", .0.message)]
     Replica(PeerFailure),
+    #[error(transparent)]
+    Blob(#[from] BlobError),
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(transparent)]

@@ -120,6 +120,9 @@ impl<'a, W: World> Sources<'a, W> {
                 Source::Healthy => {}
                 // Fenced nodes cannot wait for each other to heal.
                 Source::Incomplete if is_recovering => {}
+                // The operator has given up the writes that only this replica has.
+                Source::Incomplete
+                    if context.fence().accepts_loss_of(host) && !is_reachable(context, host) => {}
                 Source::Incomplete | Source::Unreachable => return None,
             }
             if !is_reachable(context, host) {

@@ -343,3 +343,48 @@ fn tombstone_gc_does_not_raise_the_watermark_of_an_unrepaired_range() {
         assert_ne!(watermark_after_gc().await, 0);
     });
 }
+
+#[test]
+fn read_that_was_planned_before_a_rebuild_does_not_see_the_emptied_table() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, 0).id;
+        let node = cluster.node(1);
+        let context = node.context();
+        let target = ReadTarget::Range(TokenRange::FULL);
+        let repair = ReadCommand::all_of(
+            (table, context.epoch()),
+            target,
+            context.now_in_seconds(),
+            u32::MAX,
+        );
+        let mut query = repair.clone();
+        query.limits.tombstones = 100_000;
+        context
+            .fence()
+            .raise(Cause::Table(table, "corrupt".to_owned()));
+        node.replica().read_locally(query.clone()).await.unwrap();
+        context
+            .fence()
+            .prepare_to_delete_rows(node.world())
+            .await
+            .unwrap();
+        let refusal = node.replica().read_locally(query).await.unwrap_err();
+        assert_eq!(refusal.message, "the replica was fenced during the read");
+        node.replica().read_locally(repair).await.unwrap();
+    });
+}
+
+#[test]
+fn restarted_node_remembers_that_recovery_has_deleted_rows() {
+    with_nodes(3, async |cluster| {
+        let row = restore_deleted_row(cluster, &[1]).await;
+        set_watermark(cluster, 3, row).await.unwrap();
+        fence(cluster, &[1]);
+        recover(cluster, 1).await;
+        cluster.restart(1).await;
+        let node = cluster.node(1);
+        let fence = node.context().fence();
+        assert!(fence.has_emptied(cluster.table().id));
+        assert_eq!(fence.cause().unwrap().0.description(), "restored");
+    });
+}

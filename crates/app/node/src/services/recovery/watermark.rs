@@ -58,7 +58,10 @@ pub(super) async fn adopt<W: World>(
             continue;
         }
         if host == comparer.me() {
-            comparer.fence().prepare_to_delete_rows();
+            comparer
+                .fence()
+                .prepare_to_delete_rows(comparer.world())
+                .await?;
             let handed_over = send_recent_writes(session, range, keeper, newest).await;
             match handed_over {
                 // The rest of a corrupt range is unreadable either way.
