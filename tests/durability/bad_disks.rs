@@ -27,6 +27,10 @@ ssize_t pread(int fd, void *to, size_t n, off_t at) {
     return syscall(SYS_pread64, fd, to, n, at);
 }
 ssize_t pread64(int fd, void *to, size_t n, off64_t at) { return pread(fd, to, n, at); }
+ssize_t read(int fd, void *to, size_t n) {
+    off_t at = lseek(fd, 0, SEEK_CUR);
+    return at >= 0 && pread(fd, to, n, at) < 0 && errno == EIO ? -1 : syscall(SYS_read, fd, to, n);
+}
 ";
 
 fn setup() -> Setup {
@@ -84,11 +88,15 @@ async fn expect_rows(
 
 async fn stop_at_largest_file(cluster: &mut Cluster, number: u8) -> anyhow::Result<PathBuf> {
     cluster.stop(number).await?;
-    paths_below(&cluster.data_directory(number)?.join("rocksdb"))
+    largest_file(cluster, number, "sst")
+}
+
+fn largest_file(cluster: &Cluster, number: u8, kind: &str) -> anyhow::Result<PathBuf> {
+    paths_below(&cluster.data_directory(number)?)
         .into_iter()
-        .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == kind))
         .max_by_key(|path| path.metadata().map_or(0, |file| file.len()))
-        .context("there is no SST file")
+        .with_context(|| format!("there is no {kind} file"))
 }
 
 async fn corrupt_largest_file(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
@@ -270,5 +278,87 @@ fn a_corrupt_table_is_rebuilt_once_the_loss_of_another_replica_is_accepted() -> 
         })
         .await?;
         expect_rows(cluster, 3, "logs", Quorum).await
+    })
+}
+
+#[test]
+fn unreadable_hints_do_not_hold_up_the_others() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let trigger = directory.path().join("bad");
+    let program = preloading_program(
+        directory.path(),
+        &trigger,
+        &BAD_SECTOR.replace("OFFSET", "bad.st_size / 2"),
+    )?;
+    with_cluster(Setup::nodes(2).set("num_tokens=1"), async |cluster| {
+        let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}";
+        run(cluster, 1, keyspace, One).await?;
+        run(
+            cluster,
+            1,
+            "CREATE TABLE shop.logs (k int PRIMARY KEY, v text)",
+            One,
+        )
+        .await?;
+        cluster.stop(2).await?;
+        for key in 0..10 {
+            let insert = format!(
+                "INSERT INTO shop.logs (k, v) VALUES ({key}, '{}')",
+                "x".repeat(5_000)
+            );
+            run(cluster, 1, &insert, One).await?;
+        }
+        cluster.stop(1).await?;
+        std::os::unix::fs::symlink(largest_file(cluster, 1, "hints")?, &trigger)?;
+        cluster.install(1, Some(program))?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let pending = cluster.direct(1)?.pending_hints().await?;
+        ensure!((8..10).contains(&pending), "{pending} hints are left");
+        cluster.start(2)?;
+        until_logged(cluster, 1, "hints were delivered").await
+    })
+}
+
+#[test]
+fn an_unreadable_file_stops_the_node_with_advice() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let trigger = directory.path().join("bad");
+    let program = preloading_program(
+        directory.path(),
+        &trigger,
+        &BAD_SECTOR.replace("OFFSET", "0"),
+    )?;
+    with_cluster(Setup::nodes(1), async |cluster| {
+        cluster.kill(1)?;
+        cluster.install(1, Some(program))?;
+        let data = cluster.data_directory(1)?;
+        for (file, advice) in [
+            ("blobs/host-id", "--replace"),
+            ("commitlog/", "commitlog away"),
+            ("blobs/metadata-log", "--renew-metadata"),
+        ] {
+            let path = paths_below(&data)
+                .into_iter()
+                .filter(|path| {
+                    path.starts_with(data.join(file))
+                        && path
+                            .metadata()
+                            .is_ok_and(|file| file.is_file() && file.len() > 0)
+                })
+                .min();
+            std::os::unix::fs::symlink(path.context(file)?, &trigger)?;
+            cluster.start(1)?;
+            ensure!(!cluster.wait_for_exit(1, WITHIN).await?.success());
+            let log = cluster.log(1)?;
+            ensure!(
+                log.lines()
+                    .rfind(|line| line.starts_with("error: "))
+                    .is_some_and(|line| line.contains(advice)),
+                "{file}: {log}"
+            );
+            fs::remove_file(&trigger)?;
+        }
+        Ok(())
     })
 }

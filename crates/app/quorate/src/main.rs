@@ -4,6 +4,7 @@ mod addresses;
 mod budget;
 mod data_directory;
 mod dev;
+mod disk_advice;
 mod first_start;
 mod limits;
 mod logs;

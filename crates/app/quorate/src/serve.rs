@@ -13,7 +13,7 @@ use crate::settings::{Identities, Settings};
 use crate::telemetry::ProcessLog;
 use crate::threads::Threads;
 use crate::world::{RealWorld, load_blob};
-use crate::{first_start, memory_guard, systemd, telemetry, threads};
+use crate::{disk_advice, first_start, memory_guard, systemd, telemetry, threads};
 use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
@@ -105,7 +105,9 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
     let threads = Threads::start(&runtime, settings.worker_threads())?;
     let served = runtime.block_on(serve(&settings, files, args, &threads, log, started));
     threads.stop(runtime);
-    served.map(|()| ExitCode::SUCCESS)
+    served
+        .map(|()| ExitCode::SUCCESS)
+        .map_err(disk_advice::add_to)
 }
 
 async fn serve(
@@ -709,9 +711,6 @@ fn open_engine(
         } else if matches!(&error, EngineError::Log(reason) if reason.starts_with("failed to read")) {
             " (check the disk; to fetch the unflushed writes from other replicas, move the directory \
              commitlog away and start again)".to_owned()
-        } else if ["Input/output error", "I/O error"].iter().any(|text| error.to_string().contains(text)) {
-            format!(" because the disk failed; start with an empty data directory on a good disk and --replace {host_id} \
-             to stream the data from the other replicas")
         } else {
             String::new()
         };

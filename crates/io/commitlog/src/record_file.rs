@@ -21,6 +21,8 @@ use std::path::{Path, PathBuf};
 const BUFFER_BYTES_MAX: usize = 256 << 10;
 /// Size of the reader's buffer.
 const WINDOW_BYTES: usize = 256 << 10;
+/// The unit in which unreadable parts of a file are skipped.
+const SECTOR_BYTES: u64 = 4 << 10;
 
 /// An error in writing or reading a record file.
 #[derive(Debug, thiserror::Error)]
@@ -230,7 +232,7 @@ impl RecordFileReader {
         };
         let file = File::open(&path).map_err(failed("open"))?;
         let mut header = [0; HEADER_BYTES as usize];
-        let read = read_up_to(&file, &mut header, 0).map_err(failed("read"))?;
+        let read = read_around_bad_sectors(&file, &path, &mut header, 0).map_err(failed("read"))?;
         let header = header.get(..read).unwrap_or_default();
         let id = frame::decode_header(RECORD_FILE_MAGIC, header).map_err(|fault| {
             let reason = match fault {
@@ -338,7 +340,7 @@ impl RecordFileReader {
                 return Ok(None);
             }
             self.window.resize(bytes.max(WINDOW_BYTES), 0);
-            let read = read_up_to(&self.file, &mut self.window, offset)?;
+            let read = read_around_bad_sectors(&self.file, &self.path, &mut self.window, offset)?;
             self.window.truncate(read);
             self.window_start = offset;
             0
@@ -363,6 +365,37 @@ impl Iterator for RecordFileReader {
             }))
         })
     }
+}
+
+/// Like [`read_up_to`], but returns zeros for unreadable sectors, so that only their records count as corrupt.
+fn read_around_bad_sectors(
+    file: &File,
+    path: &Path,
+    buffer: &mut [u8],
+    offset: u64,
+) -> io::Result<usize> {
+    let is_bad_sector = |error: &io::Error| error.raw_os_error() == Some(libc::EIO);
+    match read_up_to(file, buffer, offset) {
+        Err(error) if is_bad_sector(&error) => {}
+        other => return other,
+    }
+    let end = file.metadata()?.len().min(offset + buffer.len() as u64);
+    let mut at = offset;
+    while at < end {
+        let next = (at + 1).next_multiple_of(SECTOR_BYTES).min(end);
+        let sector = buffer
+            .get_mut((at - offset) as usize..(next - offset) as usize)
+            .unwrap_or_default();
+        match file.read_exact_at(sector, at) {
+            Err(error) if is_bad_sector(&error) => {
+                tracing::error!(path = %path.display(), offset = at, %error, "skipping an unreadable sector; check the disk");
+                sector.fill(0);
+            }
+            other => other?,
+        }
+        at = next;
+    }
+    Ok((at - offset) as usize)
 }
 
 /// Fills `buffer` as far as the file goes.
