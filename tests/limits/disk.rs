@@ -225,6 +225,39 @@ fn node_recovers_from_a_full_disk_without_restart_or_data_loss() -> anyhow::Resu
 }
 
 #[test]
+fn compact_fails_while_no_step_fits() -> anyhow::Result<()> {
+    on_small_disk("a compaction without space", 1, async |cluster, disk| {
+        cluster.stop(1).await?;
+        cluster.set(1, "disk_free_bytes_min=1")?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let rows = Rows::of(cluster, "log", VALUE_BYTES).await?;
+        for _ in 0..2 {
+            for key in 0..20 {
+                rows.write(key).await?;
+            }
+            cluster.admin(1, &["flush"]).await?;
+        }
+        ensure!(
+            disk.run(
+                "fallocate -l $(($(df -B1 --output=avail disk | tail -1) - 500000)) disk/filler"
+            )
+        );
+        let refusal = cluster.admin(1, &["compact"]).await;
+        ensure!(
+            refusal
+                .as_ref()
+                .is_err_and(|error| error.to_string().contains("to compact table shop.log")),
+            "{refusal:?}"
+        );
+        disk.free()?;
+        cluster.admin(1, &["compact"]).await?;
+        rows.expect(0..20).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn a_table_larger_than_the_free_space_is_compacted() -> anyhow::Result<()> {
     const KEYS: i64 = 1_200;
     on_small_disk("overwrites on a small disk", 1, async |cluster, _| {

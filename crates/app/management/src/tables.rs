@@ -7,6 +7,7 @@ use crate::{AdminApi, AdminError};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use quorate_cluster::TableSchema;
+use quorate_engine::EngineError;
 use quorate_node::World;
 use quorate_proto::v1 as proto;
 use quorate_types::Token;
@@ -103,14 +104,22 @@ impl<W: World> AdminApi<W> {
             tables: tables.len() as u32,
             ..Default::default()
         };
+        let mut first_failure = None;
         for table in &tables {
-            let done = self.node.compact(table).await?;
+            let done = match self.node.compact(table).await {
+                // The remaining tables may fit, and free the space that this one needs.
+                Err(error @ EngineError::DiskFull(_)) => {
+                    first_failure.get_or_insert(error);
+                    continue;
+                }
+                other => other?,
+            };
             sum.entries_read += done.sweep.entries_read;
             sum.entries_purged += done.sweep.entries_purged();
             sum.bytes_before += done.bytes_before;
             sum.bytes_after += done.bytes_after;
         }
-        Ok(sum)
+        first_failure.map_or(Ok(sum), |error| Err(error.into()))
     }
 
     /// Repairs the selected tables and their views for as long as the stream of running totals is polled.

@@ -538,9 +538,7 @@ impl Engine for DiskEngine {
 
     fn compact(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("compact", move |inner| {
-            let table = inner.state.table(table)?;
-            sweep::compact_range(&inner.state, &table, None)?;
-            stepwise::finish_compaction(&inner.state, &table)
+            stepwise::compact(&inner.state, &*inner.state.table(table)?)
         })
     }
 

@@ -9,11 +9,12 @@ use crate::signal::Signal;
 use crate::state::State;
 use crate::stats::{compaction_backlog, table_stats};
 use crate::table::Table;
-use crate::{Space, error};
-use plan::{File, has_much_to_merge, next_step};
+use crate::{Space, error, sweep};
+use plan::{File, Step, has_much_to_merge, next_step};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::sync::lock;
 use rocksdb::{CompactionOptions, ErrorKind};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -23,6 +24,8 @@ use std::{io, thread};
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a step that cost work and achieved nothing.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
+/// The number of pauses for which a manual compaction waits for space that other compactions hold.
+const SPACE_WAITS_MAX: u32 = 300;
 
 /// The state of stepwise compaction.
 #[derive(Debug, Default)]
@@ -35,10 +38,11 @@ pub(crate) struct Stepwise {
 
 enum Outcome {
     Advanced,
-    /// Another compaction holds the files or the space.
+    /// Another compaction holds the files.
     Busy,
-    /// Nothing is left to merge, or no step fits.
-    Idle,
+    /// No step fits.
+    NoSpace,
+    Done,
 }
 
 /// Starts the thread.
@@ -63,12 +67,12 @@ fn run_round(state: &State) -> Duration {
         let may_free_space = is_full
             && table_stats(state, &table).bytes_on_disk > space / 4
             && has_much_to_merge(&files_of(state, &table));
-        if pending_bytes <= space && !may_free_space {
+        if pending_bytes <= space && !may_free_space || table.corrupt_file().is_some() {
             continue;
         }
-        match run_step(state, &table, u64::MAX) {
+        match run_step(state, &table, u64::MAX, &BTreeSet::new()) {
             Ok(Outcome::Advanced) => has_advanced = true,
-            Ok(Outcome::Busy | Outcome::Idle) => {}
+            Ok(Outcome::Busy | Outcome::NoSpace | Outcome::Done) => {}
             Err(error) => {
                 tracing::warn!(table = %table.id, %error, "failed to compact a table on a nearly full disk; will retry");
                 pause = FAILURE_PAUSE;
@@ -82,24 +86,69 @@ fn run_round(state: &State) -> Duration {
     pause
 }
 
-/// Merges the levels of a table that is too large for a manual compaction, which RocksDB skips without an error.
-pub(crate) fn finish_compaction(state: &State, table: &Table) -> Result<(), EngineError> {
-    if table_stats(state, table).bytes_on_disk <= available_bytes(state) {
-        return Ok(());
+/// Rewrites all files of a table into one level, or fails for lack of space.
+pub(crate) fn compact(state: &State, table: &Table) -> Result<(), EngineError> {
+    state.flush(table)?;
+    let space = available_bytes(state);
+    // RocksDB's limit dates from the last periodic check, and the operator may just have freed space.
+    state.shared.allow_compactions(space);
+    if table_stats(state, table).bytes_on_disk <= space / 4 {
+        return sweep::compact_range(state, table, None);
     }
     let last_write = state.db.latest_sequence_number();
+    let original = files_of(state, table)
+        .into_iter()
+        .map(|file| file.name)
+        .collect();
+    // RocksDB skips a compaction that does not fit, and reports no error.
+    sweep::compact_range(state, table, None)?;
+    let mut waits = 0;
     loop {
         state.health.check_running()?;
-        match run_step(state, table, last_write)? {
-            Outcome::Advanced => {}
+        let was_compacting = is_compacting(state);
+        match run_step(state, table, last_write, &original)? {
+            Outcome::Advanced => waits = 0,
+            Outcome::Done => return Ok(()),
             Outcome::Busy => thread::sleep(BUSY_PAUSE),
-            Outcome::Idle => return Ok(()),
+            // A running compaction returns its space when it ends.
+            Outcome::NoSpace if waits < SPACE_WAITS_MAX && (waits == 0 || was_compacting) => {
+                waits += 1;
+                thread::sleep(BUSY_PAUSE);
+            }
+            Outcome::NoSpace => {
+                let name = table
+                    .schema()
+                    .map_or_else(|| table.id.to_string(), |schema| schema.full_name());
+                return Err(EngineError::DiskFull(format!(
+                    "too little space is left to compact table {name}; free some space, or truncate or drop a table"
+                )));
+            }
         }
     }
 }
 
-/// Runs the next step, unless all writes up to the sequence number `last_write` are in the lowest level.
-fn run_step(state: &State, table: &Table, last_write: u64) -> Result<Outcome, EngineError> {
+fn is_compacting(state: &State) -> bool {
+    matches!(
+        state
+            .db
+            .property_int_value("rocksdb.num-running-compactions"),
+        Ok(Some(1..))
+    )
+}
+
+/// Runs the next step, unless all writes up to the sequence number `last_write` are in the lowest level and none of
+/// the files in `to_rewrite` is left.
+fn run_step(
+    state: &State,
+    table: &Table,
+    last_write: u64,
+    to_rewrite: &BTreeSet<String>,
+) -> Result<Outcome, EngineError> {
+    if let Some(name) = table.corrupt_file().as_ref() {
+        return Err(EngineError::Io(format!(
+            "cannot compact a table whose file {name} is corrupt"
+        )));
+    }
     let _running = lock(&state.stepwise.running);
     let mut files = files_of(state, table);
     files.retain(|file| file.level > 0 || file.first_write <= last_write);
@@ -109,15 +158,28 @@ fn run_step(state: &State, table: &Table, last_write: u64) -> Result<Outcome, En
         .max()
         .unwrap_or(0)
         .max(1);
-    let is_due = table.corrupt_file().is_none()
-        && files
-            .iter()
-            .any(|file| file.level < lowest && file.first_write <= last_write);
+    let is_due = files
+        .iter()
+        .any(|file| file.level < lowest && file.first_write <= last_write);
     // Writes continue during the step, and need some of the space.
     let space = available_bytes(state) / 4 * 3;
-    let step = next_step(&files, space, state.shared.file_bytes());
-    let (true, Some(step), Some(family)) = (is_due, step, table.handle(&state.db)) else {
-        return Ok(Outcome::Idle);
+    let file_bytes = state.shared.file_bytes();
+    let step = if is_due {
+        next_step(&files, space, file_bytes)
+    } else if let Some(file) = files.iter().find(|file| to_rewrite.contains(&file.name)) {
+        (file.bytes <= space).then(|| Step {
+            inputs: vec![file],
+            level: file.level,
+            file_bytes,
+        })
+    } else {
+        return Ok(Outcome::Done);
+    };
+    let Some(step) = step else {
+        return Ok(Outcome::NoSpace);
+    };
+    let Some(family) = table.handle(&state.db) else {
+        return Ok(Outcome::Done);
     };
     let mut options = CompactionOptions::default();
     options.set_output_file_size_limit(step.file_bytes);
@@ -126,18 +188,12 @@ fn run_step(state: &State, table: &Table, last_write: u64) -> Result<Outcome, En
         .db
         .compact_files_cf(&family, &options, names, step.level)
     {
-        Ok(result) if step.is_split() && result.output_files.len() == 1 => Err(
+        Ok(result) if is_due && step.is_split() && result.output_files.len() == 1 => Err(
             EngineError::DiskFull("a file is too large to merge and cannot be split".to_owned()),
         ),
         Ok(_) => Ok(Outcome::Advanced),
-        Err(error)
-            if matches!(
-                error.kind(),
-                ErrorKind::Aborted | ErrorKind::CompactionTooLarge
-            ) =>
-        {
-            Ok(Outcome::Busy)
-        }
+        Err(error) if error.kind() == ErrorKind::Aborted => Ok(Outcome::Busy),
+        Err(error) if error.kind() == ErrorKind::CompactionTooLarge => Ok(Outcome::NoSpace),
         // Another compaction or a truncation has replaced an input.
         Err(_)
             if step
