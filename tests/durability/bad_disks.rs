@@ -362,3 +362,37 @@ fn an_unreadable_file_stops_the_node_with_advice() -> anyhow::Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "release tier: process"]
+fn rows_that_no_replica_can_read_are_given_up_only_on_request() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        fill(cluster, "logs", 50).await?;
+        for number in 1..=3 {
+            corrupt_largest_file(cluster, number).await?;
+        }
+        until("a node asks for consent", WITHIN, async || {
+            touch(cluster, "logs").await;
+            let logs = [cluster.log(1)?, cluster.log(2)?, cluster.log(3)?].concat();
+            assert!(!logs.contains("quarantined"));
+            ensure!(logs.contains("accept-data-loss --corrupt-rows"));
+            let nodes = cluster.direct(1)?.status().await?.nodes;
+            ensure!(nodes.iter().all(|node| !node.conditions.is_empty()));
+            Ok(())
+        })
+        .await?;
+        cluster
+            .admin(1, &["accept-data-loss", "--corrupt-rows"])
+            .await?;
+        let rows = until("the three rebuilds end", 3 * WITHIN, async || {
+            Ok(cluster
+                .direct(1)?
+                .read_all_pages("SELECT k FROM shop.logs", All, 1_000)
+                .await?
+                .len())
+        })
+        .await?;
+        ensure!((ROWS / 2..ROWS).contains(&rows), "{rows} rows are left");
+        Ok(())
+    })
+}

@@ -239,7 +239,7 @@ pub enum Verb {
         #[arg(required_unless_present = "corrupt_rows")]
         host_ids: Vec<Uuid>,
         /// Rebuild corrupt tables even where several replicas cannot read the same rows
-        #[arg(long)]
+        #[arg(long = "corrupt-rows")]
         corrupt_rows: bool,
     },
     /// Show, pause, resume or abort the current range movement (streaming)
