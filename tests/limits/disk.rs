@@ -259,11 +259,21 @@ fn compact_fails_while_no_step_fits() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn a_table_larger_than_the_free_space_is_compacted() -> anyhow::Result<()> {
+    compacts_overwrites("write_buffer_bytes=8MiB")
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn small_files_do_not_stall_a_table_larger_than_the_free_space() -> anyhow::Result<()> {
+    compacts_overwrites("write_buffer_bytes=4MiB")
+}
+
+fn compacts_overwrites(write_buffer: &str) -> anyhow::Result<()> {
     const KEYS: i64 = 1_200;
     on_small_disk("overwrites on a small disk", 1, async |cluster, _| {
         cluster.stop(1).await?;
         for setting in [
-            "write_buffer_bytes=8MiB",
+            write_buffer,
             "commit_log_bytes_max=16MiB",
             "commit_log_segment_bytes=2MiB",
         ] {

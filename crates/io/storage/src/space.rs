@@ -19,6 +19,7 @@ use crate::dropping::delete_next;
 use crate::snapshot_catalog::Catalog;
 use crate::state::State;
 use crate::stats::{compaction_backlog, note_stall};
+use crate::stepwise::space_needed;
 use crate::write_stall::update_shares;
 use crate::{EngineConfig, corruption};
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -236,7 +237,8 @@ fn mark_starved_tables(state: &State, for_compactions: u64) -> bool {
         // A corrupt table is not compacted, and so causes no stall.
         let is_starved = is_tight && table.corrupt_file().is_none() && {
             let (level0_files, pending_bytes) = compaction_backlog(state, &table);
-            level0_files >= LEVEL0_FILES_NEAR_STALL && pending_bytes > for_compactions
+            level0_files >= LEVEL0_FILES_NEAR_STALL
+                && space_needed(state, &table, pending_bytes) > for_compactions
         };
         if !table.queue_share.is_starved.swap(is_starved, Relaxed) && is_starved {
             let table = table.schema().map(|schema| schema.full_name());

@@ -27,6 +27,9 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// The number of pauses for which a manual compaction waits for space that other compactions hold.
 const SPACE_WAITS_MAX: u32 = 300;
 
+/// RocksDB's size limit for the level that level 0 is merged into.
+const BASE_LEVEL_BYTES_MAX: u64 = 256 << 20;
+
 /// The state of stepwise compaction.
 #[derive(Debug, Default)]
 pub(crate) struct Stepwise {
@@ -55,6 +58,18 @@ pub(crate) fn spawn(state: Arc<State>) -> io::Result<JoinHandle<()>> {
         })
 }
 
+/// Returns the space for a table's due compactions. RocksDB's estimate, `pending_bytes`, omits the last level when
+/// level 0 is merged directly into it, so small files could pile up until they stall the table.
+pub(crate) fn space_needed(state: &State, table: &Table, pending_bytes: u64) -> u64 {
+    if pending_bytes == 0 {
+        return 0;
+    }
+    table_stats(state, table).bytes_on_disk.clamp(
+        pending_bytes,
+        pending_bytes.saturating_add(BASE_LEVEL_BYTES_MAX),
+    )
+}
+
 /// Runs one step for each table that needs it, and returns the pause before the next round.
 fn run_round(state: &State) -> Duration {
     let space = available_bytes(state);
@@ -67,7 +82,9 @@ fn run_round(state: &State) -> Duration {
         let may_free_space = is_full
             && table_stats(state, &table).bytes_on_disk > space / 4
             && has_much_to_merge(&files_of(state, &table));
-        if pending_bytes <= space && !may_free_space || table.corrupt_file().is_some() {
+        if space_needed(state, &table, pending_bytes) <= space && !may_free_space
+            || table.corrupt_file().is_some()
+        {
             continue;
         }
         match run_step(state, &table, u64::MAX, &BTreeSet::new()) {
