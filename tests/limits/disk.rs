@@ -265,7 +265,7 @@ fn a_table_larger_than_the_free_space_is_compacted() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn small_files_do_not_stall_a_table_larger_than_the_free_space() -> anyhow::Result<()> {
-    compacts_overwrites("write_buffer_bytes=4MiB")
+    compacts_overwrites("write_buffer_bytes=2MiB")
 }
 
 fn compacts_overwrites(write_buffer: &str) -> anyhow::Result<()> {

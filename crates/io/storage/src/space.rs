@@ -81,6 +81,11 @@ impl Space {
         config.disk_free_bytes_min.unwrap_or(usual)
     }
 
+    /// Returns the space that a full node must free before it accepts all writes again.
+    pub(crate) fn shortfall(self, config: &EngineConfig) -> u64 {
+        resume_threshold(self.mark(config)).saturating_sub(self.free_bytes)
+    }
+
     /// Returns the space that compactions may use. The rest is for flushes.
     pub(crate) fn for_compactions(self, config: &EngineConfig) -> u64 {
         self.free_bytes

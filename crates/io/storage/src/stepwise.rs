@@ -74,6 +74,8 @@ pub(crate) fn space_needed(state: &State, table: &Table, pending_bytes: u64) -> 
 fn run_round(state: &State) -> Duration {
     let space = available_bytes(state);
     let is_full = state.health.disk_admission() < DiskAdmission::Everything;
+    let shortfall =
+        Space::of(&state.config.directory).map_or(u64::MAX, |disk| disk.shortfall(&state.config));
     let mut has_advanced = false;
     let mut pause = BUSY_PAUSE;
     for table in state.all_tables() {
@@ -81,7 +83,7 @@ fn run_round(state: &State) -> Duration {
         // A full node gets no more flushes, so RocksDB might never find a compaction due.
         let may_free_space = is_full
             && table_stats(state, &table).bytes_on_disk > space / 4
-            && has_much_to_merge(&files_of(state, &table));
+            && has_much_to_merge(&files_of(state, &table), shortfall);
         if space_needed(state, &table, pending_bytes) <= space && !may_free_space
             || table.corrupt_file().is_some()
         {

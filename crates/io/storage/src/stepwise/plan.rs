@@ -36,10 +36,11 @@ impl Step<'_> {
     }
 }
 
-/// Returns whether the upper levels are large enough to be worth rewriting the lowest.
-pub(super) fn has_much_to_merge(files: &[File]) -> bool {
+/// Returns whether the upper levels are large enough to be worth rewriting the lowest. `shortfall` is the space that
+/// must be freed before writes resume; several tables may each contribute a part.
+pub(super) fn has_much_to_merge(files: &[File], shortfall: u64) -> bool {
     let upper = files.iter().filter(|file| file.level < LAST_LEVEL);
-    bytes_of(upper) > bytes_of(files) / 8
+    bytes_of(upper) > (bytes_of(files) / 8).min(shortfall / 4)
 }
 
 /// Returns a step that reads at most `space` bytes. `files` must be in RocksDB's order.
