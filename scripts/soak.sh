@@ -11,7 +11,7 @@ count=$(nproc)
 share=$(((last - first + count - 1) / count))
 for ((from = first; from < last; from += share)); do
     to=$((from + share < last ? from + share : last))
-    "$CARGO_TARGET_DIR/soak/quorate-sim" --seeds "$from..$to" >"$logs/$from" || true &
+    "$CARGO_TARGET_DIR/soak/quorate-sim" --drawn-scenarios --seeds "$from..$to" >"$logs/$from" || true &
 done
 wait
 grep -hA40 '^  [a-z]' "$logs"/* | grep -v '^seed ' || true

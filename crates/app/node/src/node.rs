@@ -82,6 +82,11 @@ impl<W: World> Node<W> {
         self.0.context.conditions_of(host)
     }
 
+    /// Returns whether this node has restarted, and waits for other members before it changes the metadata.
+    pub fn holds_metadata_changes(&self) -> bool {
+        !self.0.context.awaited_members().is_empty()
+    }
+
     /// Returns the service for snapshots, backups and restores.
     pub fn backups(&self) -> &BackupService<W> {
         &self.0.data.backups

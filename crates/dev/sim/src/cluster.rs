@@ -459,7 +459,12 @@ impl Cluster {
                 self.0
                     .executor
                     .note(format_args!("n{index} is at epoch {}", metadata.epoch));
-                lock(&self.0.history).metadata.push(MetadataSeen {
+                let mut history = lock(&self.0.history);
+                let emptied = metadata.table("ks", "emptied");
+                history
+                    .truncation_epochs
+                    .extend(emptied.map(|table| table.truncated));
+                history.metadata.push(MetadataSeen {
                     host: self.host(index),
                     at,
                     epoch: metadata.epoch.0,
@@ -526,6 +531,14 @@ impl Cluster {
         incarnation.ended.notify_waiters();
     }
 
+    /// Crashes a node and starts it again, unless it is down.
+    pub(crate) fn restart_if_running(&self, index: NodeIndex) {
+        if self.incarnation(index).is_some() {
+            self.crash(index);
+            self.start(index, false);
+        }
+    }
+
     /// Shuts a node down cleanly: it finishes in-flight requests and flushes its data.
     pub async fn stop(&self, index: NodeIndex) {
         let goodbye = |node: Node<SimWorld>| async move {
@@ -567,10 +580,10 @@ impl Cluster {
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        // Clients avoid such a node: the timestamps of the writes that it coordinates would be wrong by hours.
+        // Such a node cannot learn the time if it restarts without peers. Scenarios do use it as a coordinator.
         let has_wrong_clock =
             self.with(index, |machine| machine.clock.is_grossly_wrong()) == Some(true);
-        if has_wrong_clock && self.0.plan.disaster == Some(Disaster::WrongClock) {
+        if has_wrong_clock && self.0.plan.has_wrong_clocks {
             return Err(NoAnswer::NotConnected);
         }
         let incarnation = self.incarnation(index).ok_or(NoAnswer::NotConnected)?;

@@ -68,18 +68,12 @@ pub(crate) async fn inject(cluster: Cluster, copy: Option<DiskCopy>) {
             }
         }
         Disaster::CorruptFile => {
-            let start = rng.draw().cast_signed();
-            let range = TokenRange::new(start, Token::new(start.saturating_add(i64::MAX / 2)));
-            cluster.corrupt_table(node, rng.index(64), range.unwrap_or(TokenRange::FULL));
-        }
-        Disaster::WrongClock => {
-            let hours = rng.between(1, 12) as i64 * if rng.chance(0.7) { 1 } else { -1 };
-            // The restarts keep clients' requests from seeing two clocks.
-            for (hours, time) in [(hours, plan.fault_time / 2), (0, plan.gossip_interval)] {
-                cluster.crash(node);
-                cluster.set_clock_ahead(node, hours);
-                cluster.start(node, false);
-                executor.sleep(time).await;
+            let table = rng.index(64);
+            for step in 0..=rng.index(plan.initial_nodes()) {
+                let start = rng.draw().cast_signed();
+                let range = TokenRange::new(start, Token::new(start.saturating_add(i64::MAX / 2)));
+                let node = (node + step) % plan.initial_nodes();
+                cluster.corrupt_table(node, table + step, range.unwrap_or(TokenRange::FULL));
             }
         }
         // The node is restarted when the fault phase ends.
@@ -93,5 +87,34 @@ pub(crate) async fn inject(cluster: Cluster, copy: Option<DiskCopy>) {
             executor.sleep(plan.fault_time / 4).await;
             cluster.start(other, false);
         }
+    }
+}
+
+/// Sets a minority of the clocks ahead or behind for half of the fault phase, if the plan says so.
+pub(crate) async fn set_wrong_clocks(cluster: Cluster) {
+    let (plan, executor) = (cluster.plan(), cluster.executor());
+    if !plan.has_wrong_clocks {
+        return;
+    }
+    let mut rng = Rng::stream(plan.seed, "wrong clocks", 1);
+    executor
+        .sleep(plan.fault_time.mul_f64(0.1 + 0.4 * rng.unit()))
+        .await;
+    let nodes = plan.initial_nodes();
+    let first = rng.index(nodes);
+    let faulty = first..=first + rng.index((nodes - 1) / 2);
+    for node in faulty.clone().map(|node| node % nodes) {
+        let hours = rng.between(1, 12) as i64 * if rng.chance(0.5) { 1 } else { -1 };
+        executor.note(format_args!("n{node} clock off by {hours} h"));
+        cluster.set_clock_ahead(node, hours);
+        if rng.chance(0.5) {
+            cluster.restart_if_running(node);
+        }
+    }
+    executor.sleep(plan.fault_time / 2).await;
+    for node in faulty.map(|node| node % nodes) {
+        cluster.set_clock_ahead(node, 0);
+        // Clients return now, but a node that could not ask its peers keeps the wrong time until it can.
+        cluster.restart_if_running(node);
     }
 }

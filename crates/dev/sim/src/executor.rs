@@ -16,7 +16,7 @@ use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -57,13 +57,13 @@ type TaskId = u64;
 pub struct Executor(Arc<Shared>);
 
 struct Shared {
+    now_micros: AtomicU64,
     core: Mutex<Core>,
     ready: Arc<Mutex<Vec<TaskId>>>,
     trace: Mutex<Trace>,
 }
 
 struct Core {
-    now_micros: u64,
     sequence: u64,
     timers: BTreeMap<(u64, u64), Timer>,
     tasks: BTreeMap<TaskId, Slot>,
@@ -120,8 +120,8 @@ impl Executor {
     pub fn new(order: Rng, trace: Trace) -> Self {
         let groups = BTreeMap::from([(Group::WORLD, GroupState::default())]);
         Self(Arc::new(Shared {
+            now_micros: AtomicU64::new(0),
             core: Mutex::new(Core {
-                now_micros: 0,
                 sequence: 0,
                 timers: BTreeMap::new(),
                 tasks: BTreeMap::new(),
@@ -135,7 +135,7 @@ impl Executor {
 
     /// Returns the virtual time, in microseconds since the start of the run.
     pub fn now_micros(&self) -> u64 {
-        lock(&self.0.core).now_micros
+        self.0.now_micros.load(Ordering::Relaxed)
     }
 
     /// Records an event in the trace.
@@ -194,7 +194,7 @@ impl Executor {
     /// Runs an action after a delay, unless the group has been killed by then.
     pub fn after(&self, delay: Duration, group: Group, action: impl FnOnce() + Send + 'static) {
         let mut core = lock(&self.0.core);
-        let due = core.now_micros.saturating_add(delay.as_micros() as u64);
+        let due = self.now_micros().saturating_add(delay.as_micros() as u64);
         let sequence = core.next_sequence();
         let timer = Timer::Run(group, Box::new(action));
         core.timers.insert((due, sequence), timer);
@@ -335,7 +335,7 @@ impl Executor {
             }
             slot.waker.queued.store(false, Ordering::Relaxed);
             let Some(task) = slot.task.take() else { return };
-            lock(&self.0.trace).mix(core.now_micros.wrapping_mul(31).wrapping_add(id));
+            lock(&self.0.trace).mix(self.now_micros().wrapping_mul(31).wrapping_add(id));
             (task, Waker::from(slot.waker.clone()))
         };
         let polled = task.as_mut().poll(&mut Context::from_waker(&waker));
@@ -359,7 +359,7 @@ impl Executor {
         if u128::from(due) > limit.as_micros() {
             return Err(RunError::OutOfTime(limit));
         }
-        core.now_micros = core.now_micros.max(due);
+        self.0.now_micros.fetch_max(due, Ordering::Relaxed);
         match timer {
             Timer::Wake(waker) => {
                 drop(core);
@@ -399,16 +399,12 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let executor = self.executor.clone();
-        let mut core = lock(&executor.0.core);
-        if core.now_micros >= self.due {
+        if self.executor.now_micros() >= self.due {
             return Poll::Ready(());
         }
-        let key = match self.key {
-            Some(key) => key,
-            None => (self.due, core.next_sequence()),
-        };
-        self.key = Some(key);
+        let Self { executor, due, key } = &mut *self;
+        let mut core = lock(&executor.0.core);
+        let key = *key.get_or_insert_with(|| (*due, core.next_sequence()));
         core.timers
             .insert(key, Timer::Wake(context.waker().clone()));
         Poll::Pending

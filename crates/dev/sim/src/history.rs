@@ -5,8 +5,8 @@ use crate::plan::COLUMNS;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_data::{Mutation, Row};
-use quorate_types::{ConsistencyLevel, HostId, Token};
-use std::collections::BTreeMap;
+use quorate_types::{ConsistencyLevel, Epoch, HostId, Token};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -458,6 +458,8 @@ pub struct History {
     pub is_loss_fenced: bool,
     /// The observations of the nodes' metadata, in chronological order.
     pub metadata: Vec<MetadataSeen>,
+    /// The epochs at which any of those states says that `ks.emptied` was truncated.
+    pub truncation_epochs: BTreeSet<Epoch>,
     /// The schema changes.
     pub schema: Vec<SchemaRequest>,
     /// The final table names on each node.

@@ -46,6 +46,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use trace::{Trace, TraceSink};
 
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// The virtual time after which a run counts as stuck.
 const TIME_MAX: Duration = Duration::from_hours(1);
 

@@ -1,6 +1,6 @@
 //! The `quorate-sim` command: runs a range of seeds, or one seed with its full trace.
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use quorate_sim::bugs::InjectedBug;
 use quorate_sim::checkers::receipts::Coverage;
 use quorate_sim::plan::Plan;
@@ -31,6 +31,9 @@ struct Args {
     /// Runs a scripted scenario instead of the random workload.
     #[arg(long)]
     scenario: Option<Scenario>,
+    /// After every fifth seed, also runs one of the scenarios whose seed chooses their faults.
+    #[arg(long, conflicts_with = "scenario")]
+    drawn_scenarios: bool,
     /// Prints how often each claim of a receipt was checked.
     #[arg(long)]
     coverage: bool,
@@ -101,6 +104,9 @@ fn main() -> io::Result<ExitCode> {
             writeln!(out, "seed {seed}: a task panicked")?;
             writeln!(out, "  {}", replay_command(seed, injected))?;
         }
+        if args.drawn_scenarios && seed.is_multiple_of(5) {
+            failed += u64::from(!passes_drawn_scenario(seed / 5)?);
+        }
     }
     if args.coverage {
         write!(io::stdout(), "{coverage}")?;
@@ -110,6 +116,32 @@ fn main() -> io::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Runs the scenario and the seed that `number` selects, and prints a failure.
+fn passes_drawn_scenario(number: u64) -> io::Result<bool> {
+    let count = Scenario::DRAWN.len() as u64;
+    let (scenario, seed) = (
+        Scenario::DRAWN.get((number % count) as usize),
+        number / count,
+    );
+    let Some((scenario, name)) = scenario.zip(scenario.and_then(ValueEnum::to_possible_value))
+    else {
+        return Ok(true);
+    };
+    let failure = match panic::catch_unwind(|| run_scenario(*scenario, seed, None, None)) {
+        Ok(Ok(0)) => return Ok(true),
+        Ok(Ok(wrong)) => format!("{wrong} wrong results"),
+        Ok(Err(why)) => why,
+        Err(_) => "a panic".to_owned(),
+    };
+    let command = replay_command(seed, None);
+    writeln!(
+        io::stdout(),
+        "  scenario: {failure}\n  {command} --scenario {}",
+        name.get_name()
+    )?;
+    Ok(false)
 }
 
 fn print_lines() -> TraceSink {

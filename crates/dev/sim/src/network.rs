@@ -28,6 +28,7 @@ use quorate_paxos::Request;
 use quorate_types::sync::lock;
 use quorate_types::{Endpoint, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -311,7 +312,10 @@ impl Network {
             return None;
         }
         let (delivery, index) = self.choose_delivery(envelope.from.index, to, &envelope.request);
-        let (kind, digest) = describe(&envelope.request);
+        let kind = fmt::from_fn(|f| {
+            let (kind, digest) = describe(&envelope.request);
+            write!(f, "{kind} {digest:08x}")
+        });
         let executor = &self.0.executor;
         let from = envelope.from.index;
         match delivery {
@@ -333,7 +337,7 @@ impl Network {
                 executor.after(keep_for, Group::WORLD, move || drop(envelope));
             }
             Delivery::Arrives(delay, listener, breaks_after) => {
-                executor.note(format_args!("n{from} -> {to} {kind} {digest:08x}"));
+                executor.note(format_args!("n{from} -> {to} {kind}"));
                 let network = self.clone();
                 executor.after(delay, Group::WORLD, move || {
                     network.deliver(listener, envelope, breaks_after);
@@ -553,7 +557,7 @@ impl Network {
             let cut = state.cuts.contains_key(&(from, to));
             (delay, from != to && (cut || loss))
         };
-        let response = describe_reply(&answered.reply);
+        let response = fmt::from_fn(|f| f.write_str(&describe_reply(&answered.reply)));
         let executor = &self.0.executor;
         if lost {
             executor.note(format_args!("n{from} => n{to} {response} lost"));

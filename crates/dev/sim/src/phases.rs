@@ -289,6 +289,7 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>, stopped: A
         })
     });
     let disaster = joined(cluster, disasters::inject(cluster.clone(), copy));
+    let clocks = joined(cluster, disasters::set_wrong_clocks(cluster.clone()));
     let nemesis = Nemesis::new(cluster.clone());
     executor.spawn(Group::WORLD, nemesis.clone().run());
     cluster.store().set_faulty(true);
@@ -296,6 +297,7 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>, stopped: A
     cluster.store().set_faulty(false);
     nemesis.heal();
     drop(disaster.await);
+    drop(clocks.await);
     executor.sleep(WORKLOAD_AFTER_FAULTS).await;
     *lock(&stopped) = true;
     for client in working {
@@ -358,6 +360,19 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that no member holds back metadata changes, as all do for a while if they restart without a lost node.
+fn check_unheld(cluster: &Cluster) -> Result<(), String> {
+    let holds = |index: &NodeIndex| {
+        cluster
+            .node(*index)
+            .is_some_and(|node| node.holds_metadata_changes())
+    };
+    match cluster.members().into_iter().find(holds) {
+        Some(index) => Err(format!("node {index} holds back metadata changes")),
+        None => Ok(()),
+    }
+}
+
 async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<(), String> {
     let what = "the cluster does not converge";
     let limit = match cluster.plan().late {
@@ -365,6 +380,7 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
         None => CONVERGENCE_TIMEOUT,
     };
     until(cluster, limit, what, check_converged).await?;
+    until(cluster, CONVERGENCE_TIMEOUT, what, check_unheld).await?;
     if cluster
         .newest_metadata()
         .is_some_and(|known| lacks_nodes(&known))
@@ -393,7 +409,6 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
     let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
     tuned::operator::check_recovery(cluster).await?;
     hints_delivered.await;
-    // This comes last, because scheduled repairs of the empty tables would take most of the time of a run.
     many_tables_at_once(cluster).await?;
     until(cluster, CONVERGENCE_TIMEOUT, what, check_quiescent).await?;
     cluster.executor().note(format_args!("all is quiet"));
@@ -444,6 +459,15 @@ async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
 /// longer.
 async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
     let members = cluster.members();
+    // With more replicas, scheduled repairs of these empty tables would take much of the time of a run.
+    let text = format!("CREATE KEYSPACE many WITH {}", replication(1));
+    statement(
+        cluster,
+        members.first().copied().unwrap_or_default(),
+        CLIENT_TIMEOUT,
+        text,
+    )
+    .await;
     let slow = DiskProfile {
         sync_micros: 20_000.0,
         ..DiskProfile::HEALTHY
@@ -453,7 +477,7 @@ async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
     }
     let asked = members.iter().cycle().take(TABLES_AT_ONCE).enumerate();
     let asked = asked.map(|(number, node)| {
-        let text = format!("CREATE TABLE ks.at_once{number} (pk int PRIMARY KEY)");
+        let text = format!("CREATE TABLE many.at_once{number} (pk int PRIMARY KEY)");
         statement(cluster, *node, CLIENT_TIMEOUT, text)
     });
     let outcomes = futures_util::future::join_all(asked).await;

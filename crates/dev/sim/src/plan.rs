@@ -86,10 +86,8 @@ pub enum Disaster {
     CrossedAddresses,
     /// A second process starts from an old copy of a node's disk, and runs for a while.
     Clone,
-    /// A part of one table on one node becomes unreadable.
+    /// On any number of nodes, a part of a table becomes unreadable. Each node has it in another table.
     CorruptFile,
-    /// The clock of one node is wrong by some hours for a while.
-    WrongClock,
 }
 
 /// One table that clients write to.
@@ -194,6 +192,8 @@ pub struct Plan {
     pub seeds: usize,
     /// The disaster of this run, if any.
     pub disaster: Option<Disaster>,
+    /// Whether a minority of the clocks is wrong by hours for a while. This can coincide with a disaster.
+    pub has_wrong_clocks: bool,
     /// The time between barriers while no read has a staleness bound.
     pub barrier_interval: Duration,
     /// The shortest time between barriers.
@@ -296,6 +296,7 @@ impl Plan {
             // A node with an empty disk needs another seed to learn that a cluster exists.
             seeds: rng.between(if loses_disk { 2 } else { 1 }, 3) as usize,
             disaster,
+            has_wrong_clocks: Rng::stream(seed, "wrong clocks", 0).chance(0.15),
             // No request of such a run depends on barriers, so they can be rare.
             barrier_interval: Duration::from_secs(3),
             barrier_interval_min: Duration::from_secs(1),
@@ -313,9 +314,7 @@ impl Plan {
             let starts = [FaultKind::Crash, FaultKind::CrashAll];
             plan.faults.retain(|kind| !starts.contains(kind));
             plan
-        } else if matches!(self.disaster, None | Some(Disaster::WrongClock))
-            && Rng::stream(self.seed, "memory", 0).chance(0.4)
-        {
+        } else if self.disaster.is_none() && Rng::stream(self.seed, "memory", 0).chance(0.4) {
             let mut plan = self.with_short_retention();
             // Without hints, only repair delivers missed writes.
             plan.hint_window = Duration::ZERO;
@@ -428,7 +427,6 @@ fn disaster(rng: &mut Rng) -> Option<Disaster> {
         4 => Some(Disaster::OldCopy),
         5 => Some(Disaster::Clone),
         6 => Some(Disaster::CorruptFile),
-        7 => Some(Disaster::WrongClock),
         _ => None,
     }
 }

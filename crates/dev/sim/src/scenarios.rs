@@ -7,6 +7,7 @@ mod consistency;
 mod disk_faults;
 mod forks;
 mod machine_faults;
+mod outages;
 mod restores;
 mod time_faults;
 
@@ -82,6 +83,8 @@ pub enum Scenario {
     DiskStalls,
     /// Every kind of request runs while a minority of the nodes is paused, cut off, stalled or stopped.
     MinorityFails,
+    /// The same with any two faults of processes, links, disks and clocks, on one node or on two.
+    FaultsComeInPairs,
     /// Old session tokens are used during rolling restarts.
     SessionsOutlastRestarts,
     /// A replica stalls or hangs while a node joins.
@@ -144,6 +147,19 @@ pub enum Scenario {
 }
 
 impl Scenario {
+    /// The scenarios whose seed chooses their faults. In the others, it varies only the timing.
+    pub const DRAWN: [Self; 9] = [
+        Self::MinorityFails,
+        Self::FaultsComeInPairs,
+        Self::CorruptFiles,
+        Self::PowerFailure,
+        Self::ClocksAreWrong,
+        Self::CopiesHaveWrongTimestamps,
+        Self::RetriesAreUnmarked,
+        Self::CopiesOfDifferentAges,
+        Self::MetadataForks,
+    ];
+
     /// Returns the scenario that detects an injected bug, or `None` if random seeds detect it.
     pub const fn against(bug: InjectedBug) -> Option<Self> {
         Some(match bug {
@@ -215,6 +231,7 @@ impl Scenario {
             hint_window: if has_hints { GRACE } else { Duration::ZERO },
             disk: crate::disk_profile::DiskProfile::HEALTHY,
             disaster: None,
+            has_wrong_clocks: false,
             barrier_interval: REQUEST_TIMEOUT,
             periodic_sync: self == Self::PowerFailure,
             tuned: None,
@@ -254,6 +271,7 @@ impl Scenario {
             Self::TruncateIsAbandoned => runner.truncate_is_abandoned().await,
             Self::JoinBesideFullDisk => runner.join_beside_full_disk().await,
             Self::MinorityFails => runner.minority_fails().await,
+            Self::FaultsComeInPairs => runner.faults_come_in_pairs().await,
             Self::SessionsOutlastRestarts => runner.sessions_outlast_restarts().await,
             Self::JoinBesideStalledDisk => runner.join_beside_stalled_disk().await,
             Self::CorruptFiles => runner.corrupt_files().await,

@@ -1,8 +1,7 @@
-//! The trace of a run: a rolling hash over (time, event). Two runs of one seed that differ anywhere end with
-//! different hashes.
+//! The trace of a run: a rolling hash over the times of its events and the order of its tasks. The text of an event
+//! is formatted only if a sink receives it.
 
 use std::fmt;
-use std::fmt::Write as _;
 
 /// A callback that receives the lines of a trace.
 pub type TraceSink = Box<dyn FnMut(&str) + Send>;
@@ -46,16 +45,11 @@ impl Trace {
         self.events += 1;
         self.mix(now_micros);
         if let Some(sink) = &mut self.sink {
-            let line = event.to_string();
             sink(&format!(
-                "{:>4}.{:06} {line}",
+                "{:>4}.{:06} {event}",
                 now_micros / 1_000_000,
                 now_micros % 1_000_000
             ));
-            // The hash is the same with and without a sink.
-            let _ = Hashed(&mut self.hash).write_str(&line);
-        } else {
-            let _ = Hashed(&mut self.hash).write_fmt(event);
         }
     }
 
@@ -63,16 +57,6 @@ impl Trace {
     pub const fn mix(&mut self, number: u64) {
         self.hash = (self.hash ^ number).wrapping_mul(0x0000_0100_0000_01b3);
         self.hash ^= self.hash >> 29;
-    }
-}
-
-/// A writer that updates an FNV-1a hash.
-struct Hashed<'a>(&'a mut u64);
-
-impl fmt::Write for Hashed<'_> {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        *self.0 = hash_bytes(*self.0, text.as_bytes());
-        Ok(())
     }
 }
 
@@ -97,11 +81,10 @@ mod tests {
     }
 
     #[test]
-    fn hash_depends_on_time_text_and_order_but_not_on_the_sink() {
+    fn hash_depends_on_time_and_order_but_not_on_the_sink() {
         let base = hash_of(&[(1, "a"), (2, "b")], None);
         assert_eq!(base, hash_of(&[(1, "a"), (2, "b")], Some(Box::new(|_| {}))));
         assert_ne!(base, hash_of(&[(2, "b"), (1, "a")], None));
         assert_ne!(base, hash_of(&[(1, "a"), (3, "b")], None));
-        assert_ne!(base, hash_of(&[(1, "a"), (2, "c")], None));
     }
 }

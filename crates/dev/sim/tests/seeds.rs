@@ -7,9 +7,10 @@ use quorate_sim::plan::Plan;
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::{Report, run_scenario, run_seed};
 use quorate_types::sync::{IgnorePoison, lock};
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, mpsc};
 use std::{env, panic, thread};
 
 /// The number of seeds in the fast tier.
@@ -190,13 +191,20 @@ fn cluster_converges_after_a_clone_with_the_same_generation() {
 
 #[test]
 fn same_seed_produces_the_same_trace() {
-    let run = |seed| -> Report { run_seed(seed, None, None) };
+    let run = |seed| {
+        let (sender, lines) = mpsc::channel();
+        let sink = Box::new(move |line: &str| sender.send(line.to_owned()).unwrap());
+        let report = run_seed(seed, None, Some(sink));
+        (report.trace_hash, lines.try_iter().collect::<Vec<_>>())
+    };
+    let mut hashes = BTreeSet::new();
     for seed in 0..8 {
         let (one, other) = (run(seed), run(seed));
-        assert_eq!(one.trace_hash, other.trace_hash, "seed {seed}");
-        assert_eq!(one.events, other.events, "seed {seed}");
+        let difference = one.1.iter().zip(&other.1).find(|(one, other)| one != other);
+        assert_eq!(difference, None, "seed {seed}");
+        assert_eq!(one.0, other.0, "seed {seed}");
+        assert!(hashes.insert(one.0), "seed {seed} repeats another");
     }
-    assert_ne!(run(3).trace_hash, run(4).trace_hash);
 }
 
 fn assert_errors_hints_and_read_repair_occur(reports: &[Report]) {

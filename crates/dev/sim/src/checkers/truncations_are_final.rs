@@ -2,7 +2,6 @@
 
 use super::Violation;
 use crate::history::{FilledRow, History, Read, WriteOutcome};
-use quorate_cluster::Metadata;
 use quorate_types::{ConsistencyLevel, Epoch};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,12 +64,7 @@ fn must_show(history: &History, windows: &[Window], row: &FilledRow, read: &Read
 /// Returns the windows of all truncations, whether or not they were acknowledged.
 fn windows(history: &History) -> Vec<Window> {
     let mut known: BTreeMap<Epoch, Vec<u64>> = BTreeMap::new();
-    let mut epochs = BTreeSet::new();
-    for seen in &history.metadata {
-        let metadata = Metadata::decode(&seen.bytes).ok();
-        let table = metadata.and_then(|metadata| metadata.table("ks", "emptied").ok().cloned());
-        epochs.extend(table.map(|table| table.truncated));
-    }
+    let mut epochs = history.truncation_epochs.clone();
     epochs.remove(&Epoch::NONE);
     let mut hosts: BTreeMap<_, Vec<(u64, u64)>> = BTreeMap::new();
     for seen in &history.metadata {

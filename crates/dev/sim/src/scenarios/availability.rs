@@ -1,12 +1,12 @@
 //! Scenarios in which a minority of the nodes fails, and the others must keep serving. They use the default timeouts.
 
+use super::outages::Fault;
 use super::{
     CLIENT_TIMEOUT, INSERT, LAGGING_NODE, MOMENT, NODES, ROWS, SELECT, Scenario, ScenarioRunner,
 };
 use crate::checkers::availability::{self, Outage, Request};
 use crate::cluster::Cluster;
 use crate::cluster::convergence::until;
-use crate::disk_profile::DiskProfile;
 use crate::plan::{NodeIndex, Plan};
 use crate::rng::Rng;
 use crate::workload::execute;
@@ -17,7 +17,8 @@ use quorate_request::{Options, Outcome};
 use quorate_types::ConsistencyLevel::{self, All, One, Quorum, Serial};
 use std::time::Duration;
 
-const SCHEMA: [&str; 5] = [
+const SCHEMA: [&str; 6] = [
+    "CREATE TABLE ks.rounds (k int PRIMARY KEY, round int)",
     "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)",
     "CREATE TABLE ks.b (k int PRIMARY KEY, v int, e vector<float, 2>)",
     "CREATE INDEX ON ks.b (v)",
@@ -46,28 +47,6 @@ const REQUESTS: [(&str, ConsistencyLevel); 11] = [
     ),
 ];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fault {
-    Pause,
-    /// The node receives nothing.
-    Deaf,
-    /// The node's messages are lost.
-    Mute,
-    /// One peer cannot reach the node, but the others can.
-    OneLink,
-    StalledDisk,
-    Crash,
-}
-
-const FAULTS: [Fault; 6] = [
-    Fault::Pause,
-    Fault::Deaf,
-    Fault::Mute,
-    Fault::OneLink,
-    Fault::StalledDisk,
-    Fault::Crash,
-];
-
 impl Scenario {
     pub(super) fn with_default_timing(self, plan: Plan) -> Plan {
         let config = NodeConfig::default();
@@ -78,7 +57,7 @@ impl Scenario {
             barrier_interval_min: config.barrier_interval_min,
             sweep_interval: config.sweep_interval,
             hint_window: config.hints.window,
-            datacenters: if self == Self::MinorityFails && plan.seed % 3 == 2 {
+            datacenters: if self <= Self::FaultsComeInPairs && plan.seed % 3 == 2 {
                 2
             } else {
                 1
@@ -89,12 +68,34 @@ impl Scenario {
 }
 
 impl ScenarioRunner {
-    /// Returns the number of violations of the availability rule. Depending on the seed, one of three replicas fails,
-    /// in one or two datacenters, or two of five do.
     pub(super) async fn minority_fails(&self) -> Result<usize, String> {
+        let mut rng = Rng::stream(self.0.plan().seed, "pairs", 0);
+        let has_two_nodes = self.replicas() > 3;
+        let pairs = Fault::SILENT.map(|first| {
+            let second = rng.pick(&Fault::SILENT).filter(|_| has_two_nodes);
+            [first, second.copied().unwrap_or(first)]
+        });
+        self.survive(&pairs).await
+    }
+
+    pub(super) async fn faults_come_in_pairs(&self) -> Result<usize, String> {
+        let mut rng = Rng::stream(self.0.plan().seed, "pairs", 0);
+        let faults = [&Fault::SILENT[..], &Fault::OTHER].concat();
+        let pairs = [[(); 2]; 5]
+            .map(|pair| pair.map(|()| rng.pick(&faults).copied().unwrap_or(Fault::Crash)));
+        self.survive(&pairs).await
+    }
+
+    fn replicas(&self) -> usize {
+        if self.0.plan().seed % 3 == 1 { 5 } else { 3 }
+    }
+
+    /// Returns the number of stale rows and of violations of the availability rule. Depending on the seed, each pair
+    /// of faults hits one of three replicas, in one or two datacenters, or two of five.
+    async fn survive(&self, pairs: &[[Fault; 2]]) -> Result<usize, String> {
         let executor = self.0.executor();
         let mut rng = Rng::stream(self.0.plan().seed, "outages", 0);
-        let replicas = if self.0.plan().seed % 3 == 1 { 5 } else { 3 };
+        let replicas = self.replicas();
         if replicas > NODES {
             self.0.start(NODES, false);
         }
@@ -105,64 +106,48 @@ impl ScenarioRunner {
         self.sleep(10 * MOMENT).await;
         let mut outages = Vec::new();
         let mut requests = Vec::new();
-        for first in FAULTS {
+        let mut stale = 0;
+        for (round, pair) in pairs.iter().enumerate() {
             let mut healthy: Vec<NodeIndex> = (0..NODES.max(replicas)).collect();
             let faulty: Vec<_> = (0..replicas / 2)
                 .map(|_| healthy.swap_remove(rng.index(healthy.len())))
                 .collect();
-            let faults = [first, rng.pick(&FAULTS).copied().unwrap_or(first)];
-            let faults: Vec<_> = faulty.iter().copied().zip(faults).collect();
-            self.sleep(Duration::from_millis(rng.below(1_000))).await;
+            let peer = rng.pick(&healthy).copied().unwrap_or(0);
+            let nodes = faulty.iter().cycle();
+            let faults: Vec<_> = nodes
+                .zip(pair)
+                .map(|(node, fault)| self.prepare_fault(*node, *fault, peer))
+                .collect();
+            let write = format!("UPDATE ks.rounds SET round = {round} WHERE k = ?");
+            self.query_each_key(peer, &write, Quorum).await?;
+            self.sleep(MOMENT + Duration::from_millis(rng.below(1_000)))
+                .await;
             let began_at = executor.now_micros();
-            for (node, fault) in &faults {
-                self.begin_fault(*node, *fault, rng.pick(&healthy).copied().unwrap_or(0));
+            for fault in faults {
+                fault.begin(&self.0);
             }
-            let has_stall = faults.iter().any(|(_, fault)| *fault == Fault::StalledDisk);
-            if has_stall {
+            if pair.contains(&Fault::StalledDisk) {
                 // A stall begins with the first write.
-                self.query_each_key(healthy.first().copied().unwrap_or(0), INSERT, Quorum)
+                let connected = healthy.iter().copied().find(|node| *node != peer);
+                self.query_each_key(connected.unwrap_or(peer), INSERT, Quorum)
                     .await?;
             }
             requests.extend(self.send_every_kind(&healthy, &mut rng).await);
-            self.0.network().heal();
-            for node in &faulty {
-                self.0.resume(*node);
-                self.0.set_disk_profile(*node, DiskProfile::HEALTHY);
-                self.0.start(*node, false);
+            self.end_faults(&faulty).await?;
+            let read = format!("SELECT k FROM ks.rounds WHERE round = {round} ALLOW FILTERING");
+            for node in faulty {
+                outages.push(Outage {
+                    node,
+                    time: began_at..executor.now_micros(),
+                });
+                stale += ROWS - self.query(node, read.clone(), Quorum).await?;
             }
-            let time = began_at..executor.now_micros();
-            outages.extend(faulty.into_iter().map(|node| Outage {
-                node,
-                time: time.clone(),
-            }));
-            self.start(0).await?;
         }
         let violations = availability::check(replicas, &outages, &requests);
         for violation in &violations {
             executor.note(format_args!("{violation}"));
         }
-        Ok(violations.len())
-    }
-
-    fn begin_fault(&self, node: NodeIndex, fault: Fault, peer: NodeIndex) {
-        self.0
-            .executor()
-            .note(format_args!("n{node} has the fault {fault:?}"));
-        let network = self.0.network();
-        match fault {
-            Fault::Pause => self.0.pause(node),
-            Fault::Deaf => self.0.indices().for_each(|other| network.cut(other, node)),
-            Fault::Mute => self.0.indices().for_each(|other| network.cut(node, other)),
-            Fault::OneLink => network.cut(peer, node),
-            Fault::StalledDisk => self.0.set_disk_profile(
-                node,
-                DiskProfile {
-                    is_stalled: true,
-                    ..DiskProfile::HEALTHY
-                },
-            ),
-            Fault::Crash => self.0.crash(node),
-        }
+        Ok(stale + violations.len())
     }
 
     /// Sends each kind of request just after a fault, one second after it, and later.
@@ -278,7 +263,7 @@ impl ScenarioRunner {
         } else {
             Fault::StalledDisk
         };
-        self.begin_fault(LAGGING_NODE, fault, 0);
+        self.prepare_fault(LAGGING_NODE, fault, 0).begin(&self.0);
         self.query_each_key(0, INSERT, Quorum).await?;
         self.sleep(5 * MOMENT).await;
         if variant == 0 {

@@ -1,6 +1,6 @@
 //! Scenarios that restore several nodes from copies of different ages, which can fork the metadata or lose writes.
 
-use super::{CLIENT_TIMEOUT, INSERT, LAGGING_NODE, MOMENT, NODES, ROWS, SELECT, ScenarioRunner};
+use super::{CLIENT_TIMEOUT, INSERT, MOMENT, NODES, ROWS, SELECT, ScenarioRunner};
 use crate::cluster::convergence::until;
 use crate::cluster::{Cluster, DiskCopy};
 use crate::plan::NodeIndex;
@@ -116,8 +116,11 @@ impl ScenarioRunner {
     pub(super) async fn only_replica_is_replaced(&self) -> Result<usize, String> {
         self.create_cluster(1).await?;
         self.query_each_key(0, INSERT, All).await?;
-        self.0.die(LAGGING_NODE);
-        self.0.replace(LAGGING_NODE, NODES);
+        // The replacement must be in the same rack.
+        let dead = NODES - 2;
+        self.0.die(dead);
+        self.sleep(MOMENT).await;
+        self.0.replace(dead, NODES);
         self.start(NODES).await?;
         self.expect_obstacle(0, false, Some(Cause::DataLost))
             .await?;
