@@ -14,7 +14,7 @@ pub enum RoundError {
     EndOfTime,
     /// The inputs of the round have changed: a client has given up, or replicas have received missing data.
     Changed,
-    /// These replicas failed to store the data that they lack.
+    /// These replicas failed to store the data that they lack, or the leader failed to store its proposal.
     Behind(Vec<HostId>),
     /// This replica has newer metadata that invalidates the round's plan.
     Outdated(HostId),

@@ -260,6 +260,13 @@ impl RequestState {
         self.refuse_unless_proposed(Answer::NotLeader(leader))
     }
 
+    /// Returns the request to its coordinator, if it may move, because this leader cannot write to its disk.
+    pub fn on_leader_unwritable(&mut self) -> Option<Answer> {
+        let why = "the partition's LWT leader cannot write to its disk";
+        self.may_redirect
+            .then(|| self.refuse(Answer::Failed(why.to_owned())))
+    }
+
     /// Returns the answer for a request that has timed out, or `None` if it has been answered. Unlike the other
     /// answers, this one does not end a request that may have been accepted.
     pub fn on_timeout(&mut self) -> Option<Answer> {

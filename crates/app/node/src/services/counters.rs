@@ -705,7 +705,7 @@ async fn count<W: World>(
 /// Returns the error for an increment that no replica could lead. It was not applied.
 fn all_declined() -> RequestError {
     RequestError::Overloaded(
-        "too many counter updates are queued for this partition, or its replicas have full disks or cannot reach each other"
+        "too many counter updates are queued for this partition, or its replicas have full or faulty disks or cannot reach each other"
             .to_owned(),
     )
 }

@@ -206,7 +206,11 @@ async fn run_batch<W: World>(
             let epoch = service.epoch();
             match count(service, partition, requests).await {
                 Ok(results) => return Ok(results),
-                Err(BatchError::Failed(why)) => return Err(why),
+                Err(BatchError::Read(_)) if service.is_corrupt(service.me(), partition.0) => {
+                    let refused = |_| IncrementResult::Refused(Refusal::Unreadable);
+                    return Ok(requests.iter().map(refused).collect());
+                }
+                Err(BatchError::Read(why) | BatchError::Failed(why)) => return Err(why),
                 Err(BatchError::Truncated) => {
                     service
                         .metadata_service()
@@ -233,6 +237,8 @@ async fn run_batch<W: World>(
 enum BatchError {
     /// The table was truncated after the read, and the old sum must not return. Nothing was written.
     Truncated,
+    /// The counters could not be read. Nothing was written.
+    Read(IncrementError),
     Failed(IncrementError),
 }
 
@@ -298,7 +304,7 @@ async fn count<W: World>(
         PreviousShards::Cached(known)
     } else {
         let command = || read_command(service, schema, key, increments, requests);
-        let mut rows = read(service, command()).await.map_err(BatchError::Failed)?;
+        let mut rows = read(service, command()).await.map_err(BatchError::Read)?;
         if may_be_deleted(service, &rows, increments, era) {
             let counters_only = read_command(service, schema, key, increments, &[]);
             if Box::pin(catch_up::from_majority(service, counters_only))
@@ -309,7 +315,7 @@ async fn count<W: World>(
                 counters.retire_shard_id(&era.leader(), service.world());
             }
             era = current_era();
-            rows = read(service, command()).await.map_err(BatchError::Failed)?;
+            rows = read(service, command()).await.map_err(BatchError::Read)?;
         }
         PreviousShards::Read(rows)
     };

@@ -10,6 +10,8 @@ pub(super) enum Refusal {
     QueueFull,
     #[error("this node is not a replica of the partition")]
     NotReplica,
+    #[error("this node has a corrupt file in the table")]
+    Unreadable,
     #[error("the idempotency key is too old or too far in the future")]
     KeyOutOfRange,
     #[error("this node may have lost its record of an earlier attempt with this idempotency key")]

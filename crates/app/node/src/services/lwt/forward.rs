@@ -160,6 +160,17 @@ impl<W: World> LwtCall<'_, W> {
                 Answer::Unavailable { .. } | Answer::Overloaded if self.was_sent && !is_read => {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
+                // The leader has given up early. Another can decide the request, as after a lost reply.
+                Answer::Unknown(_)
+                    if redirects < 2
+                        && !request
+                            .deadline
+                            .remaining(lwt.now().after(REPLY_MARGIN))
+                            .is_zero() =>
+                {
+                    self.tried.push(leader);
+                    self.was_sent = true;
+                }
                 // Another leader may succeed.
                 Answer::Failed(message) => {
                     self.tried.push(leader);

@@ -83,6 +83,9 @@ impl<W: World> Rounds<W> {
             let Err(error) = self.round(&requests).await else {
                 continue;
             };
+            if matches!(&error, RoundError::Behind(hosts) if hosts.contains(&self.lwt.me())) {
+                self.resign(&requests);
+            }
             let reaction = self.state.on_error(error, requests.len());
             let backs_off = reaction.backs_off();
             self.react(reaction, &requests, epoch).await;
@@ -116,6 +119,17 @@ impl<W: World> Rounds<W> {
                     one.with_state(RequestState::on_contention);
                 }
                 self.hand_over(requests, competitor);
+            }
+        }
+    }
+
+    /// Gives up requests after a local write has failed, if the other replicas are a majority.
+    #[cold]
+    fn resign(&self, requests: &[Arc<QueuedRequest>]) {
+        let context = self.round_context();
+        if context.is_ok_and(|context| context.others.len() >= context.voters.needed() as usize) {
+            for one in requests {
+                one.answer(RequestState::on_leader_unwritable);
             }
         }
     }

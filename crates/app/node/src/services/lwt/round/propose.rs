@@ -3,6 +3,7 @@
 use super::{Item, RoundContext, Rounds, update_all};
 use crate::World;
 use crate::coordinator::write_path::{InFlightWrite, PendingVotes, WriteRequest};
+use crate::replica::acceptor::Refusal;
 use crate::services::lwt::LwtService;
 use crate::services::lwt::request::QueuedRequest;
 use bytes::Bytes;
@@ -116,6 +117,10 @@ impl<W: World> Rounds<W> {
         {
             if !plan.leader_applies {
                 pending.finish();
+            }
+            if let Refusal::Failed(why) = refusal {
+                tracing::debug!(why, "the leader failed to accept its own proposal");
+                return Err(RoundError::Behind(vec![self.lwt.me()]));
             }
             return Err(refusal.into());
         }
