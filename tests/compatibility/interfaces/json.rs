@@ -7,8 +7,9 @@ use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use quorate_client::ConsistencyLevel;
 use quorate_frame::{QueryParameters, Request, RequestFrame, Response, ResponseFrame, Version};
-use quorate_tests::{Cluster, Setup, program, with_cluster};
+use quorate_tests::{Cluster, Setup, program, until, with_cluster};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -148,6 +149,16 @@ fn rows_receipts_logs_and_version_have_their_released_keys() -> anyhow::Result<(
         Setup::nodes(2).set("num_tokens=1").set("log_format=json"),
         async |cluster| {
             create_row(cluster).await?;
+            until(
+                "the clocks are measured",
+                Duration::from_mins(1),
+                async || {
+                    let receipt = shape("", &native_receipt(cluster, READ).await?)?;
+                    ensure!(receipt.contains(": $.history.clock_error_micros integer"));
+                    Ok(())
+                },
+            )
+            .await?;
             let mut facts: Facts = shape("shell row", &shell(cluster, READ).await?)?;
 
             for (kind, statement) in [
