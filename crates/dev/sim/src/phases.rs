@@ -49,6 +49,8 @@ const MOVEMENT_TIMEOUT: Duration = Duration::from_mins(45);
 /// The delay between the workload and the final reads. It covers the replay of logged batches and several
 /// rounds of hint delivery after that.
 const HINT_DELIVERY_WAIT: Duration = Duration::from_secs(25);
+/// The shortest repair interval after convergence. Several repairs still fit into [`HINT_DELIVERY_WAIT`].
+const QUIET_REPAIR_INTERVAL: Duration = Duration::from_secs(6);
 /// The number of tables that are created concurrently at the end.
 const TABLES_AT_ONCE: usize = 20;
 /// The time for which clients continue after faults have stopped. It exceeds the delays that faults cause.
@@ -391,6 +393,7 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
         until(cluster, limit, what, check_converged).await?;
     }
     cluster.executor().note(format_args!("all are together"));
+    slow_down_repair(cluster).await?;
     if cluster.members().len() < cluster.plan().nodes {
         restart_one_by_one(cluster).await?;
         // A node whose connection the last restarted node refused retries after a moment.
@@ -413,6 +416,31 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
     until(cluster, CONVERGENCE_TIMEOUT, what, check_quiescent).await?;
     cluster.executor().note(format_args!("all is quiet"));
     Ok(())
+}
+
+/// Lengthens a short repair interval. The rest of the run would otherwise consist of repairs of equal replicas.
+async fn slow_down_repair(cluster: &Cluster) -> Result<(), String> {
+    if cluster
+        .plan()
+        .repair_interval
+        .is_none_or(|interval| interval >= QUIET_REPAIR_INTERVAL)
+    {
+        return Ok(());
+    }
+    let first = cluster.members().first().copied().unwrap_or_default();
+    let millis = QUIET_REPAIR_INTERVAL.as_millis().to_string();
+    let request = cluster.request(first, CLIENT_TIMEOUT, |node| async move {
+        node.reports()
+            .change_setting("repair_interval_ms", Some(&millis), None)
+            .await
+            .map(drop)
+    });
+    match request.await {
+        Ok(Ok(())) => Ok(()),
+        other => Err(format!(
+            "without faults, a change of a setting ended as {other:?}"
+        )),
+    }
 }
 
 /// Restarts each member, to reveal any damage that a non-member has done to its stored metadata.
