@@ -4,7 +4,7 @@
 use super::tuned::KEYSPACE;
 use crate::cluster::{Cluster, index_of};
 use crate::history::Register;
-use crate::plan::NodeIndex;
+use crate::plan::{Disaster, NodeIndex};
 use crate::rng::Rng;
 use crate::world::SimWorld;
 use quorate_cluster::Metadata;
@@ -75,8 +75,9 @@ pub(crate) async fn verify(
         .ok_or("the node is down")?
         .current_metadata();
     executor.note(format_args!("n{node} verifies, repair {repair}"));
-    // Without an injected loss, a recorded one is a false alarm.
-    let accept_loss = lock(cluster.receipts()).has_losses();
+    // Without an injected loss, a recorded one is a false alarm. A node cannot know that a missing log was empty.
+    let accept_loss = lock(cluster.receipts()).has_losses()
+        || matches!(cluster.plan().disaster, Some(Disaster::LostLog { .. }));
     let asked = move |node: Node<SimWorld>| async move {
         let tables = node.tables(KEYSPACE, "rows");
         let verifier = node.consistency().verifier();
