@@ -188,11 +188,6 @@ fn rows_receipts_logs_and_version_have_their_released_keys() -> anyhow::Result<(
             let mut event = shape("log line", log.lines().next().context("the log is empty")?)?;
             event.retain(|fact| !fact.contains("$.fields.") || fact.contains("$.fields.message "));
             facts.extend(event);
-            // The bound is null only until the first barrier, which may precede the requests.
-            let facts = facts
-                .iter()
-                .map(|fact| fact.replace(".clock_error_micros integer", ".clock_error_micros null"))
-                .collect();
             baseline::check("json", &facts)
         },
     )
