@@ -269,7 +269,7 @@ async fn restart_during_startup(command_rx: &mut mpsc::UnboundedReceiver<Process
         // The requester may have disconnected.
         let _ = done.send(Err(EngineError::Io(reason.to_owned())));
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Starts the native protocol server. Returns its task and its shutdown signal.

@@ -123,7 +123,7 @@ impl<W: World> Recovery<W> {
         loop {
             match service.fence().cause() {
                 Some((Cause::Table(table, _), attempt)) => {
-                    recovery.resume_rebuild(table, attempt).await
+                    recovery.resume_rebuild(table, attempt).await;
                 }
                 Some((_, attempt)) => recovery.recover_everything(attempt).await,
                 None => {
