@@ -379,7 +379,7 @@ impl CqlType {
             )),
             ("vector", [element, dimensions]) => Some(Self::vector(
                 read(element)?,
-                dimensions.trim().parse().ok()?,
+                dimensions.trim().parse().ok().filter(|count| *count > 0)?,
             )),
             _ => None,
         }

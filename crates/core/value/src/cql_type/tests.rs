@@ -57,6 +57,7 @@ fn malformed_type_names_are_rejected() {
     assert!(CqlType::from_name(&deep(DEPTH_MAX)).is_some());
     assert!(CqlType::from_name(&deep(100_000)).is_none());
     for name in [
+        "vector<float, 0>",
         "",
         "list<>",
         "list<int",
