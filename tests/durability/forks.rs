@@ -202,6 +202,12 @@ fn verify_reports_a_detected_loss_until_it_is_accepted() -> anyhow::Result<()> {
         fs::remove_file(third)?;
         (1..=3).try_for_each(|number| cluster.start(number))?;
         cluster.wait_until_ready().await?;
+        // A node that is down hides the loss, which must not be accepted unseen.
+        cluster.stop(3).await?;
+        let accept = ["verify", "shop", "--accept-loss", "--wait", "1"];
+        fails_with(cluster.admin(1, &accept).await, "node_down")?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
         fails_with(
             cluster.admin(1, &["verify", "shop", "--repair"]).await,
             "data_lost",

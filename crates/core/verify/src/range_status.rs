@@ -77,7 +77,7 @@ impl Cause {
         match self {
             Self::NotReady => "is fenced, starting or stopping; wait until it is ready",
             Self::NodeDown => {
-                "is down or unreachable, and may hold undelivered writes; start or remove it"
+                "is down or unreachable, and may hold undelivered writes; start, replace or remove it"
             }
             Self::HintsPending => "is still delivering hints; try again with a longer --wait",
             Self::WritesPending => {

@@ -30,7 +30,7 @@ pub(super) fn outcome(response: &VerifyResponse, accepts_loss: bool) -> Outcome 
     let success = if accepts_loss {
         "Losses accepted: the remaining writes were delivered to all replicas."
     } else if response.tables.iter().any(|table| table.replica_lost_data) {
-        "Verified for quorum writes only: a replica has lost data, and any write at ONE or ANY that only it had. \
+        "Verified for quorum writes only: a replica has lost data, so writes at ONE or ANY may be gone. \
          --output json names the tables, and --accept-loss removes this remark."
     } else {
         "Verified: the acknowledged writes were delivered to all replicas."

@@ -189,6 +189,16 @@ fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
             "a node or its disk does not answer in time; requests avoid it until it does"
         );
     }
+    for host in silence
+        .hosts()
+        .into_iter()
+        .filter(|host| !silent.contains(host))
+    {
+        tracing::info!(
+            node = context.named(host),
+            "a silent node answers again, or has been marked down"
+        );
+    }
     let has_hosts = !silent.is_empty();
     silence.hosts.store(Arc::new(silent));
     silence.has_hosts.store(has_hosts, Ordering::Release);

@@ -24,7 +24,7 @@ fn metadata(cluster: &ClusterSummary, findings: &mut Findings) {
     if all > 0 && up <= all / 2 {
         let message =
             format!("Schema and topology changes fail, with {up} of {all} metadata replicas up.");
-        let advice = "Start the metadata replicas. If they are lost, use quorate admin recover. To list them:";
+        let advice = "Start the metadata replicas, and let fenced ones recover. If most of them are lost, use quorate admin recover. To list them:";
         findings
             .critical("metadata_quorum", "cluster", message)
             .fix(advice, "quorate admin describecluster");

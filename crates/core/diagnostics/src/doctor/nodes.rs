@@ -76,7 +76,7 @@ fn conditions(node: &NodeReport, findings: &mut Findings) {
     }
     if has_condition(node, "fenced") {
         let message = "The node may have lost writes, and counts towards no quorum until it has repaired itself.";
-        let advice = "Read its log, and start any node that it is waiting for. With systemd:";
+        let advice = "Read its log, and start any node that it is waiting for. If that node is lost, use quorate admin accept-data-loss. To read the log with systemd:";
         findings
             .warning("fenced", &node.address, message)
             .fix(advice, SHOW_LOG);

@@ -11,7 +11,8 @@ use quorate_verify::{Cause, Obstacle, RangeStatus};
 const TABLES_PER_REQUEST: usize = 64;
 
 impl<W: World> Verifier<W> {
-    /// Marks the verified ranges that have a recorded loss, or deletes the records if `accept` is set.
+    /// Marks the verified ranges that have a recorded loss, or deletes the records if `accept` is set. A table with an
+    /// unverified range keeps its records, because that verdict may have hidden them from the operator.
     pub(super) async fn check_losses(&self, tables: &mut [TableVerification], accept: bool) {
         if let Some(&node) = self.replica.forked_peers().first() {
             for (_, status) in tables.iter_mut().flat_map(|table| &mut table.ranges) {
@@ -27,12 +28,25 @@ impl<W: World> Verifier<W> {
             return;
         }
         for chunk in tables.chunks_mut(TABLES_PER_REQUEST) {
-            let tables = chunk.iter().map(|verdicts| verdicts.table.id.0).collect();
-            let request = Request::Losses { tables, accept };
             if accept {
-                // During this first round, a node can pass a record to one that has already deleted it.
-                self.ask_all(members(&metadata), &request).await;
+                let verified = chunk.iter().filter(|verdicts| {
+                    verdicts
+                        .ranges
+                        .iter()
+                        .all(|(_, status)| status.is_verified())
+                });
+                let tables = verified.map(|verdicts| verdicts.table.id.0).collect();
+                let request = Request::Losses { tables, accept };
+                // During the first round, a node can pass a record to one that has already deleted it.
+                for _ in 0..2 {
+                    self.ask_all(members(&metadata), &request).await;
+                }
             }
+            let tables = chunk.iter().map(|verdicts| verdicts.table.id.0).collect();
+            let request = Request::Losses {
+                tables,
+                accept: false,
+            };
             let replies = self.ask_all(members(&metadata), &request).await;
             for TableVerification {
                 table,
