@@ -259,18 +259,22 @@ fn most_restores_succeed() {
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
         InjectedBug::KeepShardId => 1,
-        InjectedBug::LosePromises | InjectedBug::ManifestWithoutData => 3,
-        InjectedBug::DropIdempotencyKeys | InjectedBug::SkipIndexCandidates => 4,
-        InjectedBug::TakeOldPlans | InjectedBug::KeepRanges | InjectedBug::SkipDrain => 5,
-        InjectedBug::DeleteViewEntriesNow => 6,
+        InjectedBug::TakeOldPlans => 2,
+        InjectedBug::ManifestWithoutData => 3,
+        InjectedBug::SkipIndexCandidates => 4,
+        InjectedBug::KeepRanges => 5,
+        InjectedBug::DeleteViewEntriesNow
+        | InjectedBug::CountReplicaTwice
+        | InjectedBug::SkipDrain => 6,
         InjectedBug::HideCorruptFile => 8,
         InjectedBug::DateWritesEarly
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
         InjectedBug::CountAllDatacenters => 10,
-        InjectedBug::SkipReadRepair => 11,
-        InjectedBug::DropHints => 28,
-        InjectedBug::OverlookWrites => 49,
+        InjectedBug::SkipReadRepair => 18,
+        InjectedBug::OverlookWrites => 24,
+        InjectedBug::DropHints | InjectedBug::LosePromises => 28,
+        InjectedBug::DropIdempotencyKeys => 83,
         _ => 0,
     }
 }
