@@ -668,8 +668,8 @@ impl<W: World> Startup<W> {
 
     async fn join(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
         tracing::info!(cluster = self.config().cluster_name, "joining the cluster");
-        self.admit_operators();
         self.wait_to_be_called().await;
+        self.admit_operators();
         heartbeats.begun = self.now();
         let mut last_logged = None;
         loop {
