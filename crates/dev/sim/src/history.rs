@@ -456,6 +456,8 @@ pub struct History {
     pub datacenters: usize,
     /// Whether that replica must be fenced, so that the loss does not affect what a quorum held.
     pub is_loss_fenced: bool,
+    /// Whether that replica answers reads at ONE while it reaches no peer: it is an old copy, or has periodic sync.
+    pub serves_alone_after_loss: bool,
     /// The observations of the nodes' metadata, in chronological order.
     pub metadata: Vec<MetadataSeen>,
     /// The epochs at which any of those states says that `ks.emptied` was truncated.
@@ -533,12 +535,13 @@ impl History {
     /// W > N. A replica that has lost its log since then does not count, unless a quorum had the write and
     /// the replica is fenced.
     pub fn must_overlap(&self, holders: u32, since: u64, read: &Read) -> bool {
-        let is_repaired = self.is_loss_fenced && holders > self.replication_factor / 2;
+        let readers = self.replicas_at(read.level);
+        let is_fenced = self.is_loss_fenced && (readers > 1 || !self.serves_alone_after_loss);
+        let is_repaired = is_fenced && holders > self.replication_factor / 2;
         let lost = !is_repaired
             && self
                 .log_lost_at
                 .is_some_and(|at| since <= at.max(self.last_loss_at) && at <= read.completed);
-        let readers = self.replicas_at(read.level);
         holders.saturating_sub(u32::from(lost)) + readers > self.replication_factor
     }
 }

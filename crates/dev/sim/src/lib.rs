@@ -142,6 +142,7 @@ fn create(mut plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>
         replication_factor: plan.replication_factor,
         moves: plan.late.is_some(),
         is_loss_fenced,
+        serves_alone_after_loss: plan.periodic_sync || plan.disaster == Some(Disaster::OldCopy),
         datacenters: plan.datacenters,
         ..History::default()
     }));
