@@ -304,6 +304,20 @@ fn no_scenario_loses_or_resurrects_a_row() {
 }
 
 #[test]
+fn requests_pass_a_leader_with_a_full_disk_or_a_corrupt_table() {
+    for seed in [4, 8, 21] {
+        let wrong = run_scenario(Scenario::FaultsComeInPairs, seed, None, None);
+        assert_eq!(wrong, Ok(0), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_copy_that_is_fenced_from_its_start_hands_over_no_rows() {
+    let wrong = run_scenario(Scenario::CopiesHaveWrongTimestamps, 15, None, None);
+    assert_eq!(wrong, Ok(0));
+}
+
+#[test]
 fn each_scenario_detects_its_injected_bug() {
     let mut unnoticed = Vec::new();
     for bug in InjectedBug::value_variants() {
