@@ -23,6 +23,10 @@ use uuid::Uuid;
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
 /// The maximum number of times that a request gets a new id or is sent to another leader.
 const REDIRECTS_MAX: u32 = 16;
+/// After this many, each new id waits for [`NEW_ID_PAUSE`].
+const PROMPT_REDIRECTS: u32 = 4;
+/// A replica that has just restarted refuses the ids below its promise bound, which can still be a second ahead.
+const NEW_ID_PAUSE: Duration = Duration::from_millis(150);
 
 impl<W: World> LwtService<W> {
     /// Sends a request to the partition's leader and returns the outcome. `statements` holds the request's plans and
@@ -146,6 +150,10 @@ impl<W: World> LwtCall<'_, W> {
                     return Ok((Answer::NotApplied(RoundReport::default()), sent_after));
                 }
                 Answer::RetryWithNewId => {
+                    if redirects >= PROMPT_REDIRECTS {
+                        let left = request.deadline.remaining(lwt.now());
+                        Box::pin(lwt.world().sleep(NEW_ID_PAUSE.min(left))).await;
+                    }
                     self.id = lwt.new_request_id();
                     self.was_sent = false;
                 }
