@@ -170,12 +170,13 @@ impl Acceptor {
 
     /// Returns the time, in microseconds, at or before which the outcomes of request ids may be forgotten.
     /// `last_micros` bounds the ballot of the partition's last change, even if that was purged. Every decided request
-    /// has an earlier id.
+    /// has an earlier id. `may_be_truncated` says that `TRUNCATE` may have removed that change.
     fn remembers_since<W: World>(
         &self,
         replica: &LocalReplica<W>,
         known: &OutcomeCache,
         last_micros: u64,
+        may_be_truncated: bool,
     ) -> u64 {
         // Cap the promise bound of the previous run. If the clock once ran ahead, ids from that time would no longer be
         // accepted anyway. The start time is computed from the current clock, because a clock that was behind at
@@ -186,6 +187,12 @@ impl Acceptor {
         // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
         let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(replica)));
         let moved = self.moved.load(Ordering::Acquire).min(last_micros);
+        // The promise bound is ahead of the clock, and alone would rule out the keys of new requests too.
+        let before = if may_be_truncated {
+            before
+        } else {
+            before.min(last_micros)
+        };
         before.max(known.remembers_since()).max(moved)
     }
 
@@ -273,6 +280,10 @@ impl Acceptor {
             return Err(Refusal::Stale(replica.me()));
         }
         drop(promised);
+        let may_be_truncated = paxos_state.accepted.is_none()
+            && replica
+                .current_metadata()
+                .is_outdated(instance.table, Epoch::NONE);
         let known = lock(&self.outcomes);
         Ok(LocalPromise {
             paxos_state: fragment,
@@ -283,6 +294,7 @@ impl Acceptor {
                 replica,
                 &known,
                 paxos_state.accepted_ballot().micros.max(floor_micros),
+                may_be_truncated,
             ),
         })
     }

@@ -187,16 +187,18 @@ impl<W: World> LwtService<W> {
         }
     }
 
+    /// Returns whether no fault is known that would delay a replica's part in a round.
+    fn is_healthy(&self, host: HostId, instance: &PaxosInstance) -> bool {
+        self.is_peer_up(host)
+            && !self.is_rebuilding(host, instance.table)
+            && !self.is_impaired(host)
+            && !self.silence().contains(host)
+    }
+
     /// Returns whether a replica is silent, and the healthy replicas outside `excluded` are a majority.
     #[cold]
     fn can_bypass(&self, instance: &PaxosInstance, replica: HostId, excluded: &[HostId]) -> bool {
-        let is_usable = |host| {
-            self.is_peer_up(host)
-                && !self.is_rebuilding(host, instance.table)
-                && !self.is_impaired(host)
-                && !self.silence().contains(host)
-                && !excluded.contains(&host)
-        };
+        let is_usable = |host| self.is_healthy(host, instance) && !excluded.contains(&host);
         self.silence().contains(replica)
             && Voters::of(&self.current_metadata(), instance).is_ok_and(|voters| {
                 let usable = voters

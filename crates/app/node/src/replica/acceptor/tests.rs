@@ -216,9 +216,12 @@ fn outcome_horizon_is_correct_after_the_clock_is_corrected() {
         let again = Acceptor::open(node.world()).unwrap();
         cluster.sleep(Duration::from_secs(5)).await;
         cluster.set_clocks_behind(Duration::ZERO);
-        let promise = again
-            .prepare(node.replica(), asked(&instance, ballot(&node, 0)))
-            .await;
-        assert!(promise.unwrap().remembers_since >= first.micros);
+        let since = again.remembers_since(
+            node.replica(),
+            &OutcomeCache::default(),
+            first.micros,
+            false,
+        );
+        assert!(since >= first.micros);
     });
 }

@@ -23,6 +23,8 @@ use uuid::Uuid;
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
 /// The maximum number of times that a request gets a new id or is sent to another leader.
 const REDIRECTS_MAX: u32 = 16;
+/// After this many, a leader that can be reached must decide the request itself.
+const HANDOVERS_MAX: u32 = 2;
 /// After this many, each new id waits for [`NEW_ID_PAUSE`].
 const PROMPT_REDIRECTS: u32 = 4;
 /// A replica that has just restarted refuses the ids below its promise bound, which can still be a second ahead.
@@ -123,7 +125,7 @@ impl<W: World> LwtCall<'_, W> {
                 instance: request.instance.clone(),
                 id: self.id,
                 was_sent: self.was_sent && !is_read,
-                may_redirect: redirects < 2,
+                may_redirect: redirects < HANDOVERS_MAX,
                 epoch: request.metadata.epoch,
                 level: request.level,
                 datacenter: datacenter_bytes(&lwt.identity().datacenter),
@@ -170,7 +172,7 @@ impl<W: World> LwtCall<'_, W> {
                 }
                 // The leader has given up early. Another can decide the request, as after a lost reply.
                 Answer::Unknown(_)
-                    if redirects < 2
+                    if redirects < HANDOVERS_MAX
                         && !request
                             .deadline
                             .remaining(lwt.now().after(REPLY_MARGIN))

@@ -140,12 +140,7 @@ impl<W: World> Rounds<W> {
         let Ok(voters) = Voters::of(&lwt.current_metadata(), &self.instance) else {
             return;
         };
-        let is_healthy = |host| {
-            lwt.is_peer_up(host)
-                && !lwt.is_impaired(host)
-                && !lwt.silence().contains(host)
-                && !lwt.is_rebuilding(host, self.instance.table)
-        };
+        let is_healthy = |host| lwt.is_healthy(host, &self.instance);
         if voters.should_hand_over(lwt.me(), competitor, is_healthy) {
             for one in requests {
                 one.answer(|state| state.hand_over(competitor));

@@ -2,6 +2,7 @@
 
 mod policies;
 mod purging;
+mod restarts;
 
 use crate::NodeConfig;
 use crate::testing::{Faults, TestCluster, host, with_config, with_datacenters, with_nodes};

@@ -1,0 +1,63 @@
+//! Tests of idempotency keys beside a replica that has just restarted.
+
+use super::*;
+use crate::World;
+use uuid::{NoContext, Timestamp};
+
+fn new_key(cluster: &TestCluster) -> Operation {
+    let now = Duration::from_micros(cluster.node(1).world().unix_micros() as u64);
+    let time = Timestamp::from_unix(NoContext, now.as_secs(), now.subsec_nanos());
+    Operation {
+        id: Uuid::new_v1(time, &[1; 6]),
+        is_repeated: false,
+        may_repeat_silently: true,
+    }
+}
+
+const INSERT: &str = "INSERT INTO ks.locks (k) VALUES (1) IF NOT EXISTS";
+const DELETE: &str = "DELETE FROM ks.locks WHERE k = 1 IF EXISTS";
+
+/// Applies [`INSERT`] on two replicas, and returns its key.
+async fn insert_lock(cluster: &TestCluster) -> Operation {
+    cluster.create_table(2, DAY);
+    cluster.publish(&cluster.changed("CREATE TABLE ks.locks (k int PRIMARY KEY)"));
+    let key = new_key(cluster);
+    let inserted = cluster.execute_named(1, INSERT, All, Some(key)).await;
+    assert_eq!(shown(&inserted.unwrap()), "true");
+    cluster.sleep(Duration::from_millis(100)).await;
+    key
+}
+
+#[test]
+fn new_key_is_accepted_by_a_replica_that_has_just_restarted() {
+    with_nodes(2, async |cluster| {
+        insert_lock(cluster).await;
+        cluster.restart(2).await;
+        let key = Some(new_key(cluster));
+        let deleted = cluster.execute_named(1, DELETE, Quorum, key).await;
+        assert_eq!(shown(&deleted.unwrap()), "true");
+    });
+}
+
+#[test]
+fn key_from_before_a_restart_is_not_applied_again() {
+    for truncates in [false, true] {
+        with_nodes(2, async |cluster| {
+            let key = insert_lock(cluster).await;
+            if truncates {
+                cluster.publish(&cluster.changed("TRUNCATE ks.locks"));
+            } else {
+                assert_eq!(result_of(cluster, 1, DELETE).await, "true");
+            }
+            cluster.sleep(Duration::from_secs(5)).await;
+            cluster.restart(1).await;
+            cluster.restart(2).await;
+            let retried = cluster.execute_named(1, INSERT, Quorum, Some(key)).await;
+            assert!(
+                matches!(retried, Err(RequestError::ConditionalUnknown { .. })),
+                "{retried:?}"
+            );
+            assert_eq!(result_of(cluster, 1, "SELECT k FROM ks.locks").await, "");
+        });
+    }
+}
