@@ -550,6 +550,8 @@ pub(crate) struct Faults {
     pub(crate) hints_stall: bool,
     /// Reads that include one of these tokens fail as corrupt.
     pub(crate) corrupt_tokens: Vec<Token>,
+    /// The tables that are reported to have a corrupt file.
+    pub(crate) corrupt_tables: Vec<TableId>,
     /// A read returns its rows this much later than it took them.
     pub(crate) read_delay: Option<(TestCluster, Duration)>,
     /// A filtered read takes this much of the cluster's time for each row.
@@ -627,6 +629,10 @@ impl Ingestion for TestIngestion<'_> {
 }
 
 impl Engine for TestEngine {
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        lock(&self.0).faults.corrupt_tables.clone()
+    }
+
     fn apply(
         &self,
         mutation: EncodedMutation,

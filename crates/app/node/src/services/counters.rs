@@ -342,19 +342,14 @@ impl Counters {
         let last_choice = leaders.last().map(|leader| leader.host_id);
         for leader in leaders {
             if leader.host_id == service.me() {
-                if attempt.is_none() {
-                    return match lead(service, request, planned, None).await? {
-                        LeaderOutcome::Counted(receipt) => Ok(receipt),
-                        LeaderOutcome::Declined if service.epoch() > request.metadata.epoch => {
-                            Err(AttemptError::StalePlan(service.me(), all_declined()))
-                        }
-                        LeaderOutcome::Declined => Err(all_declined().into()),
-                    };
-                }
                 let led = lead(service, request, planned.clone(), attempt).await?;
                 if let LeaderOutcome::Counted(receipt) = led {
                     return Ok(receipt);
                 }
+                if attempt.is_none() && service.epoch() > request.metadata.epoch {
+                    return Err(AttemptError::StalePlan(service.me(), all_declined()));
+                }
+                is_refused = true;
                 continue;
             }
             // CO1: once the increment is sent, no other leader can take over.

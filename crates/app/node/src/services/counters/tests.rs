@@ -1,8 +1,9 @@
 //! Tests of counters on three nodes: sums, lost leaders and unknown outcomes.
 
 use super::*;
-use crate::testing::{TestCluster, with_nodes};
+use crate::testing::{Faults, TestCluster, with_nodes};
 use quorate_request::{Outcome, Response};
+use quorate_types::Token;
 use uuid::{NoContext, Timestamp, Uuid};
 
 const ADD: &str = "UPDATE ks.n SET c = c + 1 WHERE k = 1";
@@ -472,6 +473,35 @@ fn leader_that_sees_too_few_replicas_lets_another_lead() {
                 .await
                 .unwrap();
             cluster.set_up(coordinator, true);
+        }
+        assert_eq!(value(cluster).await, Some(3));
+    });
+}
+
+#[test]
+fn coordinator_that_declines_an_increment_lets_another_replica_lead() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        let table = cluster
+            .node(1)
+            .current_metadata()
+            .keyspace("ks")
+            .unwrap()
+            .tables["n"]
+            .id;
+        for coordinator in 1..=3 {
+            let node = cluster.node(coordinator);
+            node.counter_service().counters().deleted();
+            node.engine().set_faults(Faults {
+                corrupt_tokens: vec![Token::of_key(&1_i32.to_be_bytes())],
+                corrupt_tables: vec![table],
+                ..Faults::default()
+            });
+            cluster
+                .execute(coordinator, ADD, ConsistencyLevel::Quorum)
+                .await
+                .unwrap();
+            node.engine().set_faults(Faults::default());
         }
         assert_eq!(value(cluster).await, Some(3));
     });
