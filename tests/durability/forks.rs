@@ -212,6 +212,7 @@ fn verify_reports_a_detected_loss_until_it_is_accepted() -> anyhow::Result<()> {
             cluster.admin(1, &["verify", "shop", "--repair"]).await,
             "data_lost",
         )?;
+        fails_with(cluster.admin(1, &["doctor"]).await, "may have been lost")?;
         cluster
             .admin(1, &["verify", "shop", "--accept-loss"])
             .await?;

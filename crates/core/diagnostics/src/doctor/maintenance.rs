@@ -11,6 +11,7 @@ const MOVEMENT_STALL_SECS: u64 = 900;
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {
     hints(report, findings);
+    losses(report, findings);
     repairs(report, findings);
     movements(report, findings);
     backups(report, findings);
@@ -31,6 +32,16 @@ fn hints(report: &Report, findings: &mut Findings) {
                 .warning("hints_expired", &node.address, message)
                 .fix(advice, "quorate admin repair");
         }
+    }
+}
+
+fn losses(report: &Report, findings: &mut Findings) {
+    if measured(report).any(|(_, stats)| stats.tables_with_losses > 0) {
+        let message = "Writes that were acknowledged at QUORUM may have been lost.";
+        let advice = "List the affected tables. Restore or rewrite their data, and then repeat the command with --accept-loss.";
+        findings
+            .critical("data_lost", "cluster", message)
+            .fix(advice, "quorate admin verify --repair");
     }
 }
 

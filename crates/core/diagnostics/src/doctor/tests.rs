@@ -73,6 +73,7 @@ internal_error     /nodes/0/stats/panic_secs_ago=5
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":0}]
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":86400000}]
 failing_requests   /nodes/0/stats/last_minute/errors=700
+data_lost          /nodes/1/stats/tables_with_losses=1
 hints_expired      /nodes/0/stats/hints_lost_secs_ago=5
 archive_lagging    /nodes/0/stats/archive_lag_secs=400
 metadata_quorum    /cluster/metadata_replicas_up=1

@@ -71,6 +71,8 @@ pub struct NodeStats {
     pub hints: Vec<HintBacklog>,
     /// The time since a hint last expired or was refused.
     pub hints_lost_secs_ago: Option<u64>,
+    /// The number of tables for which the node has recorded a possible loss of quorum writes.
+    pub tables_with_losses: u64,
     /// The time since an internal error last aborted a task.
     pub panic_secs_ago: Option<u64>,
     /// The resources of the process.

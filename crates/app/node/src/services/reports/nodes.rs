@@ -7,7 +7,7 @@ use quorate_cluster::{Level, Metadata};
 use quorate_diagnostics::{HintBacklog, NodeReport, NodeStats};
 use quorate_engine::{Engine, HintSummary};
 use quorate_gossip::ApplicationState;
-use quorate_types::{HostId, Monotonic};
+use quorate_types::{HostId, Monotonic, TokenRange};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl<W: World> LocalReporter<W> {
@@ -121,6 +121,7 @@ impl<W: World> LocalReporter<W> {
         NodeStats {
             uptime_secs: secs_ago(zero.at),
             hints_lost_secs_ago: sampled.hints_lost_at.map(secs_ago),
+            tables_with_losses: self.tables_with_losses(),
             panic_secs_ago: sampled.panicked_at.map(secs_ago),
             // The period since the newest snapshot may be too short for a rate.
             recent: now.activity_since(sampled.snapshots.get(1).unwrap_or(&zero)),
@@ -130,6 +131,15 @@ impl<W: World> LocalReporter<W> {
             storage: now.sample.storage,
             ..NodeStats::default()
         }
+    }
+
+    fn tables_with_losses(&self) -> u64 {
+        let metadata = self.current_metadata();
+        let losses = self.loss_store().current();
+        metadata
+            .base_tables()
+            .filter_map(|table| losses.find(table.id, table.truncated, TokenRange::FULL))
+            .count() as u64
     }
 
     /// Returns the undelivered hints, without the writes that a bootstrap diverts to this node's own hint files.
