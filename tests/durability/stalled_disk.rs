@@ -8,12 +8,12 @@ use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_mins(1);
 
-/// A preloaded library that blocks fdatasync while the file `TRIGGER` exists.
+/// A preloaded library that blocks fdatasync while the file `TRIGGER` exists, and then gives that file one byte.
 const STALLING_SYNC: &str = r"
 #include <sys/syscall.h>
 #include <unistd.h>
 int fdatasync(int fd) {
-    while (access(TRIGGER, F_OK) == 0) usleep(20000);
+    while (truncate(TRIGGER, 1) == 0) usleep(20000);
     return syscall(SYS_fdatasync, fd);
 }
 ";
@@ -90,6 +90,40 @@ fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result
             Ok(())
         })
         .await
+    })
+}
+
+#[test]
+fn node_with_a_stalled_disk_exits_at_sigterm() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let stall = directory.path().join("stall");
+    let program = preloading_program(directory.path(), &stall, STALLING_SYNC)?;
+    with_cluster(Setup::nodes(1).short_timeouts(), async |cluster| {
+        cluster.stop(1).await?;
+        cluster.install(1, Some(program))?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        let node = cluster.direct(1)?;
+        let execute = async |text| node.execute(text, Vec::new(), Consistency::One).await;
+        execute("CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}").await?;
+        execute("CREATE TABLE shop.t (k int PRIMARY KEY)").await?;
+        fs::write(&stall, "")?;
+        let blocked = until("a sync is blocked", WITHIN, async || {
+            ensure!(fs::metadata(&stall)?.len() > 0);
+            Ok(())
+        });
+        let write = async {
+            execute("INSERT INTO shop.t (k) VALUES (0)").await.ok();
+            std::future::pending().await
+        };
+        tokio::select! {
+            result = blocked => result?,
+            () = write => {}
+        }
+        let stopped = cluster.stop(1).await;
+        ensure!(stopped.is_err_and(|error| error.to_string().contains("exit status: 1")));
+        ensure!(cluster.log(1)?.contains("exiting without a flush"));
+        Ok(fs::remove_file(&stall)?)
     })
 }
 

@@ -19,6 +19,7 @@ mod permissions;
 mod reference;
 mod serve;
 mod settings;
+mod stalled_exit;
 mod systemd;
 mod telemetry;
 mod threads;

@@ -13,7 +13,7 @@ use crate::settings::{Identities, Settings};
 use crate::telemetry::ProcessLog;
 use crate::threads::Threads;
 use crate::world::{RealWorld, load_blob};
-use crate::{disk_advice, first_start, memory_guard, systemd, telemetry, threads};
+use crate::{disk_advice, first_start, memory_guard, stalled_exit, systemd, telemetry, threads};
 use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
@@ -138,6 +138,7 @@ async fn serve(
         () = &mut stop_signal => return Ok(()),
         opened = open(settings, files, args, &monitor, log) => opened?,
     };
+    let _stall_guard = stalled_exit::watch(node.clone())?;
     threads.enable_inline_commits(&node);
     monitor.watch(&threads.cores);
     node.reports().start_sampling(monitor.clone());
@@ -758,7 +759,7 @@ async fn until(mut stopped: watch::Receiver<bool>) {
 }
 
 /// Completes at SIGTERM or SIGINT.
-async fn stop_signal() {
+pub(crate) async fn stop_signal() {
     let (Ok(mut terminate), Ok(mut interrupt)) = (
         signal(SignalKind::terminate()),
         signal(SignalKind::interrupt()),
