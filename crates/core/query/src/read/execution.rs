@@ -394,17 +394,10 @@ impl SelectExecution {
     /// Ends the page early because the request is about to time out, and returns whether that was possible.
     /// The next page continues from the current read position, with the partial aggregates.
     pub fn pause(&mut self) -> bool {
-        let shape = &self.shape;
-        let is_summing = match shape.grouping {
-            Grouping::None => false,
-            Grouping::Everything => true,
-            Grouping::ByPrefix(_) => self.collector.has_open_group(),
-        };
-        let can_pause = self.state == State::Reading
-            && self.is_paged
-            && shape.sort.is_empty()
-            && (!is_summing || shape.can_page_aggregates());
-        let Some((index, position)) = self.reader.resume_position().filter(|_| can_pause) else {
+        if !self.can_pause() {
+            return false;
+        }
+        let Some((index, position)) = self.reader.resume_position() else {
             return false;
         };
         let current = self.current.as_ref();
@@ -416,6 +409,24 @@ impl SelectExecution {
         });
         self.state = State::PageFull;
         true
+    }
+
+    /// Returns whether [`Self::pause`] would succeed.
+    #[inline]
+    pub fn can_pause(&self) -> bool {
+        if self.state != State::Reading {
+            return false;
+        }
+        let shape = &self.shape;
+        let is_summing = match shape.grouping {
+            Grouping::None => false,
+            Grouping::Everything => true,
+            Grouping::ByPrefix(_) => self.collector.has_open_group(),
+        };
+        self.is_paged
+            && shape.sort.is_empty()
+            && (!is_summing || shape.can_page_aggregates())
+            && self.reader.resume_position().is_some()
     }
 
     /// Returns the page: its rows and its paging state.

@@ -14,7 +14,7 @@ use quorate_data::memory::MemoryTable;
 use quorate_data::{DataReply, ReadCommand};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{Outcome, Reservation, Response, Share};
-use quorate_types::RequestError;
+use quorate_types::{Deadline, RequestError};
 use smallvec::SmallVec;
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ impl<W: World> Executor<W> {
         if let Some(choice) = execution.open_choice() {
             Box::pin(self.reader().choose_index(plan.table(), choice)).await;
         }
-        let mut elapsed = Duration::ZERO;
+        let deadline = read.deadline;
+        let mut pauses_on_timeout = false;
         loop {
             let mut commands = execution.next_reads();
             if commands.is_empty() {
@@ -68,8 +69,7 @@ impl<W: World> Executor<W> {
                     .await;
                 let replies = read_system_table(table, &commands)?;
                 if execution.calls_functions() {
-                    execution =
-                        Box::pin(self.feed_calling(execution, replies, read.deadline)).await?;
+                    execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
                 } else {
                     execution.feed(replies)?;
                 }
@@ -86,12 +86,9 @@ impl<W: World> Executor<W> {
             } else {
                 Box::pin(join_all(commands.into_iter().map(read_one))).await
             };
-            // Earlier reads of this page have used much of its time, so a timeout does not show that a
-            // replica is failing. The next page repeats these reads with the whole timeout. A read
-            // examines at most twice as many rows as the previous one, so a quarter covers a steady scan.
             let timed_out =
                 |read: &Result<_, _>| matches!(read, Err(RequestError::ReadTimeout { .. }));
-            if elapsed >= timeout / 4 && reads.iter().any(timed_out) && execution.pause() {
+            if pauses_on_timeout && reads.iter().any(timed_out) && execution.pause() {
                 break;
             }
             let mut replies = Vec::with_capacity(reads.len());
@@ -104,15 +101,28 @@ impl<W: World> Executor<W> {
                 receipt = Receipt::sum(receipt, part);
             }
             if execution.calls_functions() {
-                execution = Box::pin(self.feed_calling(execution, replies, read.deadline)).await?;
+                execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
             } else {
                 execution.feed(replies)?;
             }
             drop(arrived);
             held.resize(execution.bytes())?;
-            elapsed = self.now().since(request.started);
-            if elapsed >= page_time_max(&execution, timeout) && execution.pause() {
+            pauses_on_timeout = false;
+            read.deadline = deadline;
+            if !execution.can_pause() {
+                continue;
+            }
+            let elapsed = self.now().since(request.started);
+            let limit = page_timeout(request, timeout);
+            if elapsed >= page_time_max(&execution, limit) && execution.pause() {
                 break;
+            }
+            // Earlier reads of this page have used much of its time, so a timeout does not show that a
+            // replica is failing. The next page repeats those reads with the whole timeout. A read
+            // examines at most twice as many rows as the previous one, so a quarter covers a steady scan.
+            if elapsed >= limit / 4 {
+                pauses_on_timeout = true;
+                read.deadline = Deadline(request.started.after(limit));
             }
         }
         self.reader().count_bounded_page(&read, true);
@@ -299,11 +309,20 @@ fn empty_reservation(request: &Request<'_>) -> Reservation {
     share.map(Share::nothing).unwrap_or_default()
 }
 
+/// Returns the time limit for the reads of a page that can end early. A client stops waiting at its own timeout, so a
+/// fifth of that is left for queueing and the network.
+fn page_timeout(request: &Request<'_>, node_timeout: Duration) -> Duration {
+    match request.options.timeout {
+        Some(client_timeout) => node_timeout.min(client_timeout / 5 * 4),
+        None => node_timeout,
+    }
+}
+
 /// Returns the time after which a page ends even if it is not full.
 #[inline]
 fn page_time_max(execution: &SelectExecution, timeout: Duration) -> Duration {
     if execution.has_rows() {
-        PAGE_TIME
+        PAGE_TIME.min(timeout * 4 / 5)
     } else {
         timeout * 4 / 5
     }

@@ -5,6 +5,7 @@ use quorate_data::key::row_suffix;
 use quorate_data::{Liveness, Mutation, Row};
 use quorate_engine::Engine;
 use quorate_request::{Execute, Frontend, Options, Outcome, Statement};
+use std::time::Duration;
 
 #[test]
 fn count_on_a_slow_replica_ends_its_page_instead_of_timing_out() {
@@ -24,8 +25,15 @@ fn count_on_a_slow_replica_ends_its_page_instead_of_timing_out() {
             mutation.insert(row_suffix(&[0x38]), &row);
             node.engine().apply(mutation.into()).await.unwrap();
         }
-        for rows_per_timeout in [12_000, 25_000, 33_000] {
-            let each = node.context().config().range_timeout / rows_per_timeout;
+        let node_timeout = node.context().config().range_timeout;
+        for (rows_per_timeout, timeout) in [
+            (12_000, None),
+            (25_000, None),
+            (33_000, None),
+            (12_000, Some(Duration::from_secs(1))),
+            (33_000, Some(node_timeout)),
+        ] {
+            let each = timeout.unwrap_or(node_timeout) / rows_per_timeout;
             node.engine().set_faults(Faults {
                 time_per_row: Some((cluster.clone(), each)),
                 ..Faults::default()
@@ -38,12 +46,19 @@ fn count_on_a_slow_replica_ends_its_page_instead_of_timing_out() {
                     names: None,
                     options: Options {
                         paging_state,
+                        timeout,
                         ..Options::default()
                     },
                 };
+                let started_at = node.context().now();
                 let Outcome::Rows(page) = node.execute(request).await.unwrap().outcome else {
                     panic!("no rows")
                 };
+                let elapsed = node.context().now().since(started_at);
+                assert!(
+                    timeout.is_none_or(|timeout| elapsed < timeout),
+                    "the client has stopped waiting after {elapsed:?}"
+                );
                 (paging_state, rows, pages) = (page.paging_state, page.rows, pages + 1);
             }
             assert!(pages > 1);
