@@ -292,7 +292,7 @@ fn trace_context_of_every_protocol_reaches_spans_and_audit_records() -> anyhow::
                 .pointer("/resourceSpans/0/scopeSpans/0/spans")
                 .and_then(Value::as_array);
             let names = values(spans.context("no spans")?, "/name");
-            for name in ["INSERT shop.t", "W3 plan", "replica"] {
+            for name in ["INSERT shop.t", "choose replicas", "replica"] {
                 ensure!(
                     names.iter().any(|found| found == name),
                     "no {name} in {line}"

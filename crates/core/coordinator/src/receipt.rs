@@ -179,10 +179,15 @@ pub enum DigestVerdict {
 /// A step of the write or read path that was done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// The step's code in ARCHITECTURE.md, followed by a short label, such as `W4 coordinate`.
+    /// A few words for people, such as `choose replicas`.
     pub name: &'static str,
     /// The time from the start of the request to the end of this step.
     pub done_after: Duration,
+}
+
+impl Step {
+    /// The name of the last step of a Paxos round that proposes nothing.
+    pub const EVALUATE: &str = "evaluate";
 }
 
 impl ReplicaReceipt {

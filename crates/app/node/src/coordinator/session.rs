@@ -13,7 +13,7 @@ use crate::context::NodeContext;
 use bytes::Bytes;
 use quorate_cluster::{Access, Level, Metadata, ReplicaSet, ReplicationStrategy};
 use quorate_coordinator::read::{Dependencies, Dependency, Read};
-use quorate_coordinator::{Answer, Guarantee, Receipt, Scope};
+use quorate_coordinator::{Answer, Guarantee, Receipt, Scope, Step};
 use quorate_types::session::{
     Entry, HOLDERS_MAX, Holders, Prefix, Quorum, SessionToken, Stamp, Tag, TokenError,
 };
@@ -77,7 +77,7 @@ fn is_repaired_read(receipt: &Receipt) -> bool {
         && receipt
             .steps
             .last()
-            .is_some_and(|step| step.name == "C5 decide")
+            .is_some_and(|step| step.name == Step::EVALUATE)
 }
 
 impl Session {

@@ -136,7 +136,7 @@ impl<W: World> Tracer<W> {
         let received = "Request received".to_owned();
         let mut events = vec![(Duration::ZERO, coordinator, received, "coordinator")];
         for step in receipt.iter().flat_map(|receipt| &receipt.steps) {
-            let activity = format!("{} is done", step.name);
+            let activity = format!("Finished step: {}", step.name);
             events.push((step.done_after, coordinator, activity, "coordinator"));
         }
         for replica in receipt.iter().flat_map(|receipt| &receipt.replicas) {

@@ -82,11 +82,11 @@ impl Receipt {
 
     /// Explains a guarantee. `group` lists it once for each of its scopes.
     fn clause(&self, guarantee: &Guarantee, group: &[Guarantee]) -> String {
-        let quorum = levels("QUORUM", group);
+        let quorum = self.levels("QUORUM", group);
         match guarantee {
             Guarantee::Linearizable(_) => format!(
                 "linearizable with the partition's LWTs and reads at {}",
-                levels("SERIAL", group)
+                self.levels("SERIAL", group)
             ),
             Guarantee::QuorumCommitted(_) if self.flags.superseded => {
                 format!("committed at {quorum}")
@@ -116,14 +116,22 @@ impl Receipt {
             Guarantee::AtomicBatch => "every part will be applied, but not in isolation".to_owned(),
         }
     }
-}
 
-/// Names the consistency levels of the scopes in `group`, as in `QUORUM, or at LOCAL_QUORUM in dc1`.
-fn levels(level: &str, group: &[Guarantee]) -> String {
-    let scopes = group.iter().filter_map(Guarantee::scope);
-    let levels = scopes.map(|scope| match scope {
-        Scope::Cluster => level.to_owned(),
-        Scope::Datacenter(name) => format!("LOCAL_{level} in {name}"),
-    });
-    levels.collect::<Vec<_>>().join(", or at ")
+    /// Names the consistency levels of the scopes in `group`, as in `QUORUM or at LOCAL_QUORUM in dc1`.
+    fn levels(&self, level: &str, group: &[Guarantee]) -> String {
+        let mut datacenters = self.replicas.iter().map(|entry| &entry.replica.datacenter);
+        let has_one_datacenter = self.replicas.len() >= self.replication_factor as usize
+            && datacenters
+                .next()
+                .is_some_and(|first| datacenters.all(|other| other == first));
+        if has_one_datacenter && group.len() == 2 {
+            return format!("{level} or LOCAL_{level}");
+        }
+        let scopes = group.iter().filter_map(Guarantee::scope);
+        let levels = scopes.map(|scope| match scope {
+            Scope::Cluster => level.to_owned(),
+            Scope::Datacenter(name) => format!("LOCAL_{level} in {name}"),
+        });
+        levels.collect::<Vec<_>>().join(" or at ")
+    }
 }

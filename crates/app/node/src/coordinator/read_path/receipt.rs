@@ -28,8 +28,8 @@ pub(super) fn describe(
         replicas: read.replica_receipts(),
         digests: Some(read.verdict()),
         steps: vec![
-            step("R3 plan", planned_after),
-            step("R8 answer", answered_after),
+            step("choose replicas", planned_after),
+            step("read from replicas", answered_after),
         ],
         min_level: replicas.minimum_level(Access::Read),
         lag_held_back_by: holds_lag_back.map(Replica::from),

@@ -81,10 +81,10 @@ impl<W: World> Writer<W> {
             answered,
             replicas,
             steps: vec![
-                step("W3 plan", details.planned_after),
-                step("W5 carry out", details.sent_after),
-                step("W4 coordinate", answered_after),
-                step("W8 answer", answered_after),
+                step("choose replicas", details.planned_after),
+                step("send to replicas", details.sent_after),
+                step("wait for replicas", answered_after),
+                step("reply", answered_after),
             ],
             ..self.unsent_receipt(request, details.partition)
         }

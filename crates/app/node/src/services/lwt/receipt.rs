@@ -14,11 +14,11 @@ use std::time::Duration;
 
 /// The steps whose times a leader reports, as far as the request reached them.
 const LEADER_STEPS: [&str; 5] = [
-    "C4 prepare",
-    "C5 decide",
-    "C6 accept",
-    "C7 propose",
-    "C8 answer",
+    "prepare",
+    Step::EVALUATE,
+    "accept on leader",
+    "propose",
+    "commit",
 ];
 
 /// The names of the same steps in the slow-query log.
@@ -201,9 +201,9 @@ const fn report_in(answer: &Answer) -> Option<&RoundReport> {
 
 fn steps(request: &SerialRequest, report: &RoundReport, sent_after: Duration) -> Vec<Step> {
     let here = [
-        ("C1 receive", Duration::ZERO),
-        ("C2 compile", request.compiled_after),
-        ("C3 hand over", sent_after),
+        ("receive", Duration::ZERO),
+        ("bind values", request.compiled_after),
+        ("forward to leader", sent_after),
     ];
     let times = report
         .steps
