@@ -80,6 +80,8 @@ fn entries(help: &str) -> Vec<(&str, String)> {
         let text = line.trim_start();
         match (line.len() - text.len(), entries.last_mut()) {
             (0, _) => heading = line,
+            // The title of a group of commands.
+            (2, _) if heading == "Commands:" && text.ends_with(':') => {}
             (7.., Some((_, entry))) => *entry = format!("{entry}  {text}"),
             _ => entries.push((heading, text.to_owned())),
         }

@@ -58,6 +58,7 @@
 mod backup;
 mod data_loss;
 mod diagnostics;
+mod help;
 mod nodetool;
 mod report;
 mod restart;
@@ -90,6 +91,7 @@ const REFUSED: u8 = 2;
 
 /// The arguments of `quorate admin`: the node, the command and the output format.
 #[derive(Debug, Clone, Args)]
+#[command(help_template = help::template())]
 pub struct AdminArgs {
     /// Node to connect to, as HOST or HOST:PORT
     #[arg(
