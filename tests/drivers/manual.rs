@@ -1,5 +1,6 @@
 //! The commands and code samples of the README, the tutorial and the driver pages work as printed.
 
+mod grpc;
 mod samples;
 mod testing;
 mod tutorial;

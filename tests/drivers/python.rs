@@ -5,7 +5,7 @@ use crate::ordinary_role::{LOGIN, ROLE, with_ordinary_role};
 use anyhow::Context;
 use quorate_harness::tools::{python, run};
 use quorate_tests::Setup;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The PyPI package that the script needs.
@@ -13,9 +13,14 @@ const PACKAGE: &str = "grpcio-tools";
 /// The modules that must be importable.
 const IMPORTS: &str = "grpc, grpc_tools.protoc, google.protobuf";
 
+/// Returns a Python interpreter that has gRPC and `protoc`.
+pub(crate) fn grpc_python() -> anyhow::Result<PathBuf> {
+    python("python-driver", &[PACKAGE], IMPORTS)
+}
+
 #[test]
 fn python_client_needs_only_grpcio_and_the_proto_files() -> anyhow::Result<()> {
-    let python = python("python-driver", &[PACKAGE], IMPORTS)?;
+    let python = grpc_python()?;
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let stubs = tempfile::tempdir()?;
     let proto = checkout.join("proto");
