@@ -40,7 +40,8 @@ pub use error::SyntaxError;
 pub use keywords::{KEYWORDS, RESERVED_KEYWORDS};
 pub use lexer::{Token, TokenKind, Unterminated, tokenize, tokens};
 pub use parser::{
-    NESTING_MAX, OPERATORS_MAX, TOKENS_MAX, count_tokens, parse_statement, parse_type,
+    Expected, NESTING_MAX, OPERATORS_MAX, TOKENS_MAX, count_tokens, expected_after,
+    parse_statement, parse_type,
 };
 pub use quote::{quote_identifier, quote_string};
 pub use redact::{REDACTED_BYTES_MAX, redact};

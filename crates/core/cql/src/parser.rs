@@ -17,6 +17,7 @@
 mod access;
 mod describe;
 mod diagnostics;
+mod expected;
 mod expression;
 mod modify;
 mod name;
@@ -26,11 +27,13 @@ mod statement;
 mod table;
 mod types;
 
+pub use expected::{Expected, expected_after};
 pub(crate) use name::{NO_FUNCTION_NAMES, RESERVED_TYPE_NAMES};
 
 use crate::ast::{BindMarker, Statement, TypeName};
 use crate::error::SyntaxError;
 use crate::lexer::{Token, TokenKind, tokens};
+use std::cell::RefCell;
 
 /// Maximum nesting depth of types, literals, terms and parentheses.
 pub const NESTING_MAX: u32 = 64;
@@ -118,6 +121,8 @@ struct Parser<'a> {
     /// Whether bare names mean columns in the expression that is being read.
     reads_columns: bool,
     markers: usize,
+    /// The continuations at the end of the text. Only [`expected_after`] records them.
+    expected: Option<Box<RefCell<Vec<Expected>>>>,
 }
 
 /// Lookahead and token consumption.
@@ -133,6 +138,7 @@ impl<'a> Parser<'a> {
             operators,
             reads_columns: false,
             markers,
+            expected: None,
         }
     }
 
@@ -159,6 +165,10 @@ impl<'a> Parser<'a> {
             Some(TokenKind::ReservedKeyword | TokenKind::Keyword | TokenKind::Identifier) => {
                 self.word(ahead).eq_ignore_ascii_case(wanted)
             }
+            None if ahead == 0 => {
+                self.note_words(0, wanted);
+                false
+            }
             _ => false,
         }
     }
@@ -169,10 +179,12 @@ impl<'a> Parser<'a> {
 
     /// Whether these keywords and symbols come next.
     fn at_all(&self, wanted: &[&str]) -> bool {
-        wanted
-            .iter()
-            .enumerate()
-            .all(|(ahead, word)| self.at_ahead(ahead, word))
+        wanted.iter().enumerate().all(|(ahead, word)| {
+            if ahead > 0 {
+                self.note_words(ahead, word);
+            }
+            self.at_ahead(ahead, word)
+        })
     }
 
     fn accept(&mut self, wanted: &str) -> bool {

@@ -91,6 +91,7 @@ impl Parser<'_> {
 
     fn boolean(&mut self) -> Parsed<bool> {
         if self.kind(0) != Some(TokenKind::Boolean) {
+            self.note_words(0, "TRUE FALSE");
             return Err(self.mismatch("BOOLEAN"));
         }
         let value = self.word(0).eq_ignore_ascii_case("true");

@@ -31,7 +31,7 @@ impl Parser<'_> {
         }
         let only = self.accept_all(&["ONLY", "KEYSPACE"]);
         if only || self.accept("KEYSPACE") {
-            let name = if self.at_name(0) {
+            let name = if self.at_name(0) || self.records_at(0) {
                 Some(self.keyspace_name()?)
             } else {
                 None
@@ -49,7 +49,7 @@ impl Parser<'_> {
             return self.table_name().map(DescribeTarget::MaterializedView);
         }
         // These words are names too: `DESCRIBE type` is about a table called type.
-        if self.at_name(1) {
+        if self.at_name(1) || self.records_at(0) || self.records_at(1) {
             if self.accept("TYPE") {
                 return self.user_type_name().map(DescribeTarget::Type);
             }
@@ -65,6 +65,7 @@ impl Parser<'_> {
 
     /// Parses a one-word target such as `TABLES`. It takes precedence over a table of that name.
     fn describe_list(&mut self) -> Option<DescribeTarget> {
+        self.note_words(0, "CLUSTER KEYSPACES TABLES TYPES FUNCTIONS AGGREGATES");
         let target = match self.word(0).to_ascii_uppercase().as_str() {
             "CLUSTER" => DescribeTarget::Cluster,
             "KEYSPACES" => DescribeTarget::Keyspaces,

@@ -4,7 +4,7 @@
 //! whether columns are allowed, for the expression and all its subexpressions.
 
 use super::name::string_content;
-use super::{Parsed, Parser};
+use super::{Expected, Parsed, Parser};
 use crate::ast::{ArithmeticOperator, CellMetadata, Expression, Literal, LiteralKind, Operator};
 use crate::lexer::TokenKind;
 
@@ -153,6 +153,7 @@ impl Parser<'_> {
             let arguments = self.enclosed("(", ")", Self::subexpression)?;
             return Ok(Expression::Function { name, arguments });
         }
+        self.note(0, || Expected::Term);
         if self.reads_columns {
             self.column().map(Expression::Column)
         } else {
@@ -288,6 +289,7 @@ impl Parser<'_> {
     /// A literal.
     pub(super) fn literal(&mut self) -> Parsed<Literal> {
         if !self.at_literal() {
+            self.note(0, || Expected::Literal);
             return self.no_viable();
         }
         let sign = if self.accept("-") { "-" } else { "" };
@@ -318,6 +320,7 @@ impl Parser<'_> {
         let integer = self.kind(0) == Some(TokenKind::Integer)
             || (self.at_literal() && self.kind(1) == Some(TokenKind::Integer) && self.at("-"));
         if !integer {
+            self.note(0, || Expected::Integer);
             return self.no_viable();
         }
         self.literal().map(Expression::Literal)

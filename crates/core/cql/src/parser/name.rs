@@ -1,6 +1,6 @@
 //! Grammar rules for identifiers, qualified names, and string literals used as names.
 
-use super::{Parsed, Parser};
+use super::{Expected, Parsed, Parser};
 use crate::ast::{NativeType, QualifiedName};
 use crate::lexer::TokenKind;
 
@@ -45,6 +45,7 @@ impl Parser<'_> {
     /// Parses an identifier. An unquoted one is folded to lower case; a quoted one keeps its case.
     pub(super) fn identifier(&mut self) -> Parsed<String> {
         if !self.at_name(0) {
+            self.note(0, || Expected::Name);
             return self.no_viable();
         }
         Ok(self.take_name())
@@ -53,9 +54,16 @@ impl Parser<'_> {
     /// The name of a column.
     pub(super) fn column(&mut self) -> Parsed<String> {
         if !self.at_column(0) {
+            self.note(0, || Expected::Column);
             return self.no_viable();
         }
         Ok(self.take_name())
+    }
+
+    /// The name of an existing column in a schema statement, where it cannot be `""`.
+    pub(super) fn defined_column(&mut self) -> Parsed<String> {
+        self.note(0, || Expected::Column);
+        self.identifier()
     }
 
     fn take_name(&mut self) -> String {
@@ -89,16 +97,19 @@ impl Parser<'_> {
     }
 
     pub(super) fn table_name(&mut self) -> Parsed<QualifiedName> {
+        self.note_qualified(|| Expected::Table);
         self.qualified("table")
     }
 
     pub(super) fn keyspace_name(&mut self) -> Parsed<String> {
+        self.note(0, || Expected::Keyspace);
         self.unbound_name("keyspace")
     }
 
     /// Parses `[keyspace.]name` of a user type. Native and reserved type names are rejected unless
     /// quoted.
     pub(super) fn user_type_name(&mut self) -> Parsed<QualifiedName> {
+        self.note_qualified(|| Expected::UserType);
         let keyspace = if self.at_ahead(1, ".") {
             let keyspace = self.identifier()?;
             self.expect(".")?;
@@ -161,6 +172,7 @@ impl Parser<'_> {
     /// The name of a function without its keyspace.
     pub(super) fn bare_function_name(&mut self) -> Parsed<String> {
         if !self.at_function_word(0) {
+            self.note(0, || Expected::Name);
             return self.no_viable();
         }
         Ok(self.take_name())
@@ -176,6 +188,7 @@ impl Parser<'_> {
 
     /// A user or identity: a word in the case it was written in, or a string.
     pub(super) fn user_name(&mut self) -> Parsed<String> {
+        self.note(0, || Expected::Name);
         match self.kind(0) {
             Some(TokenKind::String) => self.string(),
             Some(TokenKind::Identifier) => {
@@ -194,6 +207,7 @@ impl Parser<'_> {
     /// The content of a string literal.
     pub(super) fn string(&mut self) -> Parsed<String> {
         if self.kind(0) != Some(TokenKind::String) {
+            self.note(0, || Expected::String);
             return Err(self.mismatch("STRING_LITERAL"));
         }
         let content = string_content(self.word(0));

@@ -68,7 +68,7 @@ impl Parser<'_> {
         let bound = self.staleness_bound()?;
         if ["WHERE", "GROUP", "ORDER", "PER", "LIMIT", "ALLOW"]
             .into_iter()
-            .any(|word| self.at(word))
+            .any(|word| self.word(0).eq_ignore_ascii_case(word))
         {
             return Err(self.reject("USING MAX_STALENESS must be the last clause"));
         }
@@ -94,7 +94,8 @@ impl Parser<'_> {
         let continues_an_expression = ["FROM", ",", ".", "+", "/", "%"]
             .into_iter()
             .any(|next| self.at_ahead(1, next));
-        let is_multiplied = self.at_ahead(1, "*") && !self.at_ahead(2, "FROM");
+        let is_multiplied =
+            self.at_ahead(1, "*") && !self.at_ahead(2, "FROM") && !self.records_at(2);
         let is_renamed = self.at_ahead(1, "AS")
             && self.at_name(2)
             && (self.at_ahead(3, "FROM") || self.at_ahead(3, ","));

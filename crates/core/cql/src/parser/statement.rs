@@ -67,7 +67,7 @@ impl Parser<'_> {
             "ADD" => self.add_identity().map(Statement::Roles),
             "GRANT" => self.grant().map(Statement::Roles),
             "REVOKE" => self.revoke().map(Statement::Roles),
-            _ => self.no_viable(),
+            _ => self.none_of("SELECT INSERT UPDATE DELETE BEGIN TRUNCATE SETTLE USE CREATE ALTER DROP DESCRIBE LIST ADD GRANT REVOKE"),
         }
     }
 
@@ -85,7 +85,7 @@ impl Parser<'_> {
             return match self.word(0).to_ascii_uppercase().as_str() {
                 "FUNCTION" => self.create_function(true).map(Statement::Schema),
                 "AGGREGATE" => self.create_aggregate(true).map(Statement::Schema),
-                _ => self.no_viable(),
+                _ => self.none_of("FUNCTION AGGREGATE"),
             };
         }
         match self.word(0).to_ascii_uppercase().as_str() {
@@ -99,7 +99,7 @@ impl Parser<'_> {
             "TRIGGER" => self.create_trigger().map(Statement::Schema),
             "ROLE" => self.create_role().map(Statement::Roles),
             "USER" => self.create_user().map(Statement::Roles),
-            _ => self.no_viable(),
+            _ => self.none_of("KEYSPACE TABLE TYPE INDEX CUSTOM MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER"),
         }
     }
 
@@ -112,7 +112,7 @@ impl Parser<'_> {
             "MATERIALIZED" => self.alter_view().map(Statement::Schema),
             "ROLE" => self.alter_role().map(Statement::Roles),
             "USER" => self.alter_user().map(Statement::Roles),
-            _ => self.no_viable(),
+            _ => self.none_of("KEYSPACE TABLE TYPE MATERIALIZED ROLE USER"),
         }
     }
 
@@ -130,7 +130,7 @@ impl Parser<'_> {
             "ROLE" => self.drop_role().map(Statement::Roles),
             "USER" => self.drop_user().map(Statement::Roles),
             "IDENTITY" => self.drop_identity().map(Statement::Roles),
-            _ => self.no_viable(),
+            _ => self.none_of("KEYSPACE TABLE TYPE INDEX MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER IDENTITY"),
         }
     }
 

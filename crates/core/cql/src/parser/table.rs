@@ -1,6 +1,6 @@
 //! Grammar rules for keyspaces and tables, and for the property lists that other statements share.
 
-use super::{Parsed, Parser};
+use super::{Expected, Parsed, Parser};
 use crate::ast::{
     AlterKeyspace, AlterTable, AlterTableOperation, ColumnDefinition, ColumnMask, CopyTable,
     CreateKeyspace, CreateTable, Direction, DropKeyspace, Literal, PrimaryKey, Properties,
@@ -148,13 +148,13 @@ impl Parser<'_> {
     pub(super) fn primary_key(&mut self) -> Parsed<PrimaryKey> {
         self.expect_all(&["PRIMARY", "KEY", "("])?;
         let partition_key = if self.at("(") {
-            self.parenthesised(Self::identifier)?
+            self.parenthesised(Self::defined_column)?
         } else {
-            vec![self.identifier()?]
+            vec![self.defined_column()?]
         };
         let mut clustering = Vec::new();
         while self.accept(",") {
-            clustering.push(self.identifier()?);
+            clustering.push(self.defined_column()?);
         }
         self.expect(")")?;
         Ok(PrimaryKey {
@@ -194,7 +194,7 @@ impl Parser<'_> {
     }
 
     fn clustering_order(&mut self) -> Parsed<(String, Direction)> {
-        let column = self.identifier()?;
+        let column = self.defined_column()?;
         if self.accept("ASC") {
             Ok((column, Direction::Ascending))
         } else if self.accept("DESC") {
@@ -231,6 +231,7 @@ impl Parser<'_> {
     }
 
     fn property(&mut self) -> Parsed<(String, PropertyValue)> {
+        self.note(0, || Expected::Property);
         let name = self.identifier()?;
         self.expect("=")?;
         let value = if self.at("{") {
@@ -347,9 +348,9 @@ impl Parser<'_> {
     fn drop_columns(&mut self) -> Parsed<AlterTableOperation> {
         let if_exists = self.if_exists()?;
         let columns = if self.at("(") {
-            self.parenthesised(Self::identifier)?
+            self.parenthesised(Self::defined_column)?
         } else {
-            vec![self.identifier()?]
+            vec![self.defined_column()?]
         };
         let mut timestamp = None;
         if self.accept("USING") {
@@ -371,7 +372,7 @@ impl Parser<'_> {
 
     /// `a TO b`.
     pub(super) fn rename(&mut self) -> Parsed<(String, String)> {
-        let from = self.identifier()?;
+        let from = self.defined_column()?;
         self.expect("TO")?;
         Ok((from, self.identifier()?))
     }

@@ -1,6 +1,6 @@
 //! Grammar rules for type names and type hints.
 
-use super::{Parsed, Parser};
+use super::{Expected, Parsed, Parser};
 use crate::ast::{NativeType, TypeName};
 use crate::lexer::TokenKind;
 
@@ -63,6 +63,7 @@ impl Parser<'_> {
 
     fn dimensions(&mut self) -> Parsed<u32> {
         if self.kind(0) != Some(TokenKind::Integer) {
+            self.note(0, || Expected::Integer);
             return Err(self.mismatch("INTEGER"));
         }
         let Ok(dimensions) = self.word(0).parse() else {
@@ -76,6 +77,7 @@ impl Parser<'_> {
     /// A native type, when one comes next.
     fn accept_native_type(&mut self) -> Option<NativeType> {
         if self.kind(0) != Some(TokenKind::Keyword) {
+            self.note(0, || Expected::Type);
             return None;
         }
         let native = NativeType::from_name(self.word(0))?;
