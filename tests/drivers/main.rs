@@ -22,6 +22,7 @@ mod scylla;
 mod scylla_secured;
 mod secured;
 mod services;
+mod shell;
 mod slow_clients;
 mod steady;
 mod topology_changes;

@@ -59,7 +59,7 @@ enum Command {
     /// Run a node
     Serve(serve::ServeArgs),
     /// Open the CQL shell
-    Shell(quorate_shell::ShellArgs),
+    Shell(Box<quorate_shell::ShellArgs>),
     /// Inspect and manage a cluster (the equivalent of nodetool)
     Admin(quorate_admin::AdminArgs),
     /// Import data from another database
@@ -90,7 +90,7 @@ fn main() -> ExitCode {
     };
     let outcome = match cli.command {
         Command::Serve(args) => serve::run(&args),
-        Command::Shell(args) => run(quorate_shell::run(args)),
+        Command::Shell(args) => run(quorate_shell::run(*args)),
         Command::Admin(args) => run(quorate_admin::run(args)),
         Command::Import(args) => run(quorate_import::run(*args)),
         Command::Dev(args) => dev::run(&args),
@@ -118,6 +118,12 @@ fn refuse(error: &clap::Error) -> ExitCode {
     {
         eprintln!("{FAILURE}{message}");
         return ExitCode::FAILURE;
+    }
+    if command == "shell"
+        && let Some(message) = quorate_shell::option_equivalent(error)
+    {
+        eprintln!("{FAILURE}{message}");
+        return ExitCode::from(2);
     }
     if error.kind() == ErrorKind::InvalidSubcommand && is_admin_command(command) {
         eprintln!("{FAILURE}there is no `quorate {command}`; run `quorate admin {command}`");

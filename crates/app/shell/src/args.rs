@@ -1,16 +1,24 @@
 //! The shell's command-line arguments.
 
 use crate::format::OutputFormat;
-use clap::Args;
+use crate::variables::Definition;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use quorate_access::{AccessArgs, HostArgs};
 use quorate_client::ConsistencyLevel;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// The arguments of `quorate shell`.
 #[derive(Debug, Clone, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct ShellArgs {
-    /// A node to contact; the same as --host
+    // This field must be the first, because the others remove their values from the matches.
+    #[command(flatten)]
+    pub(crate) sources: Sources,
+
+    /// A node to contact, as with --host, or @NAME for a saved connection
     #[arg(value_name = "HOST")]
     pub(crate) positional_host: Option<String>,
 
@@ -19,15 +27,31 @@ pub struct ShellArgs {
     pub(crate) positional_port: Option<u16>,
 
     #[command(flatten)]
-    nodes: HostArgs,
+    pub(crate) nodes: HostArgs,
 
     /// Authentication and TLS options
     #[command(flatten)]
     pub(crate) access: AccessArgs,
 
-    /// Execute these statements and exit
+    /// A connection that is saved in the configuration file
+    #[arg(long, value_name = "NAME")]
+    pub(crate) connection: Option<String>,
+
+    /// The configuration file, instead of ~/.config/quorate/shell.toml
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+
+    /// Take the host, login and TLS settings from this configuration file of cqlsh
+    #[arg(long, value_name = "FILE", conflicts_with = "connection")]
+    pub(crate) cqlshrc: Option<PathBuf>,
+
+    /// Read no configuration file
+    #[arg(long, conflicts_with_all = ["connection", "config", "cqlshrc"])]
+    pub(crate) no_config: bool,
+
+    /// Execute these statements and exit; can be repeated
     #[arg(short, long, value_name = "STATEMENTS", conflicts_with = "file")]
-    pub(crate) execute: Option<String>,
+    pub(crate) execute: Vec<String>,
 
     /// Execute the statements in a file and exit
     #[arg(short, long, value_name = "FILE")]
@@ -49,6 +73,18 @@ pub struct ShellArgs {
     #[arg(long)]
     pub(crate) continue_on_error: bool,
 
+    /// Define a variable, which statements use as :NAME or :'NAME'; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = definition)]
+    pub(crate) define: Vec<Definition>,
+
+    /// Print the time that each statement takes
+    #[arg(long)]
+    pub(crate) timing: bool,
+
+    /// The format of errors; if omitted, readable when standard error is a terminal
+    #[arg(long, value_enum, value_name = "STYLE")]
+    pub(crate) errors: Option<ErrorStyle>,
+
     /// Disable colored output
     #[arg(short = 'C', long)]
     pub(crate) no_color: bool,
@@ -62,7 +98,61 @@ pub struct ShellArgs {
     pub(crate) connect_timeout: Duration,
 }
 
+/// The format of a failed statement's error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ErrorStyle {
+    /// With the position of the error and a hint.
+    Readable,
+    /// One line, as in cqlsh.
+    Cqlsh,
+}
+
+/// The origin of each argument's value, by the name of its field.
+#[derive(Debug, Clone)]
+pub(crate) struct Sources(BTreeMap<String, ValueSource>);
+
+impl Sources {
+    pub(crate) fn is_on_command_line(&self, id: &str) -> bool {
+        self.0.get(id) == Some(&ValueSource::CommandLine)
+    }
+
+    pub(crate) fn is_in_environment(&self, id: &str) -> bool {
+        self.0.get(id) == Some(&ValueSource::EnvVariable)
+    }
+}
+
+impl FromArgMatches for Sources {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let sources = matches
+            .ids()
+            .filter_map(|id| Some((id.to_string(), matches.value_source(id.as_str())?)));
+        Ok(Self(sources.collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for Sources {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
+
 impl ShellArgs {
+    /// Returns whether the command line or the environment names a host.
+    pub(crate) fn names_host(&self) -> bool {
+        self.positional_host.is_some()
+            || self.sources.is_on_command_line("host")
+            || self.sources.is_in_environment("host")
+    }
+
     /// Returns the contact points: the positional host if there is one, otherwise `--host`.
     pub(crate) fn contact_points(&self) -> Vec<String> {
         match (&self.positional_host, self.positional_port) {
@@ -81,12 +171,17 @@ fn with_port(host: &str, port: u16) -> String {
     }
 }
 
-fn consistency_level(name: &str) -> Result<ConsistencyLevel, String> {
+fn definition(text: &str) -> Result<Definition, String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Definition::new(name, value)
+}
+
+pub(crate) fn consistency_level(name: &str) -> Result<ConsistencyLevel, String> {
     name.parse::<ConsistencyLevel>()
         .map_err(|error| error.to_string())
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text
         .parse()
         .map_err(|_| format!("expected a number of seconds, got '{text}'"))?;

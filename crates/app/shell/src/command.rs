@@ -2,6 +2,9 @@
 
 use crate::copy::CopyCommand;
 use crate::format::OutputFormat;
+use crate::habits::first_word;
+use crate::variables::Definition;
+use crate::watch::Watch;
 use crate::words::{Word, words};
 use quorate_access::Secret;
 use quorate_client::{ConsistencyLevel, SessionToken};
@@ -14,20 +17,23 @@ const STALENESS_RANGE: RangeInclusive<Duration> =
     Duration::from_millis(1)..=Duration::from_hours(24);
 
 /// The keywords that begin a shell command. Completion also uses this list.
-pub(crate) const COMMAND_WORDS: [&str; 23] = [
+pub(crate) const COMMAND_WORDS: [&str; 29] = [
     "CAPTURE",
     "CLEAR",
     "CLS",
     "CONSISTENCY",
     "COPY",
+    "DEFINE",
     "DESC",
     "DESCRIBE",
+    "EDIT",
     "EXIT",
     "EXPAND",
     "FORMAT",
     "HELP",
     "HISTORY",
     "LOGIN",
+    "PAGER",
     "PAGING",
     "QUIT",
     "RECEIPT",
@@ -36,15 +42,19 @@ pub(crate) const COMMAND_WORDS: [&str; 23] = [
     "SHOW",
     "SOURCE",
     "STALENESS",
+    "TIMING",
     "TRACING",
+    "UNDEFINE",
+    "WATCH",
     "?",
 ];
 
 /// Returns whether a line that begins with `word` is a shell command rather than CQL.
 pub(crate) fn is_command_word(word: &str) -> bool {
-    COMMAND_WORDS
-        .iter()
-        .any(|command| command.eq_ignore_ascii_case(word))
+    word == "\\"
+        || COMMAND_WORDS
+            .iter()
+            .any(|command| command.eq_ignore_ascii_case(word))
 }
 
 /// A parsed shell command.
@@ -57,8 +67,12 @@ pub(crate) enum Command {
     /// SERIAL CONSISTENCY. `None` shows the current level.
     SerialConsistency(Option<ConsistencyLevel>),
     Copy(Box<CopyCommand>),
+    /// DEFINE. `None` lists the variables.
+    Define(Option<Definition>),
     /// DESCRIBE, with its full text, which the server parses.
     Describe(String),
+    /// EDIT. `None` edits the last input.
+    Edit(Option<PathBuf>),
     Exit,
     Expand(Switch),
     /// FORMAT. `None` shows the current format.
@@ -72,6 +86,9 @@ pub(crate) enum Command {
         role: String,
         password: Option<Secret>,
     },
+    Pager(Switch),
+    /// PAGER, with a command line.
+    PagerCommand(String),
     Paging(Paging),
     Receipt(Switch),
     ReceiptLog(Capture),
@@ -79,7 +96,10 @@ pub(crate) enum Command {
     Show(Show),
     Source(PathBuf),
     Staleness(Staleness),
+    Timing(Switch),
     Tracing(Switch),
+    Undefine(String),
+    Watch(Watch),
 }
 
 /// The argument of an ON/OFF command. `Status` shows the current setting.
@@ -156,6 +176,22 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
             Command::SerialConsistency(Some(serial_consistency(level)?))
         }
         ("TRACING", args) => Command::Tracing(switch("TRACING", args)?),
+        ("TIMING", args) => Command::Timing(switch("TIMING", args)?),
+        ("PAGER", args) => match (switch("PAGER", args), args) {
+            (Ok(switch), _) => Command::Pager(switch),
+            (_, [command]) if command.trim().is_empty() => Command::Pager(Switch::Off),
+            (_, [command]) => Command::PagerCommand((*command).to_owned()),
+            _ => Command::PagerCommand(first_word(text).1.to_owned()),
+        },
+        ("EDIT", []) => Command::Edit(None),
+        ("EDIT", [file]) => Command::Edit(Some(home(file))),
+        ("DEFINE", []) => Command::Define(None),
+        ("DEFINE", _) => Command::Define(Some(Definition::from_command(first_word(text).1)?)),
+        ("UNDEFINE", [name]) => Command::Undefine((*name).to_owned()),
+        ("WATCH", args) => Command::Watch(
+            Watch::parse(args)
+                .ok_or("expected WATCH [interval [count]], such as WATCH 500ms 10")?,
+        ),
         ("EXPAND", args) => Command::Expand(switch("EXPAND", args)?),
         ("SESSION", _) => Command::Session(session(rest)?),
         ("STALENESS", args) => Command::Staleness(staleness(args)?),

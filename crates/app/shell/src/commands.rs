@@ -2,6 +2,7 @@
 
 use crate::command::{Capture, Command, Paging, Show, Switch};
 use crate::errors::ShellError;
+use crate::external::variable;
 use crate::help::help;
 use crate::session::{Flow, Session};
 use quorate_access::Secret;
@@ -34,6 +35,33 @@ impl Session {
             Command::Tracing(switch) => {
                 self.settings.tracing =
                     self.switch(switch, "Tracing", "TRACING", self.settings.tracing)?;
+            }
+            Command::Timing(switch) => {
+                self.settings.timing =
+                    self.switch(switch, "Timing", "TIMING", self.settings.timing)?;
+            }
+            Command::Pager(Switch::Status) => self.show_pager()?,
+            Command::Pager(Switch::Off) => self.set_pager(None)?,
+            Command::Pager(Switch::On) => {
+                let command = self.settings.pager.clone().or_else(|| variable("PAGER"));
+                self.set_pager(Some(command.unwrap_or_else(|| "less".to_owned())))?;
+            }
+            Command::PagerCommand(command) => self.set_pager(Some(command))?,
+            Command::Edit(_) => {
+                return Err(ShellError::command("EDIT is available only at the prompt"));
+            }
+            Command::Watch(watch) => self.watch(watch).await?,
+            Command::Define(Some(variable)) => {
+                self.variables.insert(variable.name, variable.value);
+            }
+            Command::Define(None) => {
+                for (name, value) in &self.variables {
+                    self.output
+                        .message(&format!("{name} = {}", quorate_cql::quote_string(value)))?;
+                }
+            }
+            Command::Undefine(name) => {
+                self.variables.remove(&name);
             }
             Command::Receipt(switch) => {
                 let is_on = match switch {
@@ -70,6 +98,22 @@ impl Session {
             Command::Login { role, password } => self.log_in(role, password).await?,
         }
         Ok(Flow::Continue)
+    }
+
+    fn set_pager(&mut self, command: Option<String>) -> Result<(), ShellError> {
+        // A CQL file must not be able to run programs.
+        if command.is_some() && !self.is_at_prompt() {
+            return Err(ShellError::command(
+                "a pager can be turned on only at the prompt",
+            ));
+        }
+        self.settings.pager = command;
+        self.show_pager()
+    }
+
+    fn show_pager(&mut self) -> Result<(), ShellError> {
+        let pager = self.settings.pager.as_deref().unwrap_or("off");
+        Ok(self.output.message(&format!("The pager is {pager}."))?)
     }
 
     async fn log_in(&mut self, role: String, password: Option<Secret>) -> Result<(), ShellError> {

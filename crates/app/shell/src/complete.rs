@@ -1,113 +1,25 @@
 //! Tab completion of keywords, shell commands and names from the current schema.
 //!
 //! `Cursor` tokenizes the statement being typed, and `Finder` collects candidates from the preceding
-//! tokens. There is no full CQL parser here.
+//! tokens. For CQL, the parser decides what may come next.
+
+mod statement;
 
 use crate::command::COMMAND_WORDS;
 use crate::copy::{Direction, option_names};
 use crate::format::OutputFormat;
 use crate::help::topics;
 use crate::script::{UnitKind, units};
-use quorate_client::{ClusterView, ConsistencyLevel};
-use quorate_cql::{KEYWORDS, Token, TokenKind, Unterminated, quote_identifier, tokenize};
-
-/// Words that begin a CQL statement.
-const STATEMENTS: [&str; 15] = [
-    "ALTER", "BEGIN", "CREATE", "DELETE", "DROP", "EXPLAIN", "GRANT", "INSERT", "LIST", "REVOKE",
-    "SELECT", "SETTLE", "TRUNCATE", "UPDATE", "USE",
-];
-
-/// The keywords offered inside SELECT, INSERT, UPDATE and DELETE, a small subset of all keywords.
-const DML_KEYWORDS: [&str; 32] = [
-    "ALLOW",
-    "AND",
-    "AS",
-    "ASC",
-    "BY",
-    "CAST",
-    "COUNT",
-    "DESC",
-    "DISTINCT",
-    "EXISTS",
-    "FILTERING",
-    "FROM",
-    "GROUP",
-    "IF",
-    "IN",
-    "INTO",
-    "JSON",
-    "KEY",
-    "LIMIT",
-    "NOT",
-    "NULL",
-    "ORDER",
-    "PARTITION",
-    "PER",
-    "SET",
-    "TIMESTAMP",
-    "TOKEN",
-    "TTL",
-    "USING",
-    "VALUES",
-    "WHERE",
-    "WRITETIME",
-];
-
-/// The keywords that may follow DESCRIBE.
-const DESCRIBE: [&str; 11] = [
-    "AGGREGATES",
-    "CLUSTER",
-    "FULL",
-    "FUNCTIONS",
-    "KEYSPACE",
-    "KEYSPACES",
-    "SCHEMA",
-    "TABLE",
-    "TABLES",
-    "TYPE",
-    "TYPES",
-];
-
-/// Keywords that have few possible successors. These are offered even before a prefix is typed.
-const NEXT_KEYWORDS: [(&str, &[&str]); 15] = [
-    ("ALTER", &["KEYSPACE", "ROLE", "TABLE", "TYPE"]),
-    ("APPLY", &["BATCH"]),
-    ("BEGIN", &["BATCH", "COUNTER", "UNLOGGED"]),
-    ("CREATE", &["KEYSPACE", "ROLE", "TABLE", "TYPE"]),
-    ("COUNTER", &["BATCH"]),
-    ("DELETE", &["FROM"]),
-    ("DROP", &["KEYSPACE", "ROLE", "TABLE", "TYPE"]),
-    (
-        "EXPLAIN",
-        &[
-            "BEGIN",
-            "CONSISTENCY",
-            "DELETE",
-            "INSERT",
-            "SELECT",
-            "UPDATE",
-        ],
-    ),
-    ("GROUP", &["BY"]),
-    ("INSERT", &["INTO"]),
-    ("LIST", &["ALL PERMISSIONS", "ROLES"]),
-    ("ORDER", &["BY"]),
-    ("UNLOGGED", &["BATCH"]),
-    ("ALLOW", &["FILTERING"]),
-    ("PER", &["PARTITION"]),
-];
-
-/// Words that may follow a table's name.
-const AFTER_TABLE: [&str; 9] = [
-    "ALLOW", "GROUP", "LIMIT", "ORDER", "PER", "SET", "USING", "VALUES", "WHERE",
-];
+use crate::vocabulary::is_among;
+use quorate_client::{ClusterView, ConsistencyLevel, KeyspaceView};
+use quorate_cql::{Token, TokenKind, Unterminated, quote_identifier, tokenize};
 
 /// The completions at the cursor.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Completion {
     /// The byte offset at which the replaced text begins.
     pub(crate) start: usize,
-    /// Keywords and names. The editor appends a space to each, unless it ends with a dot.
+    /// Keywords and names. The editor appends a space to each, unless it ends with a dot or an opening bracket.
     pub(crate) candidates: Vec<String>,
     /// Whether the cursor is in a file name.
     pub(crate) is_file: bool,
@@ -124,12 +36,15 @@ pub(crate) fn complete(
     let Some(cursor) = cursor else {
         return Completion::default();
     };
-    if cursor.is_in_string {
-        let takes_file = ["SOURCE", "CAPTURE", "COPY", "RECEIPT"].map(|word| cursor.first_is(word));
+    if cursor.is_in_string
+        && ["SOURCE", "CAPTURE", "COPY", "EDIT", "RECEIPT"]
+            .iter()
+            .any(|word| cursor.first_is(word))
+    {
         return Completion {
             start: position,
             candidates: Vec::new(),
-            is_file: takes_file.contains(&true),
+            is_file: true,
         };
     }
     let mut finder = Finder {
@@ -155,6 +70,8 @@ struct Cursor<'l> {
     before: Vec<&'l str>,
     /// All tokens, including those after the cursor.
     all: Vec<&'l str>,
+    /// The text of `before`.
+    text_before: &'l str,
     /// The typed part of the word at the cursor.
     prefix: &'l str,
     start: usize,
@@ -181,7 +98,10 @@ impl<'l> Cursor<'l> {
             match token.kind {
                 TokenKind::Unterminated(Unterminated::QuotedIdentifier) => prefix = piece,
                 TokenKind::Unterminated(Unterminated::Comment) => return None,
-                TokenKind::Unterminated(_) => is_in_string = true,
+                TokenKind::Unterminated(_) => {
+                    is_in_string = true;
+                    prefix = piece;
+                }
                 TokenKind::ReservedKeyword
                 | TokenKind::Keyword
                 | TokenKind::Identifier
@@ -202,6 +122,7 @@ impl<'l> Cursor<'l> {
                 .into_iter()
                 .map(|(_, piece)| piece)
                 .collect(),
+            text_before: typed.strip_suffix(prefix)?,
             start: position - prefix.len(),
             prefix,
             is_in_string,
@@ -241,16 +162,24 @@ impl<'l> Cursor<'l> {
     /// Returns the statement's table: the last one named before the cursor, or else the first one after
     /// it.
     fn table(&self) -> Option<(Option<String>, String)> {
-        let names_table = |word: &&str| {
-            ["FROM", "INTO", "UPDATE", "COPY"]
-                .iter()
-                .any(|keyword| word.eq_ignore_ascii_case(keyword))
+        let introducers = match self.all.first() {
+            Some(verb) if is_among(verb, "COPY") => "COPY",
+            Some(verb) if is_among(verb, "DESC DESCRIBE") => "DESC DESCRIBE TABLE",
+            _ => "FROM INTO UPDATE TABLE TRUNCATE ON",
         };
-        let position = self
+        let names_table = |word: &&str| is_among(word, introducers);
+        let mut position = self
             .before
             .iter()
-            .rposition(&names_table)
+            .rposition(names_table)
             .or_else(|| self.all.iter().position(names_table))?;
+        while self
+            .all
+            .get(position + 1)
+            .is_some_and(|word| is_among(word, "IF NOT EXISTS"))
+        {
+            position += 1;
+        }
         let first = self.all.get(position + 1)?;
         match (self.all.get(position + 2), self.all.get(position + 3)) {
             (Some(&"."), Some(table)) => Some((
@@ -260,6 +189,11 @@ impl<'l> Cursor<'l> {
             _ => Some((None, normalize_identifier(first))),
         }
     }
+}
+
+/// Returns the keyspace, if it is given, and the name of the last table in a statement.
+pub(crate) fn table_of(cql: &str) -> Option<(Option<String>, String)> {
+    Cursor::new(cql, cql.len())?.table()
 }
 
 /// Returns the start offset of the statement or command in which `text` ends.
@@ -280,7 +214,7 @@ fn unit_start(text: &str) -> usize {
 }
 
 /// Normalizes an identifier: unquotes it if it is quoted, and converts it to lower case otherwise.
-fn normalize_identifier(name: &str) -> String {
+pub(crate) fn normalize_identifier(name: &str) -> String {
     match name.strip_prefix('"') {
         Some(quoted) => quoted.trim_end_matches('"').replace("\"\"", "\""),
         None => name.to_lowercase(),
@@ -295,46 +229,31 @@ struct Finder<'f> {
     candidates: Vec<String>,
 }
 
-impl Finder<'_> {
+impl<'f> Finder<'f> {
     fn find(&mut self) {
         let Some(first) = self.cursor.before.first() else {
-            self.words(STATEMENTS);
+            self.statement();
             self.words(COMMAND_WORDS.into_iter().filter(|word| *word != "?"));
             return;
         };
-        if self.cursor.last() == "." {
-            self.after_dot();
-            return;
-        }
         match first.to_ascii_uppercase().as_str() {
             "CONSISTENCY" => self.words(ConsistencyLevel::EVERY.map(ConsistencyLevel::name)),
             "SERIAL" if self.cursor.before.len() == 1 => self.words(["CONSISTENCY"]),
             "SERIAL" => self.words(["LOCAL_SERIAL", "SERIAL"]),
-            "TRACING" | "EXPAND" | "PAGING" => self.words(["OFF", "ON"]),
+            "TRACING" | "EXPAND" | "PAGING" | "PAGER" | "TIMING" => self.words(["OFF", "ON"]),
             "RECEIPT" if self.cursor.before.len() == 1 => self.words(["LOG", "OFF", "ON"]),
             "SESSION" => self.words(["OFF", "ON", "TOKEN"]),
-            "SELECT" if self.cursor.last() == "USING" => self.words(["MAX_STALENESS"]),
             "FORMAT" => self.words(OutputFormat::EVERY.map(OutputFormat::name)),
             "SHOW" => self.words(["HOST", "REPLICAS", "SESSION", "VERSION"]),
             "HELP" => self.words(topics()),
             "CAPTURE" | "RECEIPT" | "STALENESS" => self.words(["OFF"]),
-            "USE" => self.keyspaces(),
-            "DESC" | "DESCRIBE" => self.describe(),
+            "\\" => match self.cursor.before.get(1) {
+                Some(&("c" | "u")) => self.keyspaces(),
+                Some(&("d" | "dt")) => self.tables(),
+                _ => {}
+            },
             "COPY" => self.copy(),
             _ => self.statement(),
-        }
-    }
-
-    fn describe(&mut self) {
-        match self.cursor.last().as_str() {
-            "KEYSPACE" => self.keyspaces(),
-            "TABLE" => self.tables(),
-            "TYPE" => self.types(),
-            "FULL" => self.words(["SCHEMA"]),
-            _ => {
-                self.words(DESCRIBE);
-                self.tables();
-            }
         }
     }
 
@@ -345,7 +264,7 @@ impl Finder<'_> {
             Direction::From
         };
         match self.cursor.last().as_str() {
-            "COPY" => self.tables(),
+            "COPY" | "." => self.tables(),
             "FROM" => self.words(["STDIN"]),
             "TO" => self.words(["STDOUT"]),
             "WITH" | "AND" => self.words(option_names(direction)),
@@ -356,104 +275,61 @@ impl Finder<'_> {
         }
     }
 
-    fn statement(&mut self) {
-        let last = self.cursor.last();
-        match last.as_str() {
-            "TYPE" => {
-                self.types();
-                return;
-            }
-            "FROM" | "INTO" | "UPDATE" | "TRUNCATE" | "TABLE" | "LIKE" => {
-                self.tables();
-                return;
-            }
-            "KEYSPACE" => {
-                self.keyspaces();
-                return;
-            }
-            "EXISTS" if self.cursor.has("KEYSPACE") => {
-                self.keyspaces();
-                return;
-            }
-            "EXISTS" if self.cursor.has("TYPE") => {
-                self.types();
-                return;
-            }
-            "EXISTS" if self.cursor.has("TABLE") => {
-                self.tables();
-                return;
-            }
-            "SELECT" | "DISTINCT" | "WHERE" | "AND" | "SET" | "BY" | "(" | "," | "IF"
-            | "DELETE" => {
-                self.columns();
-            }
-            _ => {}
-        }
-        if !self.cursor.prefix.is_empty() {
-            let dml_verbs = ["SELECT", "INSERT", "UPDATE", "DELETE"];
-            if dml_verbs.iter().any(|word| self.cursor.first_is(word)) {
-                self.words(DML_KEYWORDS);
-            } else {
-                self.words(KEYWORDS);
-            }
-            self.words(["TRUE", "FALSE"]);
-        } else if let Some((_, followers)) = NEXT_KEYWORDS.iter().find(|(word, _)| *word == last) {
-            self.words(followers.iter().copied());
-        } else if self.cursor.table().is_some() && self.candidates.is_empty() {
-            self.words(AFTER_TABLE);
-        }
-    }
-
-    /// Offers the tables or types of the keyspace before the dot.
-    fn after_dot(&mut self) {
-        let mut words = self.cursor.before.iter().rev();
-        let keyspace = words
-            .nth(1)
-            .map(|word| normalize_identifier(word))
-            .unwrap_or_default();
-        let view = self.view;
-        if let Some(keyspace) = view.keyspaces.get(&keyspace) {
-            if self.cursor.has("TYPE") {
-                let types = keyspace.user_types.keys().cloned();
-                self.candidates.extend(types);
-                return;
-            }
-            for table in keyspace.tables.keys() {
-                self.name(table, "");
-            }
-        }
-    }
-
     fn keyspaces(&mut self) {
         for keyspace in self.view.keyspaces.keys() {
             self.name(keyspace, "");
         }
     }
 
-    /// Offers the user-defined types of the current keyspace, and `keyspace.` prefixes.
-    fn types(&mut self) {
-        let in_use = self.keyspace.and_then(|name| self.view.keyspaces.get(name));
-        let types = in_use
-            .into_iter()
-            .flat_map(|keyspace| keyspace.user_types.keys());
-        // These names are already quoted for CQL.
-        self.candidates.extend(types.cloned());
-        for keyspace in self.view.keyspaces.keys() {
-            self.name(keyspace, ".");
+    /// Returns the keyspace before the dot at the cursor, or else the current one.
+    fn scope(&self) -> Option<&'f KeyspaceView> {
+        match self.cursor.before.as_slice() {
+            [.., keyspace, "."] => self.view.keyspaces.get(&normalize_identifier(keyspace)),
+            _ => self.view.keyspaces.get(self.keyspace?),
         }
     }
 
-    /// Offers the tables of the current keyspace, and `keyspace.` prefixes.
+    fn keyspace_prefixes(&mut self) {
+        if self.cursor.last() != "." {
+            for keyspace in self.view.keyspaces.keys() {
+                self.name(keyspace, ".");
+            }
+        }
+    }
+
+    fn types(&mut self) {
+        for name in self
+            .scope()
+            .iter()
+            .flat_map(|keyspace| keyspace.user_types.keys())
+        {
+            // These names are already quoted for CQL.
+            self.verbatim(name.clone());
+        }
+        // A column can only have a type of its own keyspace.
+        if !self.cursor.has("TABLE") {
+            self.keyspace_prefixes();
+        }
+    }
+
     fn tables(&mut self) {
-        let in_use = self.keyspace.and_then(|name| self.view.keyspaces.get(name));
-        for table in in_use
-            .into_iter()
+        for table in self
+            .scope()
+            .iter()
             .flat_map(|keyspace| keyspace.tables.keys())
         {
             self.name(table, "");
         }
-        for keyspace in self.view.keyspaces.keys() {
-            self.name(keyspace, ".");
+        self.keyspace_prefixes();
+    }
+
+    /// Offers a text in its own case.
+    fn verbatim(&mut self, text: String) {
+        if text
+            .to_lowercase()
+            .starts_with(&self.cursor.prefix.to_lowercase())
+        {
+            self.candidates.push(text);
         }
     }
 
@@ -496,7 +372,7 @@ impl Finder<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_client::{ColumnKind, ColumnView, KeyspaceView, TableView};
+    use quorate_client::{ColumnKind, ColumnView, TableView};
     use quorate_value::Scalar;
     use std::collections::BTreeMap;
     use uuid::Uuid;
@@ -540,7 +416,10 @@ mod tests {
     fn line_start_completes_statements_and_commands() {
         assert_eq!(at("SE|"), ["SELECT", "SERIAL", "SESSION", "SETTLE"]);
         assert_eq!(at("sel|"), ["select"]);
-        assert_eq!(at("SELECT 1; de|"), ["delete", "desc", "describe"]);
+        assert_eq!(
+            at("SELECT 1; de|"),
+            ["define", "delete", "desc", "describe"]
+        );
         assert_eq!(at("TRACING ON\nUS|"), ["USE"]);
     }
 
@@ -560,26 +439,68 @@ mod tests {
 
     #[test]
     fn columns_complete_even_if_table_follows_cursor() {
-        assert_eq!(at("SELECT | FROM carts"), ["\"Item\"", "count", "user"]);
-        assert_eq!(at("SELECT us| FROM store.carts"), ["user", "using"]);
+        assert_eq!(
+            at("SELECT | FROM carts"),
+            ["\"Item\"", "DISTINCT", "JSON", "count", "user"]
+        );
+        assert_eq!(at("SELECT us| FROM store.carts"), ["user"]);
         assert_eq!(
             at("INSERT INTO carts (user, |"),
             ["\"Item\"", "count", "user"]
         );
         assert_eq!(at("SELECT * FROM carts WHERE \"I|"), ["\"Item\""]);
-        assert_eq!(
-            at("SELECT * FROM nothing WHERE |"),
-            [
-                "ALLOW", "GROUP", "LIMIT", "ORDER", "PER", "SET", "USING", "VALUES", "WHERE"
-            ]
-        );
+        assert!(at("SELECT * FROM nothing WHERE |").is_empty());
     }
 
     #[test]
     fn keyword_completion_depends_on_statement_kind() {
         assert_eq!(at("SELECT * FR|"), ["FROM"]);
-        assert_eq!(at("create table t (a fr|"), ["from", "frozen"]);
+        assert_eq!(at("create table t (a fr|"), ["frozen<"]);
         assert_eq!(at("SELECT *\n fr|"), ["from"]);
+    }
+
+    #[test]
+    fn completion_follows_the_grammar() {
+        for (line, expected) in [
+            ("INSERT INTO carts |", "( JSON"),
+            ("INSERT INTO carts (user) |", "VALUES"),
+            ("INSERT INTO carts (user) VALUES (no|", "now("),
+            ("UPDATE carts |", "SET USING"),
+            ("SELECT * FROM carts LIMIT 1 |", "ALLOW USING"),
+            ("SELECT * FROM carts P|", "PER"),
+            ("SELECT JSON * |", "FROM"),
+            ("SELECT * FORM carts |", ""),
+            (
+                "BEGIN BATCH DELETE FROM carts WHERE user = 1; |",
+                "APPLY DELETE INSERT UPDATE",
+            ),
+            ("CREATE KEYSPACE |", ""),
+            ("CREATE TABLE shop.|", ""),
+            (
+                "CREATE TABLE t (a map<int, int>, b int, PRIMARY KEY (|",
+                "a b",
+            ),
+            ("CREATE INDEX ON carts (u|", "user"),
+            ("ALTER TABLE IF EXISTS carts DROP u|", "user"),
+            ("ALTER TABLE carts WITH gc|", "gc_grace_seconds ="),
+            (
+                "ALTER TABLE carts WITH read_repair = |",
+                "'BLOCKING' 'NONE'",
+            ),
+            (
+                "ALTER TABLE carts WITH consistency = {'min_write_level': 'q|",
+                "'QUORUM'",
+            ),
+            (
+                "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', |",
+                "'replication_factor':",
+            ),
+            ("GRANT SELECT ON KEYSPACE |", "shop store"),
+            ("DESCRIBE TY|", "TYPE TYPES"),
+            ("COPY store.w|", "wishes"),
+        ] {
+            assert_eq!(at(line).join(" "), expected, "{line}");
+        }
     }
 
     #[test]

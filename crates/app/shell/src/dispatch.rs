@@ -5,16 +5,19 @@
 //!                                  └─ Command ──▶ commands (copy, describe, settings, …)
 //! ```
 
-use crate::command::parse_command;
+use crate::command::{Command, is_command_word, parse_command};
 use crate::copy::discard_inline_data;
 use crate::errors::ShellError;
+use crate::habits::{first_word, split_at_backslash, translate};
+use crate::piped::STDIN_NAME;
 use crate::script::{
     COMMAND_BYTES_MAX, SCRIPT_BYTES_MAX, Unit, UnitKind, incomplete_statement, line_of,
     read_script, units,
 };
 use crate::session::{Flow, Session};
+use crate::variables::substitute;
 use quorate_client::REQUEST_BYTES_MAX;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 use std::pin::Pin;
 
@@ -24,31 +27,108 @@ const SOURCE_DEPTH_MAX: usize = 16;
 impl Session {
     /// Runs one unit of a text.
     pub(crate) async fn run_unit(&mut self, text: &str, unit: &Unit) -> Result<Flow, ShellError> {
-        let body = text.get(unit.range.clone()).unwrap_or_default();
-        let flow = match unit.kind {
-            UnitKind::Statement if !unit.is_complete => {
-                let rest = text.get(unit.range.start..).unwrap_or_default();
-                return Err(ShellError::Command(incomplete_statement(rest)));
+        self.running_cql = None;
+        self.request_time = None;
+        self.is_watching = false;
+        self.expands_once = false;
+        let (body, kind) = self.expand_unit(text, unit)?;
+        let outcome = self.run_body(&body, kind).await;
+        let outcome = match outcome {
+            // The user has left the pager before the end of the result.
+            Err(ShellError::Output(error))
+                if self.output.has_pager() && error.kind() == ErrorKind::BrokenPipe =>
+            {
+                Ok(Flow::Continue)
             }
+            outcome => outcome,
+        };
+        self.output.close_pager()?;
+        let flow = outcome?;
+        self.print_timing()?;
+        self.output.flush()?;
+        Ok(flow)
+    }
+
+    /// Returns the text and kind of a unit, with its variables substituted and other shells' commands translated.
+    pub(crate) fn expand_unit(
+        &self,
+        text: &str,
+        unit: &Unit,
+    ) -> Result<(String, UnitKind), ShellError> {
+        if unit.kind == UnitKind::Statement && !unit.is_complete {
+            let rest = text.get(unit.range.start..).unwrap_or_default();
+            return Err(ShellError::Command(incomplete_statement(rest)));
+        }
+        let body = text.get(unit.range.clone()).unwrap_or_default();
+        let body = substitute(body, &self.variables).map_err(ShellError::Command)?;
+        let translated = match unit.kind {
             UnitKind::Statement if body.len() > REQUEST_BYTES_MAX => {
                 return Err(too_long("statement", REQUEST_BYTES_MAX));
             }
             UnitKind::Command if body.len() > COMMAND_BYTES_MAX => {
                 return Err(too_long("command", COMMAND_BYTES_MAX));
             }
-            UnitKind::Statement => self.run_statement(body).await.map(|()| Flow::Continue)?,
-            UnitKind::Command => {
-                let command = parse_command(body).map_err(|why| {
-                    if self.is_piped {
-                        discard_inline_data(body);
-                    }
-                    ShellError::Command(why)
-                })?;
-                self.run_command(command).await?
-            }
+            UnitKind::Statement => None,
+            UnitKind::Command => translate(&body, self.settings.expand, self.settings.timing)
+                .map_err(ShellError::Command)?,
         };
-        self.output.flush()?;
-        Ok(flow)
+        Ok(match translated {
+            Some(body) if is_command_word(first_word(&body).0) => (body, UnitKind::Command),
+            Some(body) => (body, UnitKind::Statement),
+            None => (body.into_owned(), unit.kind),
+        })
+    }
+
+    async fn run_body(&mut self, mut body: &str, kind: UnitKind) -> Result<Flow, ShellError> {
+        if let Some((statement, ending @ ("\\g" | "\\G"))) = split_at_backslash(body) {
+            self.expands_once = ending == "\\G";
+            body = statement;
+        }
+        if kind == UnitKind::Statement {
+            body.clone_into(&mut self.last_statement);
+            self.open_pager();
+            return self.run_statement(body).await.map(|()| Flow::Continue);
+        }
+        let command = parse_command(body).map_err(|why| {
+            if self.is_piped {
+                discard_inline_data(body);
+            }
+            ShellError::Command(why)
+        })?;
+        if matches!(command, Command::Describe(_) | Command::Help(_)) {
+            self.open_pager();
+        }
+        self.run_command(command).await
+    }
+
+    /// Returns whether the user has typed the current unit.
+    pub(crate) const fn is_at_prompt(&self) -> bool {
+        self.is_interactive && self.source_depth == 0
+    }
+
+    fn open_pager(&mut self) {
+        if self.is_at_prompt()
+            && let Some(command) = &self.settings.pager
+        {
+            self.output.open_pager(command);
+        }
+    }
+
+    /// Runs the scripts of `--execute`, in order.
+    pub(crate) async fn run_arguments(&mut self, scripts: &[String]) -> Result<Flow, ShellError> {
+        for (index, script) in scripts.iter().enumerate() {
+            let name = match scripts {
+                [_] if self.has_readable_errors => "<-e>".to_owned(),
+                // Programs match the name that cqlsh prints.
+                [_] => STDIN_NAME.to_owned(),
+                _ => format!("<-e {}>", index + 1),
+            };
+            // The last statement needs no semicolon here.
+            if self.run_script(&format!("{script}\n;"), &name).await? == Flow::Exit {
+                return Ok(Flow::Exit);
+            }
+        }
+        Ok(Flow::Continue)
     }
 
     /// Runs a script. An error is printed with its line number and ends the script, unless
@@ -81,7 +161,8 @@ impl Session {
                 ShellError::Output(_) => return Err(error),
                 ShellError::Request(_) | ShellError::Command(_) => {
                     let line = lines_before + line_of(text, unit.range.start);
-                    self.output.error(&format!("{name}:{line}:{error}"))?;
+                    let message = self.format_error(&error, line);
+                    self.output.error(&format!("{name}:{line}:{message}"))?;
                 }
             }
             if error.is_fatal() || !self.continue_on_error {

@@ -61,7 +61,11 @@ impl Completer for ShellHelper {
             .into_iter()
             .filter(|text| printable(text.clone()) == *text)
             .map(|text| {
-                let blank = if text.ends_with('.') { "" } else { " " };
+                let blank = if text.ends_with(['.', '(', '{', '<']) {
+                    ""
+                } else {
+                    " "
+                };
                 Pair {
                     replacement: format!("{text}{blank}"),
                     display: text,

@@ -11,6 +11,7 @@ use quorate_client::{
 use quorate_cql::{TokenKind, tokenize};
 use std::io::Write;
 use std::mem;
+use std::time::Instant;
 
 /// The first result column of a lightweight transaction (LWT).
 const APPLIED: &str = "[applied]";
@@ -53,6 +54,7 @@ impl Session {
 
     async fn execute_and_print(&mut self, cql: &str) -> Result<(), ShellError> {
         let client = self.client().await?;
+        self.running_cql = Some(cql.to_owned());
         let prints_lines = is_explain(cql) && !self.format().is_machine_readable();
         let explains = prints_lines && explains_consistency(cql);
         let mut options = self.request_options();
@@ -86,7 +88,9 @@ impl Session {
         if self.receipt_log.is_some() {
             query = query.with_receipt();
         }
+        let started_at = Instant::now();
         let outcome = client.send(query).await;
+        *self.request_time.get_or_insert_default() += started_at.elapsed();
         let receipt = match &outcome {
             Ok(response) => response.receipt(),
             Err(failure) => failure.receipt(),
@@ -107,6 +111,8 @@ impl Session {
         }
         let client = self.client().await?;
         let mut options = self.request_options();
+        self.running_cql = Some(cql.to_owned());
+        let started_at = Instant::now();
         let mut rows = Vec::new();
         loop {
             let query = Query::new(cql).options(options.clone());
@@ -118,6 +124,7 @@ impl Session {
                 None => break,
             }
         }
+        self.request_time = Some(started_at.elapsed());
         let screen = self.output.screen(false);
         let mut text = Vec::new();
         write_description(&mut text, &rows, screen.columns)?;
@@ -139,9 +146,14 @@ impl Session {
         if result.columns.is_empty() {
             return Ok(());
         }
-        let pauses = self.settings.paging && !self.format().is_machine_readable();
+        let pauses = self.settings.paging
+            && !self.format().is_machine_readable()
+            && !self.is_watching
+            && !self.output.has_pager();
         let terminal = self.output.terminal().filter(|_| pauses);
-        let screen = self.output.screen(terminal.is_some());
+        let screen = self
+            .output
+            .screen(terminal.is_some() || self.output.has_pager());
         let mut printer = printer(self.format(), screen);
         let is_count = result
             .columns
@@ -150,11 +162,15 @@ impl Session {
         let mut rows: u64 = 0;
         loop {
             rows += result.rows.len() as u64;
-            printer.page(self.output.results(), &result.columns, &result.rows)?;
+            // A long aggregate or filter returns empty pages until it has found something.
+            let is_scanning = result.rows.is_empty() && result.paging_state.is_some();
+            if !is_scanning {
+                printer.page(self.output.results(), &result.columns, &result.rows)?;
+            }
             let Some(state) = result.paging_state.take() else {
                 break;
             };
-            if let Some(terminal) = terminal.clone() {
+            if !is_scanning && let Some(terminal) = terminal.clone() {
                 self.output.flush()?;
                 let wants_more = tokio::task::spawn_blocking(move || terminal.wants_more());
                 if !wants_more.await.unwrap_or(false) {
@@ -166,6 +182,17 @@ impl Session {
             self.print_warnings(&result)?;
         }
         Ok(printer.end(self.output.results(), is_count.then_some(rows))?)
+    }
+
+    /// Prints the time that the last statement waited for the cluster, if TIMING is on.
+    pub(crate) fn print_timing(&mut self) -> Result<(), ShellError> {
+        if let Some(time) = self.request_time.take()
+            && self.settings.timing
+        {
+            self.output
+                .message(&format!("Time: {:.3} ms", time.as_secs_f64() * 1e3))?;
+        }
+        Ok(())
     }
 
     fn print_warnings(&mut self, result: &QueryResult) -> Result<(), ShellError> {
@@ -184,12 +211,17 @@ impl Session {
         receipts: Vec<DetailedReceipt>,
     ) -> Result<(), ShellError> {
         self.print_warnings(result)?;
+        let is_terminal = self.output.terminal().is_some();
         let out = self.output.results();
         writeln!(out)?;
         let mut before = String::new();
         for row in &result.rows {
             let (name, value): (String, String) = (row.get(0)?, row.get(1)?);
-            let label = if name == before { "" } else { &name };
+            let label = match name.as_str() {
+                _ if name == before => "",
+                "guarantee" if is_terminal => "summary",
+                other => other,
+            };
             writeln!(out, "{label:<12} {}", printable(value))?;
             before = name;
         }
@@ -217,7 +249,11 @@ impl Session {
             }
         }
         self.last_receipts = receipts;
-        let text = String::from_utf8_lossy(&text).into_owned();
+        let mut text = String::from_utf8_lossy(&text).into_owned();
+        if self.output.terminal().is_some() {
+            // The label is too like `guarantees`, but scripts search for it.
+            text = text.replace("\nguarantee    ", "\nsummary      ");
+        }
         if self.output.is_machine_readable {
             return Ok(self.output.note(&text)?);
         }

@@ -1,9 +1,11 @@
 //! The HELP command: a syntax summary of each shell command and CQL statement.
 
+mod examples;
+
 use crate::format::width;
 
 /// The topics and their texts. Shell commands come first, then CQL.
-const TOPICS: [(&str, &str); 50] = [
+const TOPICS: [(&str, &str); 56] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
@@ -34,11 +36,23 @@ const TOPICS: [(&str, &str); 50] = [
          To end input from STDIN, enter a line that contains only \\.",
     ),
     (
+        "DEFINE",
+        "DEFINE [name = value] | UNDEFINE name\n\
+         Sets, lists or removes variables. In later input, :name stands for the value as it is,\n\
+         :'name' for the value as a string, and :\"name\" for the value as a quoted name.",
+    ),
+    (
         "DESCRIBE",
         "DESCRIBE CLUSTER | [FULL] SCHEMA | KEYSPACES | [ONLY] KEYSPACE [name] | TABLES | TABLE name |\n\
          INDEX name | MATERIALIZED VIEW name | TYPES | FUNCTIONS | AGGREGATES | name\n\
          (DESC for short)\n\
          Lists schema objects, or prints the CQL statements that create them.",
+    ),
+    (
+        "EDIT",
+        "EDIT ['file']\n\
+         Opens the last statement, or a file, in $VISUAL or $EDITOR. The saved text appears at the\n\
+         prompt: press Enter to run it. End an unfinished statement with \\e to edit that.",
     ),
     ("EXIT", "EXIT | QUIT\nExits the shell."),
     (
@@ -71,8 +85,27 @@ const TOPICS: [(&str, &str); 50] = [
          Logs in as another role. Prompts for the password if it is omitted.",
     ),
     (
+        "PAGER",
+        "PAGER [ON | OFF | 'command']\n\
+         Shows results that are taller than the terminal in a program. ON selects $PAGER, or less.",
+    ),
+    (
         "PAGING",
         "PAGING [ON | OFF | rows]\nTurns paging of results on or off, or sets the page size.",
+    ),
+    (
+        "PSQL",
+        "These commands of psql and MySQL also work:\n\
+         \\l, SHOW DATABASES     DESCRIBE KEYSPACES    \\c name    USE\n\
+         \\d, \\dt, SHOW TABLES   DESCRIBE TABLES       \\conninfo  SHOW HOST\n\
+         \\d name, SHOW CREATE   DESCRIBE name         \\x         EXPAND\n\
+         \\dT, \\df               types, functions      \\timing    TIMING\n\
+         \\di, \\dv               indexes, views        \\e         EDIT\n\
+         \\du, \\dp, SHOW GRANTS  roles, permissions    \\watch     WATCH\n\
+         \\set, \\unset           DEFINE, UNDEFINE      \\i, \\o     SOURCE, CAPTURE\n\
+         \\P, \\pset pager        PAGER                 \\copy      COPY\n\
+         \\h, \\s                 HELP, HISTORY         \\q         EXIT\n\
+         After an unfinished statement, \\g runs it, \\G runs it with EXPAND, and \\c discards it.",
     ),
     (
         "RECEIPT",
@@ -112,8 +145,19 @@ const TOPICS: [(&str, &str); 50] = [
          applies; at ONE, one replica is usually enough.",
     ),
     (
+        "TIMING",
+        "TIMING [ON | OFF]\n\
+         Prints the time that each statement waited for the cluster.",
+    ),
+    (
         "TRACING",
         "TRACING [ON | OFF]\nPrints a trace after each statement, with the time of each step.",
+    ),
+    (
+        "WATCH",
+        "WATCH [interval [count]]\n\
+         Repeats the last SELECT until Ctrl-C or an error, or count times. The interval is a number\n\
+         of seconds or a duration such as 500ms; the default is 2.",
     ),
     (
         "ALTER_KEYSPACE",
@@ -259,7 +303,7 @@ const TOPICS: [(&str, &str); 50] = [
 ];
 
 /// The number of leading topics that are shell commands.
-const COMMANDS: usize = 20;
+const COMMANDS: usize = 26;
 
 /// Returns the names of all topics.
 pub(crate) fn topics() -> impl Iterator<Item = &'static str> {
@@ -286,16 +330,22 @@ pub(crate) fn help(wanted: &[String]) -> Result<String, String> {
     };
     let mut text = String::new();
     for name in wanted {
-        let (_, shown) = find(name).ok_or_else(|| {
+        let (topic, shown) = find(name).ok_or_else(|| {
             format!("No help is available for '{name}'. Type HELP for a list of topics.")
         })?;
         text.push_str(&["\n", shown, "\n\n"].concat());
+        let examples = examples::examples(topic);
+        if !examples.is_empty() {
+            text.extend(["For example:\n  ", &examples.join("\n  "), "\n\n"]);
+        }
     }
     Ok(text)
 }
 
 fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
     let name = match name {
+        "UNDEFINE" | "VARIABLES" => "DEFINE",
+        "MYSQL" => "PSQL",
         "CLS" => "CLEAR",
         "QUIT" => "EXIT",
         "MAX_STALENESS" => "STALENESS",

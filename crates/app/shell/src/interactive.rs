@@ -2,21 +2,26 @@
 
 use crate::command::{Command, parse_command};
 use crate::commands::version;
+use crate::config::Preferences;
 use crate::connection::Connection;
 use crate::editor::ShellHelper;
 use crate::errors::ShellError;
+use crate::external;
 use crate::format::{Style, escape_controls, printable, width};
-use crate::script::{Unit, UnitKind, is_complete, units};
+use crate::habits::{first_word, split_at_backslash};
+use crate::script::{Unit, UnitKind, is_complete, line_of, units};
 use crate::session::{Flow, Session};
+use crate::vocabulary::is_among;
 use anyhow::Context as _;
 use quorate_cql::tokenize;
 use rustyline::error::ReadlineError;
 use rustyline::history::{DefaultHistory, History, SearchDirection};
 use rustyline::{CompletionType, Config, Editor};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
 /// How long the first prompt waits for the connection. A slower connection completes in the background.
@@ -27,8 +32,47 @@ const HISTORY_LINES_MAX: usize = 10_000;
 
 type LineEditor = Editor<ShellHelper, DefaultHistory>;
 
+/// The state of the EDIT command.
+#[derive(Default)]
+struct Draft {
+    editor: Option<String>,
+    /// The last input that had a CQL statement.
+    last_input: String,
+    /// The edited text, with which the next prompt begins.
+    next_input: String,
+}
+
+impl Draft {
+    fn edit(&mut self, session: &mut Session, file: Option<&Path>) -> std::io::Result<()> {
+        match external::edit(self.editor.as_deref(), file, &self.last_input) {
+            Ok(text) if escape_controls(&text) != text => {
+                session.output.error("the text has control characters, which the prompt cannot show; run it with SOURCE")?;
+                self.last_input = text;
+            }
+            Ok(text) => self.next_input = text,
+            Err(error) => session.output.error(&format!("{error:#}"))?,
+        }
+        Ok(())
+    }
+}
+
 /// Runs a session until EXIT or the end of input.
-pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(
+    mut session: Session,
+    preferences: Preferences,
+) -> anyhow::Result<ExitCode> {
+    session.settings.timing |= preferences.timing;
+    session.settings.pager = preferences
+        .pager
+        .or_else(|| external::variable("PAGER"))
+        .filter(|command| !command.is_empty());
+    let mut draft = Draft {
+        editor: preferences.editor,
+        ..Draft::default()
+    };
+    if let Some(origin) = preferences.origin {
+        session.output.message(&format!("Using {origin}"))?;
+    }
     if let Err(error) = greet(&mut session).await {
         session.output.error(&error.to_string())?;
         return Ok(ExitCode::from(error.exit_code()));
@@ -41,6 +85,8 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
     let mut editor = LineEditor::with_config(config).context("cannot initialize the terminal")?;
     let helper = ShellHelper::new(Arc::clone(&session.connection), session.output.color());
     editor.set_helper(Some(helper));
+    // Ctrl-C in the editor or the pager must not end the shell.
+    let _interrupts = signal(SignalKind::interrupt())?;
     let history = history_path();
     if let Some(path) = &history {
         // The history file does not exist on the first run.
@@ -53,21 +99,42 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
         if let Some(helper) = editor.helper_mut() {
             helper.pending.clone_from(&pending);
         }
+        let initial = std::mem::take(&mut draft.next_input);
         let line;
         (editor, line) = tokio::task::spawn_blocking(move || {
             let styled = Style::Header.paint(&prompt, true);
-            let line = editor.readline(&(prompt, styled));
+            let line = editor.readline_with_initial(&(prompt, styled), (&initial, ""));
             (editor, line)
         })
         .await?;
         match line {
-            Ok(line) => pending.push_str(&line),
+            Ok(line) => {
+                if !pending.is_empty() && is_among(line.trim(), "exit quit help") {
+                    session.output.message("A statement is unfinished. End it with a semicolon, or press Ctrl-C to discard it.")?;
+                }
+                pending.push_str(&line);
+            }
             Err(ReadlineError::Interrupted) => {
                 pending.clear();
                 continue;
             }
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(error).context("cannot read from the terminal"),
+        }
+        if !is_complete(&pending)
+            && let Some((statement, command)) = split_at_backslash(&pending)
+        {
+            match first_word(command).0 {
+                "\\q" => break,
+                "\\c" | "\\r" => pending.clear(),
+                "\\g" | "\\G" => pending.push(';'),
+                "\\watch" => pending = format!("{statement}\n; {command}"),
+                "\\e" => {
+                    statement.clone_into(&mut draft.last_input);
+                    pending = command.to_owned();
+                }
+                _ => {}
+            }
         }
         if !is_complete(&pending) {
             pending.push('\n');
@@ -77,7 +144,7 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
         if is_safe_for_history(&line) && editor.add_history_entry(line.as_str()).unwrap_or(false) {
             save_history(&mut editor, history.as_ref());
         }
-        match run_line(&mut session, &line, &editor).await {
+        match run_line(&mut session, &line, &editor, &mut draft).await {
             Ok(Flow::Continue) => {}
             Ok(Flow::Exit) => break,
             Err(error) => return Ok(ExitCode::from(error.exit_code())),
@@ -93,26 +160,38 @@ async fn run_line(
     session: &mut Session,
     line: &str,
     editor: &LineEditor,
+    draft: &mut Draft,
 ) -> Result<Flow, ShellError> {
     for unit in units(line) {
         // An interrupted SOURCE does not restore these.
         session.source_depth = 0;
         session.script_bytes = 0;
-        if let Some(count) = history_count(line, &unit) {
-            write_history(session, editor.history(), count)?;
-            continue;
+        match command_of(session, line, &unit) {
+            Some(Command::History(count)) => {
+                write_history(session, editor.history(), count)?;
+                continue;
+            }
+            Some(Command::Edit(file)) => {
+                draft.edit(session, file.as_deref())?;
+                continue;
+            }
+            None if unit.kind == UnitKind::Statement => line.clone_into(&mut draft.last_input),
+            _ => {}
         }
         let outcome = tokio::select! {
             outcome = session.run_unit(line, &unit) => outcome,
             _ = tokio::signal::ctrl_c() => Err(ShellError::command("interrupted")),
         };
+        // An interrupted statement leaves its pager open.
+        session.output.close_pager()?;
         match outcome {
             Ok(Flow::Continue) => {}
             Ok(Flow::Exit) => return Ok(Flow::Exit),
             Err(ShellError::Output(error)) => return Err(error.into()),
             Err(ShellError::Reported(_)) => return Ok(Flow::Continue),
             Err(error) => {
-                session.output.error(&error.to_string())?;
+                let message = session.format_error(&error, line_of(line, unit.range.start));
+                session.output.error(&message)?;
                 return Ok(Flow::Continue);
             }
         }
@@ -176,13 +255,10 @@ fn is_safe_for_history(line: &str) -> bool {
     !names_one && !logs_in && !line.trim().is_empty()
 }
 
-/// Returns the number of requested entries if the unit is a HISTORY command.
-fn history_count(line: &str, unit: &Unit) -> Option<usize> {
-    if unit.kind != UnitKind::Command {
-        return None;
-    }
-    match parse_command(line.get(unit.range.clone())?) {
-        Ok(Command::History(count)) => Some(count),
+/// Returns the unit as a command, if it is a valid one.
+fn command_of(session: &Session, line: &str, unit: &Unit) -> Option<Command> {
+    match session.expand_unit(line, unit) {
+        Ok((body, UnitKind::Command)) => parse_command(&body).ok(),
         _ => None,
     }
 }

@@ -1,7 +1,7 @@
 //! The CQL shell. It runs CQL statements and cqlsh's commands from a terminal, a file or a pipe.
 //!
 //! The shell connects lazily, so the prompt appears at once. It parses CQL only to find statement
-//! boundaries; the server interprets the statements.
+//! boundaries, to complete words and to explain errors; the server interprets the statements.
 //!
 //! ```text
 //!   interactive (lines, history, completion) ─┐
@@ -16,24 +16,32 @@ mod args;
 mod command;
 mod commands;
 mod complete;
+mod config;
 mod connection;
 mod copy;
 mod describe;
+mod diagnosis;
 mod dispatch;
 mod editor;
 mod errors;
 mod execute;
+mod external;
 mod format;
 mod freshness;
+mod habits;
 mod help;
 mod interactive;
 mod output;
+mod pager;
 mod piped;
 mod receipt_log;
 mod script;
 mod session;
 mod terminal;
 mod trace;
+mod variables;
+mod vocabulary;
+mod watch;
 mod words;
 
 #[cfg(test)]
@@ -42,10 +50,10 @@ mod mock;
 mod tests;
 
 pub use args::ShellArgs;
+pub use habits::option_equivalent;
 
 use errors::ShellError;
 use output::Output;
-use piped::STDIN_NAME;
 use session::Session;
 use std::io::IsTerminal;
 use std::path::Path;
@@ -62,24 +70,24 @@ pub fn run(args: ShellArgs) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCo
     Box::pin(run_command(args))
 }
 
-async fn run_command(args: ShellArgs) -> anyhow::Result<ExitCode> {
-    let output = Output::standard(!args.no_color);
-    let has_script = args.execute.is_some() || args.file.is_some();
+async fn run_command(mut args: ShellArgs) -> anyhow::Result<ExitCode> {
+    let has_script = !args.execute.is_empty() || args.file.is_some();
     let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let is_interactive = !has_script && is_terminal;
+    let preferences = config::apply(&mut args, is_interactive)?;
+    let output = Output::standard(!args.no_color && preferences.color != Some(false));
+    if args.errors.is_none() && std::io::stderr().is_terminal() {
+        args.errors = Some(args::ErrorStyle::Readable);
+    }
     let access = args.access.access()?;
     let mut session = Session::new(&args, access, output, is_interactive);
     if is_interactive {
-        return interactive::run(session).await;
+        return interactive::run(session, preferences).await;
     }
-    let result = match (&args.execute, &args.file) {
-        (Some(text), _) => {
-            // The last statement needs no semicolon here.
-            let text = format!("{text}\n;");
-            session.run_script(&text, STDIN_NAME).await
-        }
-        (None, Some(path)) if path != Path::new("-") => session.run_file(path).await,
-        (None, _) => piped::run(&mut session).await,
+    let result = match &args.file {
+        Some(path) if path != Path::new("-") => session.run_file(path).await,
+        _ if args.execute.is_empty() => piped::run(&mut session).await,
+        _ => session.run_arguments(&args.execute).await,
     };
     let flushed = session.output.flush().map_err(ShellError::Output);
     let code = match result.and_then(|flow| flushed.map(|()| flow)) {

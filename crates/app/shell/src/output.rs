@@ -1,8 +1,9 @@
-//! Directs results, messages and errors to standard output, standard error or the CAPTURE file.
+//! Directs results, messages and errors to standard output, standard error, the pager or the CAPTURE file.
 //!
 //! Results are buffered, so callers must flush before they wait for a statement or for input.
 
 use crate::format::{Screen, Style, escape_controls};
+use crate::pager::Pager;
 use crate::terminal::Terminal;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -15,6 +16,7 @@ pub(crate) struct Output {
     results: Box<dyn Write + Send>,
     errors: Box<dyn Write + Send>,
     capture: Option<Capture>,
+    pager: Option<Pager>,
     terminal: Option<Arc<Terminal>>,
     color: bool,
     error_color: bool,
@@ -37,6 +39,7 @@ impl Output {
             results: Box::new(BufWriter::with_capacity(64 << 10, io::stdout())),
             errors: Box::new(io::stderr()),
             capture: None,
+            pager: None,
             terminal: is_terminal.then(|| Arc::new(Terminal::default())),
             color: color && is_terminal,
             error_color: color && io::stderr().is_terminal(),
@@ -54,6 +57,7 @@ impl Output {
             results,
             errors,
             capture: None,
+            pager: None,
             terminal: None,
             color: false,
             error_color: false,
@@ -61,12 +65,36 @@ impl Output {
         }
     }
 
-    /// Returns the writer for results: the CAPTURE file or standard output.
+    /// Returns the writer for results: the CAPTURE file, the pager or standard output.
     pub(crate) fn results(&mut self) -> &mut dyn Write {
-        match &mut self.capture {
-            Some(capture) => &mut capture.file,
-            None => &mut *self.results,
+        match (&mut self.capture, &mut self.pager) {
+            (Some(capture), _) => &mut capture.file,
+            (None, Some(pager)) => pager,
+            (None, None) => &mut *self.results,
         }
+    }
+
+    /// Sends results and messages through a pager until [`Self::close_pager`], if they are for a person at a terminal.
+    pub(crate) fn open_pager(&mut self, command: &str) {
+        if !self.is_machine_readable
+            && let Some(height) = self.terminal().and_then(|terminal| terminal.height())
+        {
+            self.pager = Some(Pager::new(command.to_owned(), height));
+        }
+    }
+
+    pub(crate) const fn has_pager(&self) -> bool {
+        self.pager.is_some()
+    }
+
+    /// Waits until the user has left the pager, if there is one.
+    pub(crate) fn close_pager(&mut self) -> io::Result<()> {
+        if let Some(pager) = self.pager.take()
+            && let Some(failure) = pager.finish(&mut self.results)?
+        {
+            self.error(&failure)?;
+        }
+        Ok(())
     }
 
     /// Returns standard output even during CAPTURE, for COPY TO STDOUT.
@@ -79,6 +107,9 @@ impl Output {
         let text = escape_controls(text);
         if self.is_machine_readable {
             return self.note(&text);
+        }
+        if let Some(pager) = &mut self.pager {
+            return writeln!(pager, "{text}");
         }
         writeln!(self.results, "{text}")?;
         self.results.flush()
@@ -110,7 +141,7 @@ impl Output {
             return Screen::default();
         }
         Screen {
-            color: self.color,
+            color: self.color && self.pager.as_ref().is_none_or(Pager::has_color),
             columns: self.terminal.as_ref().and_then(|t| t.columns()),
             is_paged,
             is_terminal: self.is_terminal(),

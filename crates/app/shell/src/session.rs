@@ -1,12 +1,13 @@
 //! The state of a shell session. The `dispatch` module runs statements and commands in it.
 
-use crate::args::ShellArgs;
+use crate::args::{ErrorStyle, ShellArgs};
 use crate::connection::Connection;
 use crate::errors::ShellError;
 use crate::format::OutputFormat;
 use crate::output::Output;
 use crate::receipt_log::ReceiptLog;
 use quorate_client::{Access, Client, ConsistencyLevel, DetailedReceipt, RequestOptions};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,9 @@ pub(crate) struct Settings {
     pub(crate) tracing: bool,
     pub(crate) receipt: bool,
     pub(crate) expand: bool,
+    pub(crate) timing: bool,
+    /// The command line of the external pager.
+    pub(crate) pager: Option<String>,
     /// Whether to stop after each page.
     pub(crate) paging: bool,
     /// `None` selects the server's default.
@@ -43,6 +47,7 @@ pub(crate) struct Settings {
 }
 
 /// The state of a shell session: its connection, output and settings.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Session {
     pub(crate) connection: Arc<Connection>,
     pub(crate) output: Output,
@@ -55,6 +60,20 @@ pub(crate) struct Session {
     pub(crate) driver_session: Option<quorate_client::Session>,
     /// The ticket of the last statement whose outcome was unknown, and the statement, for SETTLE.
     pub(crate) last_unknown: Option<(String, String)>,
+    /// The variables of DEFINE.
+    pub(crate) variables: BTreeMap<String, String>,
+    /// The last CQL statement, for WATCH.
+    pub(crate) last_statement: String,
+    /// The CQL that the current unit has sent, to explain its error.
+    pub(crate) running_cql: Option<String>,
+    /// The time that the current unit has waited for the cluster, if it has sent a statement.
+    pub(crate) request_time: Option<Duration>,
+    /// Whether the current unit is a WATCH, which does not pause between pages.
+    pub(crate) is_watching: bool,
+    /// Whether the current unit ends with `\G`.
+    pub(crate) expands_once: bool,
+    pub(crate) is_interactive: bool,
+    pub(crate) has_readable_errors: bool,
     /// Whether the script comes from standard input.
     pub(crate) is_piped: bool,
     pub(crate) continue_on_error: bool,
@@ -84,6 +103,8 @@ impl Session {
                 tracing: false,
                 receipt: false,
                 expand: false,
+                timing: args.timing,
+                pager: None,
                 paging: is_interactive,
                 page_rows: is_interactive.then_some(PAGE_ROWS),
                 format: args.format,
@@ -93,6 +114,18 @@ impl Session {
             receipt_log: None,
             driver_session: None,
             last_unknown: None,
+            variables: args
+                .define
+                .iter()
+                .map(|variable| (variable.name.clone(), variable.value.clone()))
+                .collect(),
+            last_statement: String::new(),
+            running_cql: None,
+            request_time: None,
+            is_watching: false,
+            expands_once: false,
+            is_interactive,
+            has_readable_errors: args.errors == Some(ErrorStyle::Readable),
             is_piped: false,
             continue_on_error: args.continue_on_error,
             has_failed: false,
@@ -106,7 +139,9 @@ impl Session {
     /// Returns the effective output format, taking EXPAND into account.
     pub(crate) const fn format(&self) -> OutputFormat {
         match self.settings.format {
-            OutputFormat::Table if self.settings.expand => OutputFormat::Expanded,
+            OutputFormat::Table if self.settings.expand || self.expands_once => {
+                OutputFormat::Expanded
+            }
             format => format,
         }
     }

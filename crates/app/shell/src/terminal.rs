@@ -1,4 +1,4 @@
-//! The terminal's width and the `---MORE---` paging prompt.
+//! The terminal's size and the `---MORE---` paging prompt.
 
 use quorate_types::sync::lock;
 use rustyline::DefaultEditor;
@@ -18,6 +18,13 @@ impl Terminal {
             .flatten()
             .map(|(columns, _)| usize::from(columns))
             .filter(|columns| *columns > 0)
+    }
+
+    /// Returns the height in lines.
+    pub(crate) fn height(&self) -> Option<usize> {
+        self.with_editor(DefaultEditor::dimensions)
+            .flatten()
+            .map(|(_, lines)| usize::from(lines))
     }
 
     /// Shows the paging prompt and blocks until a line is entered. Returns false for `q`, end of input

@@ -65,7 +65,7 @@ fn write_timeline(out: &mut dyn Write, receipt: &Receipt, screen: Screen) -> io:
 
 fn events(receipt: &Receipt) -> Vec<Event> {
     let steps = receipt.steps.iter().map(|step| Event {
-        activity: format!("step {}", step.name),
+        activity: step.name.clone(),
         source: "coordinator".to_owned(),
         micros: Some(step.micros),
     });
@@ -112,7 +112,7 @@ mod tests {
         };
         let receipt = Receipt {
             replicas: vec![replica("b:1", "", 0), replica("a:1", "data", 310)],
-            steps: vec![step("R1", 20), step("R8", 400)],
+            steps: vec![step("choose replicas", 20), step("read from replicas", 400)],
             ..Receipt::default()
         };
         let mut out = Vec::new();
@@ -124,9 +124,9 @@ Request trace (times in microseconds):
 
  activity           | source      | source_elapsed
 --------------------+-------------+----------------
- step R1            | coordinator |             20
+ choose replicas    | coordinator |             20
  replica: data      | a:1         |            310
- step R8            | coordinator |            400
+ read from replicas | coordinator |            400
  replica: not asked | b:1         |           null
 
 "

@@ -1,6 +1,7 @@
 //! Splits a shell command into words, using the CQL tokenizer.
 
-use quorate_cql::{TokenKind, tokenize};
+use crate::vocabulary::is_among;
+use quorate_cql::{TokenKind, tokenize, tokens};
 
 /// A word of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +42,19 @@ pub(crate) fn words(text: &str) -> Vec<Word> {
         end = Some(token.range.end);
     }
     words
+}
+
+/// Returns whether a statement may contain a password, even if it has a syntax error.
+pub(crate) fn may_have_password(cql: &str) -> bool {
+    let words = || tokens(cql).filter_map(|token| cql.get(token.range));
+    let has = |list: &str| words().any(|word| is_among(word, list));
+    let begins_role = words()
+        .next()
+        .is_some_and(|verb| is_among(verb, "CREATE ALTER"))
+        && words()
+            .nth(1)
+            .is_some_and(|object| is_among(object, "ROLE USER"));
+    begins_role && cql.contains(['\'', '"', '$']) || has("PASSWORD") && has("ROLE USER WITH")
 }
 
 /// Returns the content of a quoted token.

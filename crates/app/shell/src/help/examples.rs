@@ -1,0 +1,44 @@
+//! The examples that HELP prints after the syntax of a CQL statement.
+
+/// Returns the examples of a topic.
+pub(super) fn examples(topic: &str) -> &'static [&'static str] {
+    match topic {
+        "SELECT" => &[
+            "SELECT item, quantity FROM shop.carts WHERE user = 'ada' LIMIT 10;",
+            "SELECT user, sum(quantity) FROM shop.carts GROUP BY user;",
+        ],
+        "INSERT" => &[
+            "INSERT INTO shop.carts (user, item, quantity) VALUES ('ada', 'tea', 2) USING TTL 3600;",
+        ],
+        "UPDATE" => &[
+            "UPDATE shop.carts SET quantity = 3 WHERE user = 'ada' AND item = 'tea' IF quantity = 2;",
+        ],
+        "DELETE" => &["DELETE FROM shop.carts WHERE user = 'ada' AND item = 'tea';"],
+        "BATCH" => &[
+            "BEGIN BATCH\n    DELETE FROM shop.carts WHERE user = 'ada' AND item = 'tea';\n    \
+             INSERT INTO shop.carts (user, item, quantity) VALUES ('ada', 'jam', 1);\n  APPLY BATCH;",
+        ],
+        "CREATE_TABLE" => &[
+            "CREATE TABLE shop.carts (user text, item text, quantity int, PRIMARY KEY (user, item));",
+        ],
+        "ALTER_TABLE" => &[
+            "ALTER TABLE shop.carts ADD note text;",
+            "ALTER TABLE shop.carts WITH default_time_to_live = 86400;",
+        ],
+        "CREATE_INDEX" => &["CREATE INDEX ON shop.carts (quantity) USING 'sai';"],
+        "CREATE_TYPE" => &["CREATE TYPE shop.address (street text, city text);"],
+        "GRANT" => &["GRANT SELECT ON KEYSPACE shop TO ada;"],
+        "EXPLAIN" => &["EXPLAIN SELECT * FROM shop.carts WHERE user = 'ada';"],
+        _ => &[],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn examples_are_valid_cql() {
+        for example in crate::help::topics().flat_map(super::examples) {
+            quorate_cql::parse_statement(example).unwrap();
+        }
+    }
+}

@@ -1,0 +1,192 @@
+"""Checks the shell against a secured node. The arguments are the command that runs `quorate`."""
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from terminal import PROMPT, Terminal
+
+SHELL = [*sys.argv[1:], "shell"]
+ADDRESS, CA, USER, PASSWORD = (os.environ[f"QTEST_{name}"] for name in ["ADDRESS", "AUTHORITY", "USER", "PASSWORD"])
+HOST = ADDRESS.split(":")[0]
+DIRECTORY = tempfile.TemporaryDirectory()
+HOME = Path(DIRECTORY.name)
+ENVIRONMENT = {"HOME": str(HOME), "PATH": os.environ["PATH"], "TERM": "xterm", "EDITOR": "sed -i s/101/102/"}
+CONFIG = f"""default_connection = "test"
+[connections.test]
+host = "{ADDRESS}"
+username = "{USER}"
+password = "{PASSWORD}"
+tls_ca = "{CA}"
+request_timeout = 60
+connect_timeout = 60
+"""
+ONE_ROW = "SELECT item FROM shop.carts WHERE user = 'ada' AND item = 101"
+
+
+def write(name, text, mode=0o600):
+    path = HOME / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    path.chmod(mode)
+    return path
+
+
+def script(*arguments, code=0, **variables):
+    result = subprocess.run(
+        [*SHELL, *arguments], env=ENVIRONMENT | variables, input="", capture_output=True, text=True, check=False
+    )
+    output = result.stdout + result.stderr
+    assert result.returncode == code and PASSWORD not in output, f"{arguments}: {result.returncode}: {output}"
+    return output
+
+
+def check_scripts():
+    inserts = "".join(f"INSERT INTO carts (user, item) VALUES (:'who', {item});" for item in range(100, 220))
+    statements = [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
+        "USE shop -- a comment does not hide the next argument",
+        'CREATE TABLE carts (user text, item int, "Note" text, PRIMARY KEY (user, item))',
+        f"BEGIN BATCH {inserts} APPLY BATCH",
+    ]
+    script("@test", "--define", "who=ada", *(f"--execute={statement}" for statement in statements))
+    assert script("@test", "-e", "SELECT * FORM t", code=2) == (
+        "<stdin>:1:SyntaxException: line 1:9 mismatched input 'FORM' expecting K_FROM (SELECT * [FORM] t)\n"
+    )
+    output = script("@test", "--errors=readable", "-e", "USE shop", "-e", "SELEC 1", "-e", ONE_ROW, code=2)
+    assert output.startswith("<-e 2>:1:") and output.endswith("Did you mean SELECT?\n"), output
+    assert script("@test", "-e", ONE_ROW, "-e", "WATCH 1ms 2").count("(1 rows)") == 3
+    assert "use --tls-ca" in script("--ssl", code=2)
+
+
+def check_connections():
+    other = {"QUORATE_HOST": f"{HOST}:9042", "QUORATE_USERNAME": "other", "QUORATE_PASSWORD": "other"}
+    assert ADDRESS in script("--connection", "test", "-e", "SHOW HOST", **other)
+    assert "other needs a password" in script("@test", "-u", "other", code=1)
+    assert "it has [test]" in script("@tset", code=1)
+    assert "chmod 600" in script("--config", write("open.toml", CONFIG, 0o644), code=1)
+    assert "bad.toml:5:" in script("--config", write("bad.toml", CONFIG.replace(f'"{PASSWORD}"', PASSWORD)), code=1)
+    write("secret", PASSWORD + "\n")
+    indirect = write("indirect.toml", CONFIG.replace(f'password = "{PASSWORD}"', 'password_file = "secret"'), 0o644)
+    script("--config", indirect, "-e", ONE_ROW)
+    # A host on the command line gets nothing of the default connection.
+    assert "log in" in script("--config", indirect, ADDRESS, "--tls-ca", CA, "-e", ONE_ROW, code=1)
+
+
+def check_cqlshrc():
+    write(".cassandra/credentials", f"[PlainTextAuthProvider]\nusername = {USER}\npassword = {PASSWORD}\n")
+    cqlshrc = write(
+        ".cassandra/cqlshrc",
+        f"; comment\n[connection]\nhostname = {HOST}\nport = 9042\nssl = true\ntimeout = 60\n"
+        f"[authentication]\nkeyspace: shop\n[ssl]\ncertfile = {CA}\n",
+    )
+    script("--cqlshrc", cqlshrc, "-e", "SELECT * FROM carts LIMIT 1")
+    assert "TLS is required" in script(HOST, "-e", ONE_ROW, code=1)
+    with Terminal([*SHELL, HOST], ENVIRONMENT) as shell:
+        assert "cqlsh's settings" in shell.expect(PROMPT)
+        shell.run("SELECT * FROM carts LIMIT 1;", "(1 rows)")
+
+
+def check_errors(shell):
+    shell.run("SELECT * FROM carts;", "Did you mean shop.carts?")
+    shell.run("\\c shop")
+    shell.run("SELECT * FORM carts;", "Line 1: SELECT * FORM carts\n                 ^^^^\nHint: Did you mean FROM?")
+    for statement, suggestion in [
+        ("SELECT itme FROM carts", "item"),
+        ("SELECT Note FROM carts", '"Note"'),
+        ("SELECT * FROM cart", "carts"),
+        ("DESCRIBE TABLE cart", "carts"),
+        ("\\d cart", "carts"),
+        ("SELECT * FROM shpo.carts", "shop"),
+        ("USE shpo", "shop"),
+        ("SELECT cuont(item) FROM carts", "count"),
+        ("CREATE TABLE t (a integer PRIMARY KEY)", "int"),
+        ("ALTER TABLE carts WITH coment = ''", "comment"),
+    ]:
+        shell.run(f"{statement};", f"^\nHint: Did you mean {suggestion}?")
+
+
+def check_completion(shell):
+    shell.run("SEL\t* \tca\tWH\tus\t= 'ada' LI\t1;", "(1 rows)")
+    shell.run("ALTER KEYSPACE sh\t\trep\t\t\t'N\t, 'd\t1};")
+    shell.run("HISTORY 2", "shop WITH replication = {'class': 'NetworkTopologyStrategy' , 'dc1': 1};")
+    options = re.findall(r"AND (\w+ =)", shell.run("DESCRIBE carts"))
+    shell.type("ALTER TABLE carts WITH \t\t")
+    offered = shell.expect("\n") + shell.expect("shop> ")
+    assert options and all(option in offered for option in options), offered
+    shell.interrupt()
+
+
+def check_habits(shell):
+    shell.run("\\dt", "carts")
+    shell.run("\\d carts", "CREATE TABLE shop.carts")
+    shell.run("\\di", "index_name")
+    shell.run("show databases\\G", "shop")
+    shell.run("SHOW TABLES FROM shop;", "carts")
+    shell.run("\\z", "Type \\? for a list")
+    shell.run(f"{ONE_ROW}\\G", "@ Row 1")
+    shell.run("\\timing")
+    shell.run("\\set n 105")
+    assert "@ Row" not in shell.run(ONE_ROW.replace("101", ":n;"), "105", "Time: ")
+    shell.run("\\timing", "Disabled")
+
+
+def check_editor_and_watch(shell):
+    for lines in [[f"{ONE_ROW};", "EDIT", ""], [ONE_ROW, "\\e", ";"]]:
+        assert "102" in [shell.run(line) for line in lines][-1]
+    shell.type(f"{ONE_ROW} \\watch 0.05\r")
+    for _ in range(3):
+        shell.expect("(1 rows)")
+    shell.interrupt()
+    shell.run("DELETE FROM carts WHERE user = 'bob';")
+    shell.run("WATCH", "must be a SELECT")
+
+
+def check_pager(shell):
+    shell.run("PAGER 'sed s/^/paged/'")
+    assert "paged" not in shell.run(f"{ONE_ROW};", "(1 rows)")
+    shell.run("SELECT * FROM carts;", "paged(120 rows)")
+    # This result is larger than a pipe's buffer.
+    shell.run("PAGER head -n 3")
+    assert "cannot write" not in shell.run(f"SELECT (text)'{'x' * 900}' AS wide FROM carts\\G")
+    shell.run("PAGER 'trap \"\" INT; echo started; read key </dev/tty; echo got $key'")
+    shell.type("SELECT * FROM carts LIMIT 50;\r")
+    shell.expect("started")
+    shell.type("\x03")
+    shell.run("q", "got q")
+    shell.run("PAGER no-such-pager")
+    shell.run("SELECT * FROM carts;", "use PAGER OFF")
+    shell.run("PAGER OFF")
+    shell.run(f"SOURCE '{write('pager.cql', 'PAGER cat')}'", "only at the prompt")
+
+
+def check_receipts(shell):
+    shell.run("RECEIPT ON")
+    output = shell.run("DELETE FROM carts WHERE user = 'bob';", "\nsummary ", "at QUORUM or LOCAL_QUORUM\n")
+    assert re.search("choose replicas.*send to replicas.*wait for replicas.*reply", output), output
+
+
+def check_terminal():
+    with Terminal(SHELL, ENVIRONMENT) as shell:
+        assert "Using the connection 'test'" in shell.expect(PROMPT)
+        check_errors(shell)
+        check_completion(shell)
+        check_habits(shell)
+        check_editor_and_watch(shell)
+        check_pager(shell)
+        check_receipts(shell)
+        shell.run("SELECT")
+        shell.type("\\q\r")
+        assert shell.exit_code() == 0
+
+
+with DIRECTORY:
+    write(".config/quorate/shell.toml", CONFIG)
+    check_scripts()
+    check_connections()
+    check_terminal()
+    check_cqlshrc()
+print("done")
