@@ -1,9 +1,11 @@
 //! Tests of snapshots, backups and restores on real nodes.
 
+mod archive_gaps;
 mod backups;
 mod point_in_time;
 mod repository;
 mod s3;
 mod shop;
 mod snapshots;
+mod timelines;
 mod under_load;

@@ -96,6 +96,7 @@ fn a_restore_follows_the_schema_changes_since_the_backup() -> anyhow::Result<()>
         admin(cluster, "backup run main").await?;
         admin(cluster, "backup prune main --keep 1").await?;
         admin(cluster, &format!("restore main --replace --at {at}")).await?;
+        let after_restore = next_second().await?.to_string();
         assert_eq!(number(cluster, "SELECT sum(k) FROM shop.items").await?, 7);
         assert_eq!(
             number(cluster, "SELECT sum(k) + sum(v) FROM shop.reused").await?,
@@ -111,7 +112,7 @@ fn a_restore_follows_the_schema_changes_since_the_backup() -> anyhow::Result<()>
         ensure!(until >= at.as_millisecond());
 
         for (time, expected) in [
-            (&*next_second().await?.to_string(), "was itself restored"),
+            (&*after_restore, "was itself restored"),
             ("2001-01-01T00:00:00Z", "must be later"),
             ("2101-01-01T00:00:00Z", "in the future"),
             ("2026-01-01T00:00:00", "UTC offset"),
@@ -124,15 +125,22 @@ fn a_restore_follows_the_schema_changes_since_the_backup() -> anyhow::Result<()>
             .await?;
         }
         admin(cluster, "backup archive main --off").await?;
-        let objects = paths_below(&repository.path("objects/log")).into_iter();
-        let first = objects
-            .filter(|path| path.is_file())
-            .min()
-            .context("the archive is empty")?;
-        fs::write(&first, "garbage")?;
-        let name = first.file_name().unwrap_or_default().to_string_lossy();
-        admin_fails(cluster, "backup verify main --deep", &name).await?;
-        admin_fails(cluster, &format!("restore main --replace --at {at}"), &name).await
+        let mut objects = paths_below(&repository.path("objects/log"));
+        objects.retain(|path| path.is_file());
+        // Each command needs an object of its own, because one that is known to be corrupt is left out.
+        for (object, command) in [
+            (
+                objects.iter().min(),
+                &*format!("restore main --replace --at {at}"),
+            ),
+            (objects.iter().max(), "backup verify main --deep"),
+        ] {
+            let object = object.context("the archive is empty")?;
+            fs::write(object, "garbage")?;
+            let name = object.file_name().unwrap_or_default().to_string_lossy();
+            admin_fails(cluster, command, &name).await?;
+        }
+        Ok(())
     })
 }
 

@@ -275,6 +275,15 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateArchiveGap",alertstate="firing"})
         eval_time: 1h
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: ArchiveNotRestorable
+    interval: 30m
+    input_series:
+      - {series: 'quorate_archive_restorable_age_seconds{instance="bad"}', values: 910x1}
+      - {series: 'quorate_archive_restorable_age_seconds{instance="good"}', values: 330x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateArchiveNotRestorable",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - name: ClockAhead
     interval: 30m
     input_series:

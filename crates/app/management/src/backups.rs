@@ -39,7 +39,8 @@ impl<W: World> AdminApi<W> {
         request: proto::ListBackupsRequest,
     ) -> Result<proto::ListBackupsResponse, AdminError> {
         let repository = self.node.backups().open(&request.repository).await?;
-        let (mut backups, mut archive) = (Vec::new(), ArchiveReader::new(&repository));
+        let mut archive = ArchiveReader::new(&repository).in_datacenters(&request.datacenters);
+        let mut backups = Vec::new();
         for id in repository.backup_ids().await.map_err(BackupError::from)? {
             let (manifest, error) = match repository.manifest(&id).await {
                 Ok(manifest) => match archive.restorable_until(&manifest).await {
@@ -54,7 +55,23 @@ impl<W: World> AdminApi<W> {
                 error,
             });
         }
-        Ok(proto::ListBackupsResponse { backups })
+        let others = repository
+            .other_branches()
+            .await
+            .map_err(BackupError::from)?;
+        let other_timelines = others
+            .iter()
+            .filter_map(|other| {
+                Some(proto::list_backups_response::Timeline {
+                    id: other.branch.lineage.head()?.to_string(),
+                    last_active_millis: millis(other.last_active_secs),
+                })
+            })
+            .collect();
+        Ok(proto::ListBackupsResponse {
+            backups,
+            other_timelines,
+        })
     }
 
     /// Starts a job that checks a backup.
@@ -94,6 +111,9 @@ impl<W: World> AdminApi<W> {
                 kept: report.kept,
                 removed: report.removed,
             });
+        }
+        if let Some(timeline) = &request.drop_timeline {
+            service.drop_timeline(&request.repository, timeline).await?;
         }
         let job = service.start_prune(&request.repository, &keep).await?;
         Ok(proto::PruneBackupsResponse {

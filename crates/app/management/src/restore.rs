@@ -56,6 +56,7 @@ fn validate(request: proto::RestoreRequest) -> Result<RestoreRequest, AdminError
             repository: from.repository,
             backup: from.backup,
             shifts_ttl: from.shift_ttl,
+            datacenters: from.datacenters,
             at_secs: from
                 .at_millis
                 .map(|millis| u32::try_from(millis / 1_000).unwrap_or(u32::MAX)),

@@ -3,7 +3,7 @@
 use crate::settings::Settings;
 use anyhow::Context;
 use clap::Args;
-use quorate_cluster::Metadata;
+use quorate_node::ArchiveReader;
 use quorate_repository::Repository;
 use std::io::Write;
 use std::path::PathBuf;
@@ -35,16 +35,13 @@ pub(crate) async fn run(args: VerifyArgs) -> anyhow::Result<ExitCode> {
         .rfind(|other| id.is_empty() || other == id);
     let id = found.with_context(|| format!("there is no complete backup in '{}'", args.backup))?;
     let manifest = repository.manifest(&id).await?;
-    let cluster = Metadata::decode(&manifest.header.catalog)?.cluster_id;
     repository.verify(&manifest, args.deep, |_| ()).await?;
-    if args.deep {
-        repository
-            .verify_log(cluster, manifest.header.started_secs)
-            .await?;
-    }
+    let archive = ArchiveReader::new(&repository)
+        .verify(&manifest, args.deep)
+        .await?;
     writeln!(
         std::io::stdout(),
-        "Backup {name}/{id} of {} passed the verification",
+        "Backup {name}/{id} of {} passed the verification{archive}",
         manifest.header.describe_scope()
     )?;
     Ok(ExitCode::SUCCESS)

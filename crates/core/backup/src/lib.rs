@@ -6,6 +6,7 @@
 
 pub mod base64_field;
 pub mod blocks;
+mod branch;
 mod coverage;
 mod expiry;
 mod log_index;
@@ -13,9 +14,11 @@ mod log_object;
 mod manifest;
 mod retention;
 
+pub use branch::{Branch, lineages_of_originals};
 pub use coverage::Coverage;
 pub use expiry::shift_expiry;
-pub use log_index::{LogIndex, Period, REPLAY_MARGIN_SECS};
-pub use log_object::{LogBuilder, LogContents, LogName, LogPoint};
+pub use log_index::{LogIndex, Period, REPLAY_MARGIN_SECS, restored_without_backup};
+pub use log_object::{LogBuilder, LogContents, LogName, LogOrigin, LogPoint};
 pub use manifest::{Chunk, Header, Manifest, ObjectRef, Part, TableBackup, TableVersion};
+pub use quorate_cluster::{Lineage, TimelineId};
 pub use retention::{InvalidRetention, Retention, log_needed_since};

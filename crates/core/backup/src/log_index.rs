@@ -14,6 +14,7 @@ pub struct LogIndex {
     names: Vec<LogName>,
     started_secs: u32,
     until_secs: u32,
+    datacenters: Vec<String>,
 }
 
 /// A time during which replica placement did not change.
@@ -49,19 +50,55 @@ impl LogIndex {
             names,
             started_secs,
             until_secs,
+            datacenters: Vec::new(),
         }
     }
 
-    /// Returns the periods since the start of the backup. A catalog counts from when the first node logged it.
-    pub fn periods(&self) -> Vec<Period> {
+    /// Requires only the writes that were acknowledged in these datacenters, unless there are none.
+    #[must_use]
+    pub fn in_datacenters(mut self, datacenters: &[String]) -> Self {
+        self.datacenters = datacenters.to_vec();
+        self
+    }
+
+    /// Returns the end of the last object, or zero.
+    pub fn last_secs(&self) -> u32 {
+        self.names
+            .iter()
+            .map(|name| name.to.secs)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Returns the catalogs before a time, in order. A catalog counts from when the first node logged it.
+    fn catalogs(&self, until_secs: u32) -> Vec<LogName> {
         let mut catalogs: Vec<_> = self
             .names
             .iter()
-            .filter(|name| name.catalog != Epoch::NONE && name.to.secs < self.until_secs)
+            .filter(|name| name.catalog != Epoch::NONE && name.to.secs < until_secs)
+            .copied()
             .collect();
         catalogs.sort_by_key(|name| (name.to.secs, name.catalog));
+        catalogs.dedup_by(|later, earlier| later.catalog <= earlier.catalog);
+        catalogs
+    }
+
+    /// Returns the catalogs in effect between two times that may be the first to have some restored table.
+    pub fn catalogs_with_restores(&self, from_secs: u32, until_secs: u32) -> Vec<LogName> {
+        let mut catalogs = self.catalogs(until_secs);
+        let earlier = catalogs.partition_point(|name| name.to.secs <= from_secs);
+        catalogs.drain(..earlier.saturating_sub(1));
+        catalogs.retain(|name| name.origin.is_none() || name.restored != Epoch::NONE);
+        catalogs.dedup_by(|later, earlier| {
+            later.origin.is_some() && later.restored == earlier.restored
+        });
+        catalogs
+    }
+
+    /// Returns the periods since the start of the backup.
+    pub fn periods(&self) -> Vec<Period> {
         let mut periods: Vec<Period> = Vec::new();
-        for &catalog in catalogs {
+        for catalog in self.catalogs(self.until_secs) {
             let new = |from_secs| Period {
                 from_secs,
                 until_secs: self.until_secs,
@@ -69,7 +106,6 @@ impl LogIndex {
             };
             match periods.last_mut() {
                 None => periods.push(new(self.started_secs)),
-                Some(last) if catalog.catalog <= last.catalog.catalog => {}
                 Some(last)
                     if catalog.layout == last.catalog.layout
                         || catalog.to.secs < self.started_secs =>
@@ -102,7 +138,31 @@ impl LogIndex {
     /// Returns the time within a period before which the archive has every write to the selected tables that a quorum
     /// acknowledged. `catalog` is that of the period.
     pub fn covered_until(&self, period: &Period, catalog: &Metadata, selection: &Selection) -> u32 {
-        let reach = self.reach(period.from_secs);
+        self.quorum_reach(&self.reach(period.from_secs), period, catalog, selection)
+    }
+
+    /// Returns the result that [`Self::covered_until`] would have if no node's archive had a gap.
+    pub fn uploaded_until(
+        &self,
+        period: &Period,
+        catalog: &Metadata,
+        selection: &Selection,
+    ) -> u32 {
+        let ends = self
+            .names
+            .iter()
+            .map(|name| (name.host, name.to.secs))
+            .collect();
+        self.quorum_reach(&ends, period, catalog, selection)
+    }
+
+    fn quorum_reach(
+        &self,
+        reach: &BTreeMap<HostId, u32>,
+        period: &Period,
+        catalog: &Metadata,
+        selection: &Selection,
+    ) -> u32 {
         let tables = catalog
             .base_tables()
             .filter(|table| selection.includes(&table.keyspace, &table.name));
@@ -124,7 +184,9 @@ impl LogIndex {
                 .filter_map(|replica| reach.get(&replica.host_id))
                 .chain([&u32::MAX]);
             ends.filter(|end| {
-                replicas.intersects_every_quorum(|host| reach.get(&host) >= Some(end))
+                replicas.intersects_local_quorums(&self.datacenters, |host| {
+                    reach.get(&host) >= Some(end)
+                })
             })
             .max()
         });
@@ -143,6 +205,11 @@ impl LogIndex {
         catalog: &Metadata,
         selection: &Selection,
     ) -> Result<LogReplay, Refused> {
+        if let Some(table) = restored_without_backup(manifest, catalog, selection) {
+            return Err(Refused::Invalid(format!(
+                "table {table} was itself restored after the backup started, so the archive lacks its rows; choose other tables, or a time that `quorate admin backup list` shows"
+            )));
+        }
         let mut replay = LogReplay {
             until_secs: self.until_secs,
             last: BTreeMap::new(),
@@ -151,7 +218,7 @@ impl LogIndex {
             without_base: BTreeSet::new(),
         };
         for name in &self.names {
-            let last = replay.last.entry(name.host).or_default();
+            let last = replay.last.entry(name.stream()).or_default();
             *last = (name.to.secs, name.to.position).max(*last);
         }
         let archive = catalog.backups.archive.as_ref();
@@ -172,25 +239,45 @@ impl LogIndex {
             {
                 continue;
             }
-            if archive
-                .is_some_and(|archive| archive.restored.get(&table.id) == Some(&table.truncated))
-            {
-                return Err(Refused::Invalid(format!(
-                    "table {} was itself restored after the backup started, so the archive lacks its rows; choose an earlier time or other tables",
-                    table.full_name()
-                )));
-            }
             replay.without_base.insert(table.id);
         }
         Ok(replay)
     }
 
     /// Returns the objects of a plan, or `None` if some have been deleted or added since.
-    pub fn into_planned(mut self, replay: &LogReplay) -> Option<Vec<LogName>> {
-        self.names
-            .retain(|name| replay.last.get(&name.host) >= Some(&(name.to.secs, name.to.position)));
-        (self.names.len() as u64 == replay.objects).then_some(self.names)
+    pub fn planned(
+        mut all: Vec<LogName>,
+        started_secs: u32,
+        replay: &LogReplay,
+    ) -> Option<Vec<LogName>> {
+        all.retain(|name| {
+            replay.last.get(&name.stream()) >= Some(&(name.to.secs, name.to.position))
+        });
+        let names = Self::new(&all, started_secs, replay.until_secs).names;
+        (names.len() as u64 == replay.objects).then_some(names)
     }
+}
+
+/// Returns the name of a selected table whose rows came from a restore, and are in neither the archive nor the backup.
+pub fn restored_without_backup(
+    manifest: &Manifest,
+    catalog: &Metadata,
+    selection: &Selection,
+) -> Option<String> {
+    catalog
+        .backups
+        .archive
+        .as_ref()?
+        .restored
+        .iter()
+        .find_map(|(&id, &truncated)| {
+            let table = catalog.table_by_id(id)?;
+            let version = TableVersion { id, truncated };
+            let is_lacking = table.truncated == truncated
+                && selection.includes(&table.keyspace, &table.name)
+                && manifest.tables.iter().all(|saved| saved.version != version);
+            is_lacking.then(|| table.full_name())
+        })
 }
 
 #[cfg(test)]
@@ -208,6 +295,8 @@ mod tests {
             host: HostId(uuid::Uuid::from_u128(host)),
             catalog: Epoch(catalog),
             layout: Epoch(layout),
+            restored: Epoch::NONE,
+            origin: None,
         }
     }
 

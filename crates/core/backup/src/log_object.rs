@@ -2,6 +2,7 @@
 
 use crate::blocks::{CorruptChunk, put_sized, take_sized, take_u32};
 use bytes::{BufMut, Bytes};
+use quorate_cluster::{Metadata, TimelineId};
 use quorate_types::{Epoch, HostId};
 use std::fmt;
 
@@ -30,13 +31,38 @@ pub struct LogName {
     pub catalog: Epoch,
     /// The epoch of the last change of replica placement in that catalog.
     pub layout: Epoch,
+    /// The truncation epoch of the table in that catalog that was restored last. It is stored only with an origin.
+    pub restored: Epoch,
+    /// The writer, or `None` below format level 5.
+    pub origin: Option<LogOrigin>,
+}
+
+/// The place of an object in a cluster's lineage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogOrigin {
+    /// The timeline with which the writer began its run.
+    pub run: TimelineId,
+    /// The latest run of any node that the writer knew of.
+    pub timeline: TimelineId,
 }
 
 impl LogName {
+    /// Returns an ID for the node and its run together. Without an origin, it is the node's ID.
+    pub fn stream(&self) -> HostId {
+        let run = self.origin.map_or(0, |origin| origin.run.0);
+        HostId(uuid::Uuid::from_u128(
+            self.host.0.as_u128() ^ u128::from(run),
+        ))
+    }
+
     /// Parses the text that [`fmt::Display`] writes.
     pub fn parse(text: &str) -> Option<Self> {
         let (host, numbers) = text.split_once('/')?;
-        let mut numbers = numbers.split('-').map(|number| number.parse::<u64>().ok());
+        let mut sections = numbers.split('_');
+        let mut numbers = sections
+            .next()?
+            .split('-')
+            .map(|number| number.parse::<u64>().ok());
         let mut point = || {
             Some(LogPoint {
                 secs: numbers.next()??.try_into().ok()?,
@@ -50,6 +76,14 @@ impl LogName {
             host: HostId(host.parse().ok()?),
             catalog: Epoch(numbers.next()??),
             layout: Epoch(numbers.next()??),
+            restored: Epoch(numbers.next().unwrap_or(Some(0))?),
+            origin: match sections.next() {
+                None => None,
+                Some(run) => Some(LogOrigin {
+                    run: TimelineId::parse(run)?,
+                    timeline: TimelineId::parse(sections.next()?)?,
+                }),
+            },
         };
         (name.to_string() == text).then_some(name)
     }
@@ -63,12 +97,17 @@ impl fmt::Display for LogName {
             host,
             catalog,
             layout,
+            restored,
+            origin,
         } = self;
         write!(
             out,
             "{}/{}-{}-{}-{}-{}-{}",
             host.0, from.secs, from.position, to.secs, to.position, catalog.0, layout.0
-        )
+        )?;
+        origin.map_or(Ok(()), |LogOrigin { run, timeline }| {
+            write!(out, "-{}_{run}_{timeline}", restored.0)
+        })
     }
 }
 
@@ -90,6 +129,8 @@ impl LogBuilder {
                 host,
                 catalog: Epoch::NONE,
                 layout: Epoch::NONE,
+                restored: Epoch::NONE,
+                origin: None,
             },
             mutations: Vec::new(),
             catalog: None,
@@ -123,8 +164,17 @@ impl LogBuilder {
     }
 
     /// Adds a catalog, which replaces an earlier one of the same second.
-    pub fn set_catalog(&mut self, catalog: Bytes, epoch: Epoch, layout: Epoch) {
-        (self.catalog, self.name.catalog, self.name.layout) = (Some(catalog), epoch, layout);
+    pub fn set_catalog(&mut self, encoded: Bytes, catalog: &Metadata) {
+        self.catalog = Some(encoded);
+        self.name.catalog = catalog.epoch;
+        self.name.layout = catalog.layout.changed;
+        self.name.restored = catalog
+            .backups
+            .archive
+            .iter()
+            .flat_map(|archive| archive.restored.values().copied())
+            .max()
+            .unwrap_or_default();
     }
 
     /// Returns the object, and starts the next one.
@@ -182,10 +232,20 @@ mod tests {
             builder.set_clock(secs);
             builder.add_mutation(b"m");
         }
-        builder.set_catalog("c".into(), Epoch(7), Epoch(3));
+        builder.set_catalog("c".into(), &Metadata::empty("c"));
         builder.advance(5);
         let (name, bytes) = builder.finish();
         assert_eq!(LogName::parse(&name.to_string()), Some(name));
+        let origin = Some(LogOrigin {
+            run: TimelineId(1),
+            timeline: TimelineId(u64::MAX),
+        });
+        let tagged = LogName {
+            restored: Epoch(4),
+            origin,
+            ..name
+        };
+        assert_eq!(LogName::parse(&tagged.to_string()), Some(tagged));
         assert_eq!(LogName::parse(&format!("{name}-1")), None);
         assert_eq!(
             builder.name().from,

@@ -31,6 +31,7 @@ mod restore_steps;
 mod roles;
 mod routines;
 mod snapshots;
+mod timelines;
 mod truncate;
 mod types;
 mod views;

@@ -53,7 +53,7 @@ pub struct Archive {
 pub struct LogReplay {
     /// The first second whose writes are left out.
     pub until_secs: u32,
-    /// The end time and end position of each node's last object.
+    /// The end time and end position of the last object of each run of each node, by `LogName::stream`.
     pub last: BTreeMap<HostId, (u32, u64)>,
     /// The number of objects.
     pub objects: u64,
@@ -369,6 +369,16 @@ pub enum BackupChange {
         /// The attempt to abandon.
         attempt: Epoch,
     },
+    /// Begins a timeline.
+    BeginTimeline {
+        /// The timeline.
+        timeline: crate::Timeline,
+    },
+    /// Starts a backup that closes a gap in the archive, unless a job is running.
+    CloseGap {
+        /// The backup.
+        job: Arc<Job>,
+    },
     /// Turns the commit log archive on or off.
     SetArchive {
         /// The repository's name.
@@ -548,9 +558,9 @@ impl Task {
         }
     }
 
-    /// Returns the name of the repository that the task uses.
+    /// Returns the name of the repository that the task uses, without the suffix that chooses a timeline.
     pub fn repository(&self) -> Option<&str> {
-        match self {
+        let name = match self {
             Self::Backup { repository, .. }
             | Self::Verify { repository, .. }
             | Self::Prune { repository, .. } => Some(repository),
@@ -558,7 +568,8 @@ impl Task {
                 RestoreSource::Backup { repository, .. } => Some(repository),
                 RestoreSource::Snapshot { .. } => None,
             },
-        }
+        };
+        name?.split('@').next()
     }
 }
 

@@ -18,6 +18,7 @@ impl Metadata {
         catalog.backups = BackupState::default();
         catalog.settings = crate::ClusterSettings::default();
         catalog.history = crate::History::default();
+        catalog.lineage = crate::Lineage::default();
         catalog.movement = None;
         catalog.waiting.clear();
         catalog.truncating.clear();

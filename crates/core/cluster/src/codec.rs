@@ -16,15 +16,16 @@ mod legacy;
 mod roles;
 mod routines;
 mod schema;
+mod timelines;
 mod transformation;
 mod types;
 mod views;
 mod wire;
 
 use crate::{
-    BackupState, ClusterSettings, ClusterValue, DroppedColumns, History, HistoryMark, LayoutEpochs,
-    Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition, NodeState,
-    PendingJoin, Refused, RoleChange, SchemaChange, TableSchema, Transformation,
+    BackupChange, BackupState, ClusterSettings, ClusterValue, DroppedColumns, History, HistoryMark,
+    LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition,
+    NodeState, PendingJoin, Refused, RoleChange, SchemaChange, TableSchema, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -62,7 +63,8 @@ impl Metadata {
     /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
         let mut out = self.encode_without_backups();
-        let has_history = self.history.head() != 0;
+        let has_lineage = self.lineage.head().is_some();
+        let has_history = has_lineage || self.history.head() != 0;
         let has_settings = has_history || self.settings != ClusterSettings::default();
         if has_settings || self.backups != BackupState::default() {
             self.backups.write(&mut out);
@@ -72,6 +74,9 @@ impl Metadata {
         }
         if has_history {
             self.history.0.to_vec().write(&mut out);
+        }
+        if has_lineage {
+            self.lineage.write(&mut out);
         }
         out.into()
     }
@@ -158,6 +163,9 @@ impl Metadata {
             }
             metadata.history = History(marks.into());
         }
+        if level >= Level::TIMELINES && reader.peek().is_some() {
+            metadata.lineage = Coded::read(reader)?;
+        }
         reader.finish()?;
         check(&metadata)?;
         Ok(metadata.rebuilt())
@@ -216,6 +224,9 @@ impl Transformation {
                 Level::INDEXES
             }
             Self::View(_) => Level::VIEWS,
+            Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
+                Level::TIMELINES
+            }
             Self::Backup(_) => Level::BACKUPS,
             Self::ChangeSetting { .. } => Level::LIVE_SETTINGS,
             Self::Schema(

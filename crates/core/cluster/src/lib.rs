@@ -39,6 +39,7 @@ mod staging;
 mod system_tables;
 #[cfg(test)]
 mod testing;
+mod timeline;
 mod transformation;
 mod user_types;
 mod view;
@@ -88,6 +89,7 @@ pub use settings::{
     ClusterSettings, ClusterValue, Guardrail, Setting, Violation, level_bit, units,
 };
 pub use system_tables::{BATCHES_VALUE, batches_table, batches_table_id, system_tables};
+pub use timeline::{Lineage, Timeline, TimelineCause, TimelineId};
 pub use transformation::{
     Change, ColumnDefinition, KeyspaceProperties, MovementChange, NodeChange, RoleChange,
     SchemaChange, TableChange, TableDefinition, Transformation, TypeChange, keyspace_properties,

@@ -59,6 +59,8 @@ pub struct Metadata {
     pub settings: ClusterSettings,
     /// The hash chain over the log entries that led to this state.
     pub history: History,
+    /// The timelines, which tell the cluster from its copies in a backup repository.
+    pub lineage: crate::Lineage,
     derived: Arc<Derived>,
 }
 
@@ -122,6 +124,7 @@ impl PartialEq for Metadata {
             && self.backups == other.backups
             && self.settings == other.settings
             && self.history == other.history
+            && self.lineage == other.lineage
     }
 }
 
@@ -146,6 +149,7 @@ impl Metadata {
             backups: BackupState::default(),
             settings: ClusterSettings::default(),
             history: History::default(),
+            lineage: crate::Lineage::default(),
             derived: Arc::default(),
         }
     }

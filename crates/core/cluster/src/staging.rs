@@ -15,6 +15,24 @@ impl ReplicaSet {
             all - having < self.policy.smallest_quorum(all, datacenter.is_some())
         })
     }
+
+    /// Returns whether the replicas that satisfy `has` include one of every `LOCAL_QUORUM` in some datacenters. If
+    /// those have no replica, this is [`Self::intersects_every_quorum`].
+    pub fn intersects_local_quorums(
+        &self,
+        datacenters: &[String],
+        has: impl Fn(HostId) -> bool,
+    ) -> bool {
+        let mut counts = datacenters
+            .iter()
+            .map(|name| self.current_side().count(Some(name), &has))
+            .filter(|(_, all)| *all > 0)
+            .peekable();
+        if counts.peek().is_none() {
+            return self.intersects_every_quorum(&has);
+        }
+        counts.all(|(having, all)| all - having < self.policy.smallest_quorum(all, true))
+    }
 }
 
 impl Metadata {

@@ -16,13 +16,16 @@ mod reader;
 mod repository;
 mod sealing;
 mod store;
+mod timelines;
 mod writer;
 
 pub use error::{RepositoryError, StoreError};
 pub use keys::Key;
+pub use log::{LOG_READS_AT_ONCE, LogListing};
 pub use prune::PruneReport;
 pub use repository::{Parts, Repository, RepositoryAccess};
 pub use store::{InlineRuntime, MemoryStore, Runtime, Store, StoreResult};
+pub use timelines::OtherBranch;
 pub use writer::RangeWriter;
 
 #[cfg(test)]

@@ -4,20 +4,51 @@
 use crate::repository::is_id;
 use crate::{Repository, RepositoryError};
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_backup::{Header, LogContents, LogName, REPLAY_MARGIN_SECS, log_needed_since};
 use quorate_types::ClusterId;
+use std::collections::{BTreeMap, BTreeSet};
 
-fn directory(cluster: ClusterId) -> String {
-    format!("log/{}/", cluster.0)
+/// The number of log objects that are downloaded at once. Each has up to about 8 MiB.
+pub const LOG_READS_AT_ONCE: usize = 8;
+const DELETES_AT_ONCE: usize = 32;
+/// The suffix of the empty object that marks a log object as corrupt.
+const CORRUPT: &str = ".corrupt";
+
+/// The log objects of a cluster.
+#[derive(Debug, Default)]
+pub struct LogListing {
+    /// The objects that are not known to be corrupt.
+    pub intact: Vec<LogName>,
+    corrupt: BTreeSet<LogName>,
+}
+
+impl LogListing {
+    /// Returns a clause that names the first corrupt object that a restore of a backup would have read, or nothing.
+    pub fn describe_corruption(&self, cluster: ClusterId, started_secs: u32) -> String {
+        self.corrupt
+            .iter()
+            .find(|name| is_replayed(name, started_secs))
+            .map(|name| format!(" ({} is corrupt)", path(cluster, name)))
+            .unwrap_or_default()
+    }
+}
+
+const fn is_replayed(name: &LogName, started_secs: u32) -> bool {
+    name.to.secs >= started_secs.saturating_sub(REPLAY_MARGIN_SECS)
+}
+
+pub(crate) fn path(cluster: ClusterId, name: &LogName) -> String {
+    format!("log/{}/{name}", cluster.0)
 }
 
 /// Parses the full name of an object. Other files are ignored.
-fn parse(path: &str) -> Option<LogName> {
+fn parse(path: &str) -> Option<(ClusterId, LogName)> {
     let (cluster, name) = path.strip_prefix("log/")?.split_once('/')?;
     if !is_id(cluster) {
         return None;
     }
-    LogName::parse(name)
+    Some((ClusterId(cluster.parse().ok()?), LogName::parse(name)?))
 }
 
 impl Repository {
@@ -28,46 +59,118 @@ impl Repository {
         name: &LogName,
         content: Bytes,
     ) -> Result<(), RepositoryError> {
-        self.write(&format!("{}{name}", directory(cluster)), content)
-            .await
-            .map(drop)
+        self.write(&path(cluster, name), content).await.map(drop)
     }
 
-    /// Lists the objects of a cluster.
-    pub async fn log_names(&self, cluster: ClusterId) -> Result<Vec<LogName>, RepositoryError> {
-        let paths = self.access.list(&directory(cluster)).await?;
+    /// Lists the objects of all copies of a cluster.
+    pub async fn list_log(&self, cluster: ClusterId) -> Result<LogListing, RepositoryError> {
+        let paths = self.access.list(&format!("log/{}/", cluster.0)).await?;
         Ok(self
-            .offload(move || paths.iter().filter_map(|path| parse(path)).collect())
+            .offload(move || {
+                let corrupt: BTreeSet<_> = paths
+                    .iter()
+                    .filter_map(|path| Some(parse(path.strip_suffix(CORRUPT)?)?.1))
+                    .collect();
+                let intact = paths
+                    .iter()
+                    .filter_map(|path| Some(parse(path)?.1))
+                    .filter(|name| !corrupt.contains(name))
+                    .collect();
+                LogListing { intact, corrupt }
+            })
             .await)
     }
 
-    /// Downloads, checks and decodes an object.
+    /// Lists the objects of the branch that this handle follows.
+    pub async fn followed_log(&self, cluster: ClusterId) -> Result<LogListing, RepositoryError> {
+        let branch = self.followed_branch(cluster).await?;
+        let LogListing {
+            intact: mut all,
+            corrupt: marked,
+        } = self.list_log(cluster).await?;
+        Ok(self
+            .offload(move || {
+                all.extend(&marked);
+                let (corrupt, intact): (Vec<_>, Vec<_>) = branch
+                    .select_log(&all)
+                    .into_iter()
+                    .partition(|name| marked.contains(name));
+                LogListing {
+                    intact,
+                    corrupt: corrupt.into_iter().collect(),
+                }
+            })
+            .await)
+    }
+
+    /// Downloads, checks and decodes an object. A cluster marks a corrupt one, which then counts as a gap.
     pub async fn read_log(
         &self,
         cluster: ClusterId,
         name: &LogName,
     ) -> Result<LogContents, RepositoryError> {
-        let path = format!("{}{name}", directory(cluster));
-        LogContents::decode(self.read(&path).await?)
-            .map_err(|reason| RepositoryError::corrupt(&path, reason))
+        let path = path(cluster, name);
+        let contents = self.read(&path).await.and_then(|bytes| {
+            LogContents::decode(bytes).map_err(|reason| RepositoryError::corrupt(&path, reason))
+        });
+        if matches!(contents, Err(RepositoryError::Corrupt { .. }))
+            && self.has_branch()
+            && let Err(error) = self.write(&format!("{path}{CORRUPT}"), Bytes::new()).await
+        {
+            tracing::warn!(%error, "failed to mark an archived object as corrupt; delete it to restore without it");
+        }
+        contents
     }
 
-    /// Reads back the objects that a restore of the backup with this start time may replay.
+    /// Reads objects in order, several at a time.
+    pub fn read_logs(
+        &self,
+        cluster: ClusterId,
+        names: Vec<LogName>,
+    ) -> impl Stream<Item = (LogName, Result<LogContents, RepositoryError>)> + Send + Unpin {
+        stream::iter(names)
+            .map(move |name| async move { (name, self.read_log(cluster, &name).await) })
+            .buffered(LOG_READS_AT_ONCE)
+    }
+
+    /// Reads back the objects that a restore of the backup with this start time may replay. Fails if it finds new
+    /// damage, and removes the marks of objects that have been repaired.
     pub async fn verify_log(
         &self,
         cluster: ClusterId,
         started_secs: u32,
     ) -> Result<(), RepositoryError> {
-        for name in self.log_names(cluster).await? {
-            if name.to.secs >= started_secs.saturating_sub(REPLAY_MARGIN_SECS) {
-                self.read_log(cluster, &name).await?;
+        let LogListing {
+            intact: mut names,
+            corrupt,
+        } = self.followed_log(cluster).await?;
+        names.extend(&corrupt);
+        names.retain(|name| is_replayed(name, started_secs));
+        let mut verdict = Ok(());
+        let mut objects = self.read_logs(cluster, names);
+        while let Some((name, contents)) = objects.next().await {
+            match (contents, corrupt.contains(&name)) {
+                (Err(error), _) if !error.is_bad_object() => return Err(error),
+                (Err(error), false) => verdict = verdict.and(Err(error)),
+                (Ok(_), true) if self.has_branch() => {
+                    self.delete(&(path(cluster, &name) + CORRUPT)).await?
+                }
+                _ => {}
             }
         }
-        Ok(())
+        verdict
+    }
+
+    pub(crate) async fn delete_each(&self, paths: Vec<String>) -> Result<(), RepositoryError> {
+        stream::iter(paths)
+            .map(|path| async move { self.delete(&path).await })
+            .buffered(DELETES_AT_ONCE)
+            .try_collect()
+            .await
     }
 
     /// Deletes the objects that no restore to `oldest_secs` or later needs, and returns their number. Such a restore starts
-    /// from the last backup before that time.
+    /// from the last backup before that time. The objects of other branches stay.
     pub async fn prune_log(&self, oldest_secs: u32) -> Result<usize, RepositoryError> {
         let mut backups = Vec::new();
         for id in self.backup_ids().await? {
@@ -78,10 +181,28 @@ impl Repository {
         }
         let cutoff = log_needed_since(&backups, oldest_secs).saturating_sub(REPLAY_MARGIN_SECS);
         let mut paths = self.access.list("log/").await?;
-        paths.retain(|path| parse(path).is_some_and(|name| name.to.secs < cutoff));
-        for path in &paths {
-            self.delete(path).await?;
+        let mut names: BTreeMap<ClusterId, Vec<LogName>> = BTreeMap::new();
+        for (cluster, name) in paths.iter().filter_map(|path| parse(path)) {
+            names.entry(cluster).or_default().push(name);
         }
-        Ok(paths.len())
+        let mut shared = BTreeSet::new();
+        for other in self.other_branches().await? {
+            for (cluster, names) in &names {
+                if *cluster == other.branch.cluster {
+                    shared.extend(other.branch.select_log(names));
+                } else if self.own_branch(other.branch.cluster).is_some() {
+                    // A copy of this cluster can also restore the clusters that owned the repository before.
+                    shared.extend(names.iter().copied());
+                }
+            }
+        }
+        paths.retain(|path| {
+            parse(path.strip_suffix(CORRUPT).unwrap_or(path))
+                .is_some_and(|(_, name)| name.to.secs < cutoff && !shared.contains(&name))
+        });
+        let count = paths.len();
+        self.delete_each(paths).await?;
+        self.prune_lineages().await?;
+        Ok(count)
     }
 }

@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The time for which an unreferenced object is kept. Another cluster may still be restoring its backup.
 const GRACE_SECS: u32 = 24 * 60 * 60;
 
+/// The time after which a silent copy of the cluster is assumed to have given up its backup.
+const BACKUP_SECS_MAX: u32 = 7 * GRACE_SECS;
+
 /// The result of pruning.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PruneReport {
@@ -52,7 +55,7 @@ impl Repository {
                 );
             }
             for (index, id) in ids.into_iter().enumerate() {
-                let list = if kept.contains(&index) {
+                let list = if kept.contains(&index) || self.is_shared(&id).await? {
                     &mut report.kept
                 } else {
                     &mut report.removed
@@ -74,6 +77,13 @@ impl Repository {
         now_secs: u32,
         report: &mut PruneReport,
     ) -> Result<(), RepositoryError> {
+        // No manifest refers yet to the objects of a backup that another copy of the cluster is taking.
+        if self.other_branches().await?.iter().any(|other| {
+            other.branch.lineage.is_backing_up()
+                && now_secs.saturating_sub(other.last_active_secs) < BACKUP_SECS_MAX
+        }) {
+            return Ok(());
+        }
         let first_seen: BTreeMap<String, u32> = match self.read_json(UNREFERENCED).await {
             Err(error) if error.is_bad_object() => BTreeMap::new(),
             read => read?,
@@ -81,7 +91,7 @@ impl Repository {
         let mut unreferenced = BTreeSet::from_iter(self.access.list(DATA).await?);
         unreferenced.extend(self.access.list(PARTS).await?);
         unreferenced.retain(|name| is_prunable(name));
-        for id in self.backup_ids().await? {
+        for id in self.all_backup_ids().await? {
             for object in self.manifest(&id).await?.chunks().flat_map(Chunk::objects) {
                 unreferenced.remove(&object.name());
             }

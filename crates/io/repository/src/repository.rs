@@ -2,6 +2,7 @@
 
 use crate::error::failed_to;
 use crate::sealing::{seal, unseal};
+use crate::timelines::Viewpoint;
 use crate::{Key, RepositoryError, Runtime, Store, StoreError};
 use bytes::Bytes;
 use quorate_backup::{Coverage, Manifest, Part, TableVersion, base64_field};
@@ -39,6 +40,7 @@ pub struct Repository {
     pub(crate) access: RepositoryAccess,
     master: Option<Key>,
     owner: ClusterId,
+    pub(crate) viewpoint: Viewpoint,
 }
 
 /// The contents of `repository.json`.
@@ -62,7 +64,7 @@ pub struct Parts {
 }
 
 impl RepositoryAccess {
-    fn unusable<T>(&self, problem: &str) -> Result<T, RepositoryError> {
+    pub(crate) fn unusable<T>(&self, problem: &str) -> Result<T, RepositoryError> {
         Err(RepositoryError::Unusable {
             name: self.name.clone(),
             problem: problem.to_owned(),
@@ -190,6 +192,7 @@ impl Repository {
             access,
             master,
             owner: ClusterId(descriptor.owner),
+            viewpoint: Viewpoint::default(),
         })
     }
 
@@ -258,8 +261,8 @@ impl Repository {
             .map_err(failed_to("write", &name))
     }
 
-    /// Returns the IDs of the complete backups in ascending order. Files with other characters in their names are ignored.
-    pub async fn backup_ids(&self) -> Result<Vec<String>, RepositoryError> {
+    /// Returns the IDs of the complete backups of all branches in ascending order. Other files are ignored.
+    pub async fn all_backup_ids(&self) -> Result<Vec<String>, RepositoryError> {
         let names = self.access.list(MANIFESTS).await?;
         let ids = names.iter().filter_map(|name| name.strip_prefix(MANIFESTS));
         let mut ids: Vec<String> = ids

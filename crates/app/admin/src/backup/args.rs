@@ -79,8 +79,11 @@ pub enum BackupCommand {
     Archive(ArchiveArgs),
     /// List the complete backups in a repository
     List {
-        /// Repository name
+        /// Repository name, or NAME@TIMELINE for another copy of the cluster
         repository: String,
+        /// Show the times that a restore with this --datacenter accepts; may be repeated
+        #[arg(long = "datacenter", value_name = "NAME")]
+        datacenters: Vec<String>,
     },
     /// Check that every object of a backup exists and has the right size
     Verify {
@@ -99,6 +102,9 @@ pub enum BackupCommand {
         /// Backups to keep: a count, or one per hour, day, week, month or year, as in 24h,7d,4w,12m,2y; the newest is always kept
         #[arg(long, value_name = "POLICY")]
         keep: String,
+        /// Also delete the backups and the log of the other copy of the cluster that `backup list` shows on this timeline
+        #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
+        drop_timeline: Option<String>,
         /// Show which backups would be deleted, and delete nothing
         #[arg(long, conflicts_with = "detach")]
         dry_run: bool,
@@ -157,6 +163,9 @@ pub struct RestoreArgs {
     /// Restore the writes before this time, such as 2026-05-04T13:30:00Z, from the commit log archive
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "snapshot")]
     pub at: Option<u64>,
+    /// With --at, require only the writes that were acknowledged in this datacenter; may be repeated
+    #[arg(long = "datacenter", value_name = "NAME", requires = "at")]
+    pub datacenters: Vec<String>,
     /// Create missing roles, with their passwords and grants (backups only)
     #[arg(long, conflicts_with = "snapshot")]
     pub roles: bool,

@@ -11,7 +11,13 @@ pub(super) fn of(outcome: &Outcome) -> String {
         Outcome::Snapshots(all) => json!({ "snapshots": array(all, snapshot) }),
         Outcome::SnapshotDropped(name) => json!({ "dropped": name }),
         Outcome::Initialized(repository, keys) => json!({ "repository": repository, "keys": keys }),
-        Outcome::Backups(all) => json!({ "backups": array(all, backup) }),
+        Outcome::Backups(all, others) => json!({
+            "backups": array(all, backup),
+            "other_timelines": array(others, |other| json!({
+                "id": other.id,
+                "last_active_millis": other.last_active_millis,
+            })),
+        }),
         Outcome::Schedule(repository, answer) => json!({
             "repository": repository,
             "schedule": answer.schedule.as_ref().map(schedule),

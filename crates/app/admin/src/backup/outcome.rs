@@ -9,7 +9,10 @@ pub(super) enum Outcome {
     SnapshotDropped(String),
     /// The name of the repository and the number of its keys.
     Initialized(String, u32),
-    Backups(Vec<proto::list_backups_response::Backup>),
+    Backups(
+        Vec<proto::list_backups_response::Backup>,
+        Vec<proto::list_backups_response::Timeline>,
+    ),
     Schedule(String, proto::ScheduleResponse),
     Archive(proto::ArchiveResponse),
     PruneDryRun(proto::PruneBackupsResponse),

@@ -92,9 +92,16 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
         }
         BackupCommand::Schedule(args) => schedule(service, args).await?,
         BackupCommand::Archive(args) => archive(service, args).await?,
-        BackupCommand::List { repository } => {
-            let request = proto::ListBackupsRequest { repository };
-            Outcome::Backups(service.list_backups(request).await?.into_inner().backups)
+        BackupCommand::List {
+            repository,
+            datacenters,
+        } => {
+            let request = proto::ListBackupsRequest {
+                repository,
+                datacenters,
+            };
+            let answer = service.list_backups(request).await?.into_inner();
+            Outcome::Backups(answer.backups, answer.other_timelines)
         }
         BackupCommand::Verify { backup, deep, job } => {
             let request = proto::VerifyBackupRequest {
@@ -108,6 +115,7 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
         BackupCommand::Prune {
             repository,
             keep,
+            drop_timeline,
             dry_run,
             job,
         } => {
@@ -115,6 +123,7 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
                 repository,
                 keep,
                 dry_run,
+                drop_timeline,
             };
             let answer = started(!dry_run, service.prune_backups(request).await)?;
             match answer.job {

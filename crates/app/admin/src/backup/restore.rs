@@ -33,6 +33,7 @@ pub(super) fn restore_request(args: RestoreArgs) -> Result<RestoreRequest, Argum
         shift_ttl: args.shift_ttl,
         roles: args.roles,
         at_millis: args.at,
+        datacenters: args.datacenters,
     });
     request(source, args.tables, options)
 }

@@ -86,6 +86,7 @@ fn backup_id_is_optional() {
     for (name, id) in [("main", None), ("main/b1", Some("b1"))] {
         let expected = FromBackup {
             at_millis: None,
+            datacenters: Vec::new(),
             repository: "main".to_owned(),
             backup: id.map(str::to_owned),
             shift_ttl: false,
@@ -134,18 +135,21 @@ fn backup_list_shows_problems_without_control_characters() {
         omitted: vec!["shop.b".to_owned()],
         ..Default::default()
     };
-    let outcome = Outcome::Backups(vec![
-        Backup {
-            id: "b1".to_owned(),
-            manifest: None,
-            error: Some(error.to_owned()),
-        },
-        Backup {
-            id: "b2".to_owned(),
-            manifest: Some(manifest),
-            error: None,
-        },
-    ]);
+    let outcome = Outcome::Backups(
+        vec![
+            Backup {
+                id: "b1".to_owned(),
+                manifest: None,
+                error: Some(error.to_owned()),
+            },
+            Backup {
+                id: "b2".to_owned(),
+                manifest: Some(manifest),
+                error: None,
+            },
+        ],
+        Vec::new(),
+    );
     let text = text::of(&outcome, 0);
     for expected in [
         r"unreadable: bad\u001b[2J\u009b\u000a",

@@ -29,8 +29,10 @@ pub(super) fn of(outcome: &Outcome, now_millis: u64) -> String {
                 "Repository {name} belongs to this cluster, and {encryption}"
             ))
         }
-        Outcome::Backups(all) if all.is_empty() => "No backups".to_owned(),
-        Outcome::Backups(all) => backups(all, now_millis),
+        Outcome::Backups(all, others) if all.is_empty() => {
+            "No backups".to_owned() + &other_timelines(others)
+        }
+        Outcome::Backups(all, others) => backups(all, now_millis) + &other_timelines(others),
         Outcome::Schedule(repository, answer) => schedule(repository, answer, now_millis),
         Outcome::Archive(answer) => archive(answer),
         Outcome::PruneDryRun(plan) => prune_plan(plan),
@@ -222,6 +224,17 @@ fn restorable_times(all: &[proto::list_backups_response::Backup]) -> String {
         .iter()
         .map(|line| "\n".to_owned() + &printable(line))
         .collect()
+}
+
+fn other_timelines(all: &[proto::list_backups_response::Timeline]) -> String {
+    let lines: Vec<_> = all.iter().map(|other| {
+        format!(
+            "\nAnother copy of the cluster wrote here until {}. Add @{} to the repository's name to see its backups; pruning keeps them.",
+            time(other.last_active_millis),
+            printable(&other.id)
+        )
+    }).collect();
+    lines.concat()
 }
 
 fn time(millis: u64) -> String {

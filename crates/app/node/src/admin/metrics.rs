@@ -125,6 +125,11 @@ impl<W: World> MetricsReader<W> {
             .pending_since_secs
             .map_or(0, |since| self.now_in_seconds().0.saturating_sub(since));
         samples.put(&catalogue::ARCHIVE_LAG, &[], f64::from(lag));
+        let age = match archive.restorable_secs {
+            Some(secs) if backups.archive.is_some() => self.now_in_seconds().0.saturating_sub(secs),
+            _ => 0,
+        };
+        samples.put(&catalogue::ARCHIVE_RESTORABLE_AGE, &[], f64::from(age));
         samples.put(&catalogue::ARCHIVE_GAPS, &[], archive.gaps as f64);
         let stored = self.engine().stored_snapshots();
         let bytes: u64 = stored

@@ -172,7 +172,8 @@ catalogue! {
         BACKUP_INTERVAL: Gauge "quorate_backup_interval_seconds" ["repository"] "Interval of the repository's backup schedule.";
         BACKUP_FAILED: Gauge "quorate_backup_failed" ["repository", "kind"] "1 if the last job of this kind (backup, verify or prune) failed.";
         ARCHIVE_LAG: Gauge "quorate_archive_lag_seconds" [] "Age of the oldest part of this node's commit log that is not in the archive yet, or 0 if the archive is off.";
-        ARCHIVE_GAPS: Counter "quorate_archive_gaps_total" [] "Times that this node had to leave a part of its commit log out of the archive.";
+        ARCHIVE_GAPS: Counter "quorate_archive_gaps_total" [] "Times that this node had to leave a part of its commit log out of the archive, or started a backup to close a gap.";
+        ARCHIVE_RESTORABLE_AGE: Gauge "quorate_archive_restorable_age_seconds" [] "Age of the latest time to which all tables with a backup can be restored. One node checks this every five minutes while the archive is on; the others report 0.";
         JOBS: Gauge "quorate_jobs_running" [] "Backup, verification, pruning and restore jobs that are running or paused in the cluster.";
         SNAPSHOT_BYTES: Gauge "quorate_snapshot_bytes" [] "Total size of this node's snapshots. A file that snapshots or live tables share counts once for each snapshot.";
     }
@@ -307,7 +308,15 @@ pub const ALERTS: &[Alert] = &[
         lasting: "5m",
         pages: false,
         meaning: "The commit log archive of {{ $labels.instance }} has a new gap.",
-        cure: "Take a new backup, so that later times can be restored. The node's log gives the reason for the gap.",
+        cure: "The node's log gives the reason, and `quorate admin backup list REPOSITORY` shows the times that can still be restored. The cluster takes a new backup if it needs one.",
+    },
+    Alert {
+        name: "ArchiveNotRestorable",
+        when: "quorate_archive_restorable_age_seconds > 900",
+        lasting: "5m",
+        pages: false,
+        meaning: "The commit log archive is on, but no time in the last 15 minutes can be restored.",
+        cure: "`quorate admin job list` shows whether a backup is closing the gap. If not, run `quorate admin backup verify REPOSITORY`, start the nodes that are down, or take a backup.",
     },
     Alert {
         name: "DiskFilling",

@@ -3,9 +3,13 @@
 //! An operator's command (`commands.rs`) or a schedule (`scheduler.rs`) records a job in the metadata. Every node runs
 //! one task for each job, which does that node's share: `upload.rs` for a backup, `restore.rs` for a restore, and
 //! `maintenance.rs` for verification and pruning. A job therefore outlives its client and the node that started it.
-//! `archive.rs` uploads the commit log, and `point_in_time.rs` plans its replay.
+//! `archive.rs` uploads the commit log, `archive_monitor.rs` closes its gaps, and `point_in_time.rs` plans its replay.
+//! `timelines.rs` keeps the cluster apart from its copies.
 
 mod archive;
+mod archive_cursor;
+mod archive_monitor;
+mod archive_reader;
 mod commands;
 mod error;
 mod maintenance;
@@ -14,11 +18,13 @@ mod progress;
 mod restore;
 mod scheduler;
 mod status;
+mod timelines;
 mod upload;
 
+pub use archive_reader::ArchiveReader;
 pub use commands::{RestoreFrom, RestorePreview, RestoreRequest};
 pub use error::BackupError;
-pub use point_in_time::{ArchiveReader, NodeArchive};
+pub use point_in_time::NodeArchive;
 pub(crate) use restore::invalidate_restore_checkpoint;
 pub use status::{JobStatus, SnapshotState, SnapshotStatus};
 
@@ -60,6 +66,7 @@ struct BackupServiceInner<W: World> {
     /// Keeps a cancelled restore from writing its checkpoint over that of the next one.
     restore_lock: tokio::sync::Mutex<()>,
     archive: Mutex<archive::ArchiveState>,
+    timelines: Mutex<timelines::TimelineState>,
 }
 
 /// This node's task for one job.
@@ -83,6 +90,7 @@ impl<W: World> BackupService<W> {
             running: Mutex::default(),
             undated: Mutex::default(),
             archive: Mutex::default(),
+            timelines: Mutex::default(),
             restore_lock: tokio::sync::Mutex::default(),
         }))
     }
@@ -183,16 +191,26 @@ impl<W: World> BackupService<W> {
         Ok(access.ok_or_else(|| BackupError::UnknownRepository(name.to_owned()))??)
     }
 
-    /// Opens a repository for reading.
+    /// Opens a repository for reading. `NAME@TIMELINE` shows it as another copy of the cluster sees it.
     pub async fn open(&self, name: &str) -> Result<Repository, BackupError> {
-        Ok(Repository::open(self.access(name)?).await?)
+        let (name, timeline) = name
+            .split_once('@')
+            .map_or((name, None), |(name, timeline)| (name, Some(timeline)));
+        let repository = Repository::open(self.access(name)?)
+            .await?
+            .following(self.branch());
+        Ok(match timeline {
+            Some(timeline) => repository.on_timeline(timeline).await?,
+            None => repository,
+        })
     }
 
     /// Opens a repository that this cluster may write to.
     async fn open_owned(&self, name: &str) -> Result<Repository, BackupError> {
-        let repository = self.open(name).await?;
+        let repository = Repository::open(self.access(name)?).await?;
         repository.check_owner(self.context().current_metadata().cluster_id)?;
-        Ok(repository)
+        self.announce(name, &repository).await?;
+        Ok(repository.following(self.branch()))
     }
 }
 

@@ -56,6 +56,8 @@ impl Metadata {
                 Ok(Change::Backups)
             }
             BackupChange::RestartRestore { .. } => Ok(Change::None),
+            BackupChange::BeginTimeline { timeline } => self.begin_timeline(*timeline),
+            BackupChange::CloseGap { job } => self.close_gap(job),
             BackupChange::SetArchive {
                 repository,
                 keep_secs,
@@ -67,7 +69,12 @@ impl Metadata {
         }
     }
 
-    fn start_job(&mut self, mut job: Job, mut failure: Option<String>) -> Result<Change, Refused> {
+    pub(super) fn start_job(
+        &mut self,
+        mut job: Job,
+        mut failure: Option<String>,
+    ) -> Result<Change, Refused> {
+        self.give_way_to(&job);
         if let Some(other) = self.backups.conflicting_job(&job.task) {
             return invalid(format!(
                 "job {other} is still running; wait for it, or cancel it with `quorate admin job cancel {other}`"
@@ -97,6 +104,7 @@ impl Metadata {
             Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
             Task::Verify { .. } | Task::Prune { .. } => {}
         }
+        self.note_backup_start(&job, false)?;
         let now_secs = job.started_secs;
         self.backups.jobs.insert(self.epoch, Arc::new(job));
         if let Some(failure) = failure {
@@ -115,6 +123,7 @@ impl Metadata {
         let Some(job) = self.backups.jobs.remove(&id) else {
             return Change::None;
         };
+        self.note_backup_end(&job, outcome, now_secs);
         if self.backups.history.len() >= HISTORY_MAX {
             self.backups.history.pop_first();
         }

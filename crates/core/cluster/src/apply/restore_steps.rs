@@ -9,8 +9,8 @@
 
 use super::invalid;
 use crate::{
-    Change, JobOutcome, Metadata, Refused, RestorePlan, RestoreReport, RestoreSource, RestoreState,
-    RestoreStep, StagingTable, Task,
+    Change, JobOutcome, Level, Metadata, Refused, RestorePlan, RestoreReport, RestoreSource,
+    RestoreState, RestoreStep, StagingTable, Task,
 };
 use quorate_types::{Epoch, HostId};
 use std::collections::BTreeSet;
@@ -40,10 +40,11 @@ impl Metadata {
                 missing_on: BTreeSet::new(),
             })
         });
+        let tables: Vec<_> = tables.collect();
         Ok(RestoreState {
             attempt: self.epoch,
-            waits_for: self.owners(),
-            tables: tables.collect(),
+            waits_for: self.restoring_nodes(plan, &tables),
+            tables,
             ..RestoreState::default()
         })
     }
@@ -59,6 +60,38 @@ impl Metadata {
     fn owners(&self) -> BTreeSet<HostId> {
         let owners = self.nodes.values().filter(|node| node.state.owns_ranges());
         owners.map(|node| node.host_id).collect()
+    }
+
+    /// Returns the nodes that take part in a restore. A restore from a backup does not need the datacenters that get no
+    /// replica, so it can proceed while they are down.
+    pub fn restoring_nodes(&self, plan: &RestorePlan, tables: &[StagingTable]) -> BTreeSet<HostId> {
+        let mut owners = self.owners();
+        if self.level < Level::TIMELINES || matches!(plan.source, RestoreSource::Snapshot { .. }) {
+            return owners;
+        }
+        let mut keyspaces = BTreeSet::new();
+        let mut datacenters = BTreeSet::new();
+        for table in tables
+            .iter()
+            .filter(|table| keyspaces.insert(&table.keyspace))
+        {
+            for (_, replicas) in self.staging_ranges(table) {
+                datacenters.extend(
+                    replicas
+                        .natural
+                        .iter()
+                        .map(|replica| replica.datacenter.clone()),
+                );
+            }
+        }
+        if !datacenters.is_empty() {
+            owners.retain(|host| {
+                self.nodes
+                    .get(host)
+                    .is_some_and(|node| datacenters.contains(&*node.datacenter))
+            });
+        }
+        owners
     }
 
     fn set_restore_state(&mut self, job: Epoch, new: RestoreState) {
@@ -84,7 +117,7 @@ impl Metadata {
     }
 
     pub(super) fn restart_restore(&mut self) {
-        let Some((job, _, state)) = self.backups.restore() else {
+        let Some((job, plan, state)) = self.backups.restore() else {
             return;
         };
         let mut tables = state.tables.clone();
@@ -96,7 +129,7 @@ impl Metadata {
         }
         let state = RestoreState {
             attempt: self.epoch,
-            waits_for: self.owners(),
+            waits_for: self.restoring_nodes(plan, &tables),
             tables,
             ..RestoreState::default()
         };
@@ -222,7 +255,7 @@ impl Metadata {
                 state.expired_cells
             ));
         }
-        if self.backups.archive.is_some() {
+        if self.backups.archive.is_some() && self.level < Level::TIMELINES {
             notes.push(
                 "take a new backup, because the commit log archive lacks the restored rows"
                     .to_owned(),

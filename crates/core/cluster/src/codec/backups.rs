@@ -156,4 +156,6 @@ coded_enum!(BackupChange, "backup change" {
     58 => RestartRestore { attempt },
     59 => SetSchedule { repository, schedule },
     60 => SetArchive { repository, keep_secs },
+    62 => BeginTimeline { timeline },
+    63 => CloseGap { job },
 });

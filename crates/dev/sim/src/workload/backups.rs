@@ -261,7 +261,10 @@ impl Operator {
         let metadata = cluster.newest_metadata().ok_or("no node is running")?;
         for (id, job) in &metadata.backups.history {
             let has_succeeded = job.outcome == JobOutcome::Succeeded;
-            if !(has_succeeded || job.kind == "restore" && self.may_fail_with(&job.message)) {
+            let may_fail = job.kind == "restore" || job.message.contains("the backup is intact");
+            let gave_way =
+                job.outcome == JobOutcome::Cancelled && job.message.contains("automatic backup");
+            if !(has_succeeded || gave_way || may_fail && self.may_fail_with(&job.message)) {
                 cluster.record_failure(format!(
                     "job {id}, {} of {}, failed: {}",
                     job.kind, job.subject, job.message

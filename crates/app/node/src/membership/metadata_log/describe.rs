@@ -137,6 +137,12 @@ fn describe_backup(change: &BackupChange) -> String {
         BackupChange::RestartRestore { .. } => {
             "restarted the restore because a node lost data".to_owned()
         }
+        BackupChange::BeginTimeline { timeline } => {
+            format!("began backup timeline {}", timeline.id)
+        }
+        BackupChange::CloseGap { .. } => {
+            "started a backup to close a gap in the commit log archive".to_owned()
+        }
         BackupChange::SetArchive { repository, .. } => {
             format!("changed the commit log archive of repository {repository}")
         }

@@ -5,25 +5,23 @@
 //! * **AR1** An object starts where another ends only if this node has acknowledged no write in between. After any loss,
 //!   the archive continues from the current end of the log, which leaves a visible gap.
 
+use super::archive_cursor::Cursor;
 use super::progress::LOG_INTERVAL;
 use super::{BackupError, BackupService, RETRY_PAUSE};
 use crate::World;
 use crate::context::NodeContext;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures_util::future::select;
 use quorate_backup::{LogBuilder, LogName, LogPoint, REPLAY_MARGIN_SECS};
-use quorate_cluster::{Archive, Metadata, batches_table_id};
+use quorate_cluster::{Archive, Metadata, TimelineId, batches_table_id};
 use quorate_data::Mutation;
 use quorate_engine::{Engine, LogRecord};
 use quorate_repository::{Repository, RepositoryAccess};
 use quorate_types::sync::lock;
-use quorate_types::{Epoch, Monotonic};
+use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
-
-/// The blob with the start of the next object: `Archive::since` (8), time (4) and position (8).
-const BLOB: &str = "archive";
 
 /// An object is uploaded when it spans this much time or this much of the log.
 const OBJECT_SECS: u32 = 30;
@@ -44,6 +42,10 @@ pub(crate) struct ArchiveState {
     pub(crate) gaps: u64,
     /// The end of the last object that was uploaded since then.
     pub(super) archived_secs: Option<u32>,
+    /// The timeline of that object.
+    timeline: Option<TimelineId>,
+    /// On the node that monitors the archive, the latest time that can be restored.
+    pub(crate) restorable_secs: Option<u32>,
     /// The time up to which the log should be uploaded without delay.
     wanted_secs: u32,
     pub(super) obstacle: String,
@@ -58,6 +60,7 @@ struct Archiver<'a, W: World> {
     /// The losses of writes that precede the current object.
     losses: u64,
     last_logged: Option<Monotonic>,
+    cursor: Cursor,
     /// Kept until an upload fails, because it caches connections and temporary credentials.
     access: Option<RepositoryAccess>,
 }
@@ -81,14 +84,20 @@ impl<W: World> BackupService<W> {
                     archive,
                     losses: 0,
                     last_logged: None,
+                    cursor: Cursor::load(self.context().world()),
                     access: None,
                 };
                 select(pin!(changed), Box::pin(archiver.run())).await;
-                let mut state = lock(&self.0.archive);
-                *state = ArchiveState {
-                    gaps: state.gaps,
+                let gaps = self.archive_state().gaps;
+                *lock(&self.0.archive) = ArchiveState {
+                    gaps,
                     ..ArchiveState::default()
                 };
+                // No later object will show that this run's last ones are not from another copy of the cluster.
+                self.end_run();
+                if let Err(error) = self.begin_run().await {
+                    tracing::warn!(%error, "failed to record the end of this node's commit log archive; will retry");
+                }
             } else {
                 self.context().engine().hold_log(None);
                 changed.await;
@@ -100,10 +109,31 @@ impl<W: World> BackupService<W> {
         lock(&self.0.archive).clone()
     }
 
+    /// Reads the wall clock, by which the commit log dates its records. [`Archiver::check_clock`] notices a wrong one.
+    pub(super) fn wall_secs(&self) -> u32 {
+        (self.context().world().unix_micros() / 1_000_000) as u32
+    }
+
+    pub(super) fn is_owner(&self) -> bool {
+        let metadata = self.context().current_metadata();
+        metadata
+            .nodes
+            .get(&self.context().me())
+            .is_some_and(|node| node.state.owns_ranges())
+    }
+
+    /// Returns whether another node has begun a run since the last upload. The next upload then shows that this node
+    /// is still part of the same copy of the cluster.
+    fn is_on_old_timeline(&self) -> bool {
+        let timeline = self.context().current_metadata().lineage.last_run();
+        lock(&self.0.archive).timeline != timeline
+    }
+
     /// Has the log uploaded up to a time, and waits for that for at most [`FLUSH_TIMEOUT`].
     pub(super) async fn flush_archive(&self, until_secs: u32) {
         let (context, begun) = (self.context(), self.context().now());
-        while self.archive_state().archived_secs.unwrap_or(0) < until_secs
+        while until_secs > 0
+            && (self.archive_state().archived_secs < Some(until_secs) || self.is_on_old_timeline())
             && context.now().since(begun) < FLUSH_TIMEOUT
         {
             lock(&self.0.archive).wanted_secs = until_secs;
@@ -117,32 +147,21 @@ impl<W: World> Archiver<'_, W> {
         self.service.context()
     }
 
-    /// Reads the wall clock, by which the commit log dates its records. [`Self::check_clock`] notices a wrong one.
-    fn now_secs(&self) -> u32 {
-        (self.context().world().unix_micros() / 1_000_000) as u32
-    }
-
-    fn is_owner(&self) -> bool {
-        let metadata = self.context().current_metadata();
-        metadata
-            .nodes
-            .get(&self.context().me())
-            .is_some_and(|node| node.state.owns_ranges())
-    }
-
     async fn run(mut self) {
-        let mut saved = self.load_cursor();
+        let mut saved = if self.cursor.since == self.archive.since {
+            self.cursor.next
+        } else {
+            None
+        };
         lock(&self.service.0.archive).pending_since_secs =
-            Some(saved.map_or(self.now_secs(), |saved| saved.secs));
+            Some(saved.map_or(self.service.wall_secs(), |saved| saved.secs));
         loop {
             match self.begin(saved).await {
                 Ok(from) => {
                     let Err(Gap(reason)) = self.follow(from).await;
-                    tracing::warn!(
-                        reason,
-                        "this node's commit log archive has a gap; take a new backup"
-                    );
+                    tracing::warn!(reason, "this node's commit log archive has a gap");
                     lock(&self.service.0.archive).gaps += 1;
+                    self.service.end_run();
                     saved = None;
                 }
                 Err(error) => self.wait(&error).await,
@@ -155,7 +174,8 @@ impl<W: World> Archiver<'_, W> {
         let context = self.service.context();
         if saved.is_none() {
             // After a restart, the records that have caused the gap might look valid.
-            context.world().persist_blob(BLOB, Bytes::new()).await?;
+            self.cursor.since = Epoch::NONE;
+            self.cursor.persist(context.world()).await?;
             while context.cluster_time().is_none() {
                 context.world().sleep(POLL_INTERVAL / 5).await;
             }
@@ -171,11 +191,14 @@ impl<W: World> Archiver<'_, W> {
                     .engine()
                     .log_catalog(context.current_metadata().archive_catalog().encode())
                     .await?,
-                self.is_owner(),
+                self.service.is_owner(),
             )
         };
         // A new node has missed nothing, even if its bootstrap ends within this second.
-        let secs = self.now_secs().saturating_sub(u32::from(!is_owner));
+        let secs = self
+            .service
+            .wall_secs()
+            .saturating_sub(u32::from(!is_owner));
         let from = saved.unwrap_or(LogPoint { secs, position });
         self.save_cursor(from).await?;
         Ok(from)
@@ -185,9 +208,12 @@ impl<W: World> Archiver<'_, W> {
     async fn follow(&mut self, from: LogPoint) -> Result<Infallible, Gap> {
         let (context, state) = (self.service.context(), &self.service.0.archive);
         let (mut object, mut bytes, mut read_at) = (LogBuilder::new(context.me(), from), 0, None);
+        let service = self.service;
         let is_due = |object: &LogBuilder, secs: u32| {
+            let is_on_old_timeline = service.is_on_old_timeline();
             let (from, state) = (object.name().from.secs, lock(state));
             secs >= from.saturating_add(OBJECT_SECS)
+                || secs > from && is_on_old_timeline
                 || secs > from
                     && secs >= state.wanted_secs
                     && state.archived_secs < Some(state.wanted_secs)
@@ -195,10 +221,11 @@ impl<W: World> Archiver<'_, W> {
         loop {
             self.check(&object)?;
             let progress = Some((context.engine().log_position(), context.epoch()));
-            let is_idle =
-                read_at == progress && !object.has_catalog() && !is_due(&object, self.now_secs());
+            let is_idle = read_at == progress
+                && !object.has_catalog()
+                && !is_due(&object, self.service.wall_secs());
             // A node learns whether it has lost writes before it serves clients.
-            if is_idle || self.is_owner() && !context.is_serving() {
+            if is_idle || self.service.is_owner() && !context.is_serving() {
                 context.world().sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -243,7 +270,7 @@ impl<W: World> Archiver<'_, W> {
         match record {
             LogRecord::Clock(secs)
                 if secs < object.name().to.secs.saturating_sub(REPLAY_MARGIN_SECS)
-                    || secs > self.now_secs().saturating_add(REPLAY_MARGIN_SECS) =>
+                    || secs > self.service.wall_secs().saturating_add(REPLAY_MARGIN_SECS) =>
             {
                 return Err(Gap("this node's clock has jumped"));
             }
@@ -251,7 +278,7 @@ impl<W: World> Archiver<'_, W> {
             LogRecord::Catalog(bytes) => {
                 let catalog = Metadata::decode(&bytes)
                     .map_err(|_| Gap("a schema in the commit log is corrupt"))?;
-                object.set_catalog(bytes, catalog.epoch, catalog.layout.changed);
+                object.set_catalog(bytes, &catalog);
                 // If this node has just left the cluster, it will soon be stopped.
                 lock(&self.service.0.archive).wanted_secs = object.name().to.secs.saturating_add(1);
             }
@@ -259,6 +286,7 @@ impl<W: World> Archiver<'_, W> {
                 let (id, ..) = Mutation::peek(&bytes)
                     .map_err(|_| Gap("a mutation in the commit log is corrupt"))?;
                 if id != batches_table_id()
+                    && !is_written_by_restore(metadata, id, &bytes)
                     && metadata
                         .table_by_id(id)
                         .is_none_or(|table| table.view.is_none())
@@ -285,7 +313,7 @@ impl<W: World> Archiver<'_, W> {
     /// A clock that is behind would date a harmful write before the time to restore.
     fn check_clock(&self, last_secs: u32) -> Result<(), Gap> {
         if self.context().is_clock_within(REPLAY_MARGIN_SECS) == Some(false)
-            || last_secs.saturating_sub(self.now_secs()) > REPLAY_MARGIN_SECS
+            || last_secs.saturating_sub(self.service.wall_secs()) > REPLAY_MARGIN_SECS
         {
             return Err(Gap(
                 "this node's clock has jumped, or differs from the others by more than a minute",
@@ -318,33 +346,24 @@ impl<W: World> Archiver<'_, W> {
             self.context().current_metadata().cluster_id,
         );
         repository.check_owner(cluster)?;
-        repository.write_log(cluster, name, content).await?;
+        let origin = self
+            .service
+            .announce(&self.archive.repository, &repository)
+            .await?;
+        repository
+            .write_log(cluster, &LogName { origin, ..*name }, content)
+            .await?;
+        self.cursor.uploaded = Some(name.to);
+        lock(&self.service.0.archive).timeline = origin.map(|origin| origin.timeline);
         self.access = Some(access);
         self.save_cursor(name.to).await
     }
 
-    fn load_cursor(&self) -> Option<LogPoint> {
-        let mut bytes = self.context().world().load_blob(BLOB).ok()??;
-        let since = Epoch(bytes.try_get_u64().ok()?);
-        let point = LogPoint {
-            secs: bytes.try_get_u32().ok()?,
-            position: bytes.try_get_u64().ok()?,
-        };
-        (since == self.archive.since).then_some(point)
-    }
-
     /// Records the start of the next object, and releases the log before it.
-    async fn save_cursor(&self, point: LogPoint) -> Result<(), BackupError> {
-        let bytes = [
-            &self.archive.since.0.to_be_bytes()[..],
-            &point.secs.to_be_bytes(),
-            &point.position.to_be_bytes(),
-        ]
-        .concat();
-        self.context()
-            .world()
-            .persist_blob(BLOB, Bytes::from(bytes))
-            .await?;
+    async fn save_cursor(&mut self, point: LogPoint) -> Result<(), BackupError> {
+        self.cursor.since = self.archive.since;
+        self.cursor.next = Some(point);
+        self.cursor.persist(self.context().world()).await?;
         self.context().engine().hold_log(Some(point.position));
         lock(&self.service.0.archive).pending_since_secs = Some(point.secs);
         Ok(())
@@ -362,4 +381,24 @@ impl<W: World> Archiver<'_, W> {
         }
         context.world().sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Returns whether a mutation fills a staging table. No replay can use it, because a restored table needs a new backup.
+fn is_written_by_restore(metadata: &Metadata, table: TableId, mutation: &Bytes) -> bool {
+    let backups = &metadata.backups;
+    let is_staging = backups
+        .restore()
+        .is_some_and(|(.., state)| state.tables.iter().any(|staging| staging.id == table));
+    // The table may have been published since. Clients write to it only at later epochs.
+    let last_epoch = if is_staging {
+        Some(metadata.epoch)
+    } else {
+        backups
+            .archive
+            .as_ref()
+            .and_then(|archive| archive.restored.get(&table).copied())
+    };
+    last_epoch.is_some_and(|last| {
+        Mutation::decode(mutation.clone()).is_ok_and(|mutation| mutation.epoch <= last)
+    })
 }

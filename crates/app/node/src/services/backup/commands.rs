@@ -1,8 +1,8 @@
 //! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
 //! its ID without waiting for it.
 
-use super::point_in_time::{ArchiveReader, catalog_of, time};
-use super::{BackupError, BackupService};
+use super::point_in_time::{catalog_of, time};
+use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
 use crate::context::world::random_bytes;
 use quorate_backup::{Manifest, Retention};
@@ -48,6 +48,8 @@ pub enum RestoreFrom {
         shifts_ttl: bool,
         /// The time to restore, in seconds since 1970. Only writes before it are restored.
         at_secs: Option<u32>,
+        /// The datacenters whose archives must reach that time, or none for all.
+        datacenters: Vec<String>,
     },
 }
 
@@ -308,25 +310,34 @@ impl<W: World> BackupService<W> {
                 backup,
                 shifts_ttl,
                 at_secs,
+                datacenters,
             } => {
                 let opened = self.open(&repository).await?;
                 let (backup, manifest) =
                     choose_backup((&repository, &opened), backup, &options.selection, at_secs)
                         .await?;
                 let (mut catalog, mut replay) = (catalog_of(&manifest)?, None);
+                opened.check_unambiguous(catalog.cluster_id).await?;
                 let mut archived_until_secs = None;
                 let mut description = format!("backup {repository}/{backup}");
                 if let Some(at_secs) = at_secs {
                     let planned = self
                         .plan_replay(
-                            (&repository, &opened),
+                            &repository,
                             &manifest,
                             &options.selection,
                             at_secs,
+                            &datacenters,
                         )
                         .await?;
                     (catalog, replay) = (planned.0, Some(planned.1));
                     description = format!("{description} at {}", time(at_secs));
+                    if !datacenters.is_empty() {
+                        description = format!(
+                            "{description}, complete only for {}",
+                            datacenters.join(", ")
+                        );
+                    }
                 } else if let Ok(Some(until)) = ArchiveReader::new(&opened)
                     .restorable_until(&manifest)
                     .await
@@ -398,8 +409,12 @@ impl<W: World> BackupService<W> {
             self.context().epoch().0 as u16,
             self.context().world().random() as u16,
         );
+        let timeline = self
+            .new_timeline_id()
+            .map(|id| format!("-{id}"))
+            .unwrap_or_default();
         let backup = format!(
-            "{}-{epoch:04x}{random:04x}",
+            "{}-{epoch:04x}{random:04x}{timeline}",
             time.strftime("%Y%m%dT%H%M%SZ")
         );
         (

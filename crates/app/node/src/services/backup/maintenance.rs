@@ -1,7 +1,7 @@
 //! The verification and pruning jobs, which one node runs alone. Each returns a summary of its result.
 
 use super::commands::parse_retention;
-use super::point_in_time::{KEEP_SECS_DEFAULT, catalog_of};
+use super::point_in_time::KEEP_SECS_DEFAULT;
 use super::{BackupError, Worker};
 use crate::World;
 
@@ -12,9 +12,9 @@ impl<W: World> Worker<W> {
         backup: &str,
         is_deep: bool,
     ) -> Result<String, BackupError> {
+        let name = repository;
         let repository = self.service.open(repository).await?;
         let manifest = repository.manifest(backup).await?;
-        let cluster = catalog_of(&manifest)?.cluster_id;
         self.progress
             .begin(0, manifest.raw_bytes(), self.context().now());
         repository
@@ -22,16 +22,17 @@ impl<W: World> Worker<W> {
                 self.progress.advance(bytes, bytes);
             })
             .await?;
+        let archive = self
+            .service
+            .verify_archive(name, &manifest, is_deep)
+            .await?;
         let summary = if is_deep {
-            repository
-                .verify_log(cluster, manifest.header.started_secs)
-                .await?;
             "all rows were read back"
         } else {
             "all objects are present"
         };
         Ok(format!(
-            "backup {backup} of {}: {summary}",
+            "backup {backup} of {}: {summary}{archive}",
             manifest.header.describe_scope()
         ))
     }

@@ -1,14 +1,10 @@
 //! The operator's side of the commit log archive: turns it on and off, finds the restorable times, and plans a
 //! point-in-time restore.
 
-use super::{BackupError, BackupService};
+use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
-use quorate_backup::{LogIndex, LogName, Manifest};
+use quorate_backup::Manifest;
 use quorate_cluster::{BackupChange, LogReplay, Metadata, Refused, Selection};
-use quorate_repository::Repository;
-use quorate_types::ClusterId;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 /// The default of `Archive::keep_secs`, which also applies after the archive has been turned off.
 pub(super) const KEEP_SECS_DEFAULT: u32 = 7 * 24 * 60 * 60;
@@ -22,82 +18,6 @@ pub struct NodeArchive {
     pub archived_secs: Option<u32>,
     /// The reason why it cannot proceed, or empty.
     pub obstacle: String,
-}
-
-/// Reads the archive of a repository, and lists it only once.
-pub struct ArchiveReader<'a> {
-    repository: &'a Repository,
-    names: BTreeMap<ClusterId, Vec<LogName>>,
-}
-
-/// The extent to which the archive continues a backup.
-struct Continuation {
-    index: LogIndex,
-    covered_secs: u32,
-    /// The last catalog that was examined.
-    catalog: Metadata,
-}
-
-impl<'a> ArchiveReader<'a> {
-    /// Creates a reader.
-    pub const fn new(repository: &'a Repository) -> Self {
-        Self {
-            repository,
-            names: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the latest time to which a backup can be restored, or `None` if the archive does not continue it.
-    pub async fn restorable_until(
-        &mut self,
-        manifest: &Manifest,
-    ) -> Result<Option<u32>, BackupError> {
-        let found = self
-            .continuation(
-                manifest,
-                &Selection::of_text(&manifest.header.scope),
-                u32::MAX,
-            )
-            .await?;
-        Ok((found.covered_secs > manifest.header.ended_secs).then_some(found.covered_secs))
-    }
-
-    async fn continuation(
-        &mut self,
-        manifest: &Manifest,
-        selection: &Selection,
-        until_secs: u32,
-    ) -> Result<Continuation, BackupError> {
-        let mut catalog = catalog_of(manifest)?;
-        let cluster = catalog.cluster_id;
-        let names = match self.names.entry(cluster) {
-            Entry::Occupied(names) => names.into_mut(),
-            Entry::Vacant(names) => names.insert(self.repository.log_names(cluster).await?),
-        };
-        let (index, mut covered_secs) = (
-            LogIndex::new(names, manifest.header.started_secs, until_secs),
-            0,
-        );
-        for period in index.periods() {
-            catalog = Metadata::decode(
-                &self
-                    .repository
-                    .read_log(cluster, &period.catalog)
-                    .await?
-                    .catalog,
-            )
-            .map_err(Refused::from)?;
-            covered_secs = index.covered_until(&period, &catalog, selection);
-            if covered_secs < period.until_secs {
-                break;
-            }
-        }
-        Ok(Continuation {
-            index,
-            covered_secs,
-            catalog,
-        })
-    }
 }
 
 pub(super) fn catalog_of(manifest: &Manifest) -> Result<Metadata, Refused> {
@@ -187,7 +107,22 @@ impl<W: World> BackupService<W> {
         Some(self.now_secs().saturating_sub(self.keep_secs(repository)?))
     }
 
-    async fn flush_nodes(&self, repository: &str, until_secs: u32) {
+    /// Checks the archive since a backup, and returns a clause for the summary.
+    pub(super) async fn verify_archive(
+        &self,
+        name: &str,
+        manifest: &Manifest,
+        is_deep: bool,
+    ) -> Result<String, BackupError> {
+        // The loss of a node's last object shows only when the next one arrives.
+        self.flush_nodes(name, self.now_secs().saturating_add(1))
+            .await;
+        ArchiveReader::new(&self.open(name).await?)
+            .verify(manifest, is_deep)
+            .await
+    }
+
+    pub(super) async fn flush_nodes(&self, repository: &str, until_secs: u32) {
         let metadata = self.context().current_metadata();
         if metadata.backups.archive_in(repository).is_some() {
             self.ask_nodes_to_archive(&metadata, until_secs).await;
@@ -197,10 +132,11 @@ impl<W: World> BackupService<W> {
     /// Returns the schema at a time and the log to replay, or the reason why that time cannot be restored.
     pub(super) async fn plan_replay(
         &self,
-        (name, repository): (&str, &Repository),
+        name: &str,
         manifest: &Manifest,
         selection: &Selection,
         at_secs: u32,
+        datacenters: &[String],
     ) -> Result<(Metadata, LogReplay), BackupError> {
         if at_secs > self.now_secs().saturating_add(1) {
             return Err(BackupError::invalid(format!(
@@ -215,17 +151,32 @@ impl<W: World> BackupService<W> {
         } else {
             &scope
         };
-        let found = ArchiveReader::new(repository)
+        // The uploads may have begun timelines that an earlier handle does not know.
+        let repository = self.open(name).await?;
+        let found = ArchiveReader::new(&repository)
+            .in_datacenters(datacenters)
             .continuation(manifest, selection, at_secs)
             .await?;
+        let known = found.catalog.datacenters();
+        if let Some(unknown) = datacenters.iter().find(|name| !known.contains(*name)) {
+            return Err(BackupError::invalid(format!(
+                "the cluster had no datacenter '{unknown}' at that time"
+            )));
+        }
+        let corruption = &found.corruption;
+        let advice = if known.len() > 1 && datacenters.is_empty() {
+            "; if a datacenter was down, name the others with --datacenter"
+        } else {
+            ""
+        };
         if found.covered_secs <= manifest.header.ended_secs {
             return Err(BackupError::invalid(format!(
-                "the commit log archive lacks the writes after the backup that started at {}, because it was off, has a gap or was pruned; `quorate admin backup list` shows the times that can be restored",
+                "the commit log archive lacks the writes after the backup that started at {}, because it was off, has a gap or was pruned{corruption}{advice}; `quorate admin backup list` shows the times that can be restored",
                 time(manifest.header.started_secs)
             )));
         } else if found.covered_secs < at_secs {
             return Err(BackupError::invalid(format!(
-                "the commit log archive is complete only up to {}; `quorate admin backup list` shows the times that can be restored",
+                "the commit log archive is complete only up to {}{corruption}{advice}; `quorate admin backup list` shows the times that can be restored",
                 time(found.covered_secs)
             )));
         }

@@ -37,11 +37,9 @@ impl<W: World> Worker<W> {
         state: &RestoreState,
     ) -> Result<(), BackupError> {
         let (world, me) = (self.context().world(), self.context().me());
-        let is_owner = metadata
-            .nodes
-            .get(&me)
-            .is_some_and(|node| node.state.owns_ranges());
-        if metadata.movement.is_some() || !is_owner {
+        if metadata.movement.is_some()
+            || !metadata.restoring_nodes(plan, &state.tables).contains(&me)
+        {
             return Ok(());
         }
         let _guard = self.service.0.restore_lock.lock().await;

@@ -2,7 +2,7 @@
 
 use super::{BackupError, BackupService};
 use crate::World;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join4};
 use quorate_cluster::{BackupChange, Job, Metadata, Schedule};
 use quorate_types::Epoch;
 use quorate_types::sync::lock;
@@ -17,7 +17,9 @@ const SNAPSHOT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Returns whether the cluster has a snapshot or a repository.
 pub(super) fn has_work(metadata: &Metadata) -> bool {
-    !metadata.backups.snapshots.is_empty() || !metadata.backups.repositories.is_empty()
+    !metadata.backups.snapshots.is_empty()
+        || !metadata.backups.repositories.is_empty()
+        || metadata.backups.archive.is_some()
 }
 
 impl<W: World> BackupService<W> {
@@ -38,7 +40,13 @@ impl<W: World> BackupService<W> {
                 world.sleep(SCHEDULE_INTERVAL).await;
             }
         };
-        join(snapshots, schedules).await;
+        join4(
+            snapshots,
+            schedules,
+            Box::pin(self.publish_timelines()),
+            Box::pin(self.monitor_archive()),
+        )
+        .await;
     }
 
     pub(super) fn note_undated_snapshots(&self, metadata: &Metadata) {

@@ -68,6 +68,9 @@ impl<W: World> Worker<W> {
         else {
             return Ok(None);
         };
+        self.service
+            .check_sole_writer(&upload.repository, task.backup)
+            .await?;
         upload.repository.commit(task.backup, &manifest).await?;
         Ok(Some(match &manifest.header.omitted[..] {
             [] => String::new(),

@@ -189,12 +189,14 @@ impl Admin<'_> {
                 backup: Some(id),
                 shifts_ttl: false,
                 at_secs: None,
+                datacenters: Vec::new(),
             },
             Source::PointInTime(id, secs) => RestoreFrom::Backup {
                 repository: REPOSITORY.to_owned(),
                 backup: Some(id),
                 shifts_ttl: false,
                 at_secs: Some(secs),
+                datacenters: Vec::new(),
             },
         };
         let table = if matches!(source, Source::Truncation(_)) {

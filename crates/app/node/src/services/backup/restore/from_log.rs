@@ -7,6 +7,7 @@ use crate::World;
 use crate::services::backup::BackupError;
 use crate::services::backup::point_in_time::catalog_of;
 use bytes::Bytes;
+use futures_util::StreamExt;
 use quorate_backup::{LogIndex, Manifest, shift_expiry};
 use quorate_cluster::LogReplay;
 use quorate_data::Mutation;
@@ -15,6 +16,9 @@ use std::collections::BTreeMap;
 
 /// The number of mutations that are decoded at once.
 const MUTATIONS_AT_ONCE: usize = 1_024;
+
+/// The replayed bytes after which the commit log is synced and the progress is recorded.
+const CHECKPOINT_BYTES: u64 = 16 << 20;
 
 /// The staging table for the writes of an archived table.
 struct Target {
@@ -35,19 +39,29 @@ impl<W: World> Step<'_, W> {
     ) -> Result<(), BackupError> {
         let (worker, cluster) = (self.worker, catalog_of(manifest)?.cluster_id);
         let replica = worker.service.0.comparer.replica();
-        let index = LogIndex::new(
-            &source.repository.log_names(cluster).await?,
-            manifest.header.started_secs,
-            replay.until_secs,
-        );
-        let names = index.into_planned(replay).ok_or_else(|| BackupError::invalid("objects below log/ in the repository were deleted or added during the restore; start it again"))?;
+        let started_secs = manifest.header.started_secs;
+        let listing = source.repository.list_log(cluster).await?;
+        let corruption = listing.describe_corruption(cluster, started_secs);
+        let Some(names) = LogIndex::planned(listing.intact, started_secs, replay) else {
+            return Err(BackupError::invalid(format!(
+                "objects below log/ in the repository were lost or added during the restore{corruption}; start it again"
+            )));
+        };
         let (targets, done) = (self.targets(replay), self.checkpoint.items_done - chunks);
         worker
             .progress
             .begin(done as u64, replay.objects, replica.now());
-        for name in names.iter().skip(done) {
-            let read = async { Ok(source.repository.read_log(cluster, name).await?) };
-            let contents = worker.interruptible(Some(self.state.attempt), read).await?;
+        let mut objects = source
+            .repository
+            .read_logs(cluster, names.into_iter().skip(done).collect());
+        let mut unsynced_bytes = 0;
+        loop {
+            let read = async { Ok(objects.next().await) };
+            let Some((_, contents)) = worker.interruptible(Some(self.state.attempt), read).await?
+            else {
+                return Ok(replica.sync_log().await?);
+            };
+            let contents = contents?;
             for group in contents.mutations.chunks(MUTATIONS_AT_ONCE) {
                 let mut pieces = Vec::new();
                 for (secs, bytes) in group {
@@ -58,19 +72,19 @@ impl<W: World> Step<'_, W> {
                     }
                 }
                 replica.apply_all(pieces).await?;
-                worker
-                    .progress
-                    .advance(0, group.iter().map(|(_, bytes)| bytes.len() as u64).sum());
+                let bytes: u64 = group.iter().map(|(_, bytes)| bytes.len() as u64).sum();
+                worker.progress.advance(0, bytes);
+                unsynced_bytes += bytes;
             }
             self.checkpoint.items_done += 1;
-            if !contents.mutations.is_empty() {
+            if unsynced_bytes >= CHECKPOINT_BYTES {
+                unsynced_bytes = 0;
                 replica.sync_log().await?;
                 self.checkpoint.persist(replica.world()).await?;
             }
             worker.progress.advance(1, 0);
             worker.progress.clear_obstacle();
         }
-        Ok(())
     }
 
     fn targets(&self, replay: &LogReplay) -> BTreeMap<TableId, Target> {
