@@ -112,7 +112,15 @@ groups:
           severity: ticket
         annotations:
           summary: "The commit log archive of {{ $labels.instance }} has a new gap."
-          description: "Take a new backup, so that later times can be restored. The node's log gives the reason for the gap."
+          description: "The node's log gives the reason, and `quorate admin backup list REPOSITORY` shows the times that can still be restored. The cluster takes a new backup if it needs one."
+      - alert: QuorateArchiveNotRestorable
+        expr: "quorate_archive_restorable_age_seconds > 900"
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The commit log archive is on, but no time in the last 15 minutes can be restored."
+          description: "`quorate admin job list` shows whether a backup is closing the gap. If not, run `quorate admin backup verify REPOSITORY`, start the nodes that are down, or take a backup."
       - alert: QuorateDiskFilling
         expr: "quorate_disk_free_bytes / quorate_disk_size_bytes < 0.2 or predict_linear(quorate_disk_free_bytes[6h], 86400) < 0"
         for: 30m

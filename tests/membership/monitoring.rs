@@ -197,6 +197,18 @@ async fn exercise_backups(
     ] {
         admin(cluster, command).await?;
     }
+    until(
+        "one node measures the restorable time",
+        MINUTE,
+        async || {
+            for number in 1..=3 {
+                seen.scrape(cluster, number).await?;
+            }
+            ensure!(seen.has_changed("quorate_archive_restorable_age_seconds"));
+            Ok(())
+        },
+    )
+    .await?;
     std::fs::remove_dir_all(repository.join("data"))?;
     ensure!(admin(cluster, "backup verify main").await.is_err());
     seen.until(
