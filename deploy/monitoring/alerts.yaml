@@ -95,8 +95,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The last {{ $labels.kind }} job of repository {{ $labels.repository }} failed."
-          description: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification, take a new backup and verify that."
+          summary: "The last {{ $labels.kind }} job or check of repository {{ $labels.repository }} failed."
+          description: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification or coverage check, take a new backup and verify it with `--deep`."
       - alert: QuorateArchiveLagging
         expr: "quorate_archive_lag_seconds > 300"
         for: 5m

@@ -103,7 +103,10 @@ fn a_bad_object_or_key_fails_by_name_and_publishes_nothing() -> anyhow::Result<(
         );
 
         admin(cluster, "backup run main shop.hits").await?;
-        admin_fails(cluster, "restore main --replace", "separate backups").await?;
+        assert_eq!(
+            admin_field(cluster, "restore main --replace", "/message").await?,
+            "restored shop.hits, shop.items"
+        );
 
         fs::write(
             repository.path("key"),

@@ -2,6 +2,8 @@
 
 mod archive_gaps;
 mod backups;
+mod choice;
+mod damage;
 mod point_in_time;
 mod repository;
 mod s3;

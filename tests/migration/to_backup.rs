@@ -106,6 +106,39 @@ fn an_interrupted_backup_resumes_verifies_and_restores() -> anyhow::Result<()> {
     )
 }
 
+#[test]
+fn tables_imported_one_by_one_are_all_kept_and_restored() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let top = directory.path().display();
+    let setting = format!("repositories={{ old = {{ url = 'file://{top}' }} }}");
+    with_clusters(
+        Setup::nodes(1),
+        Setup::nodes(1).set(&setting),
+        async |source, target| {
+            execute(source, SCRIPT).await?;
+            let to_backup = format!("--to-backup={top}");
+            let importer = Importer::from_address(&native_address(source), None)?
+                .with(&["--keyspace=ks", &to_backup]);
+            for tables in ["--table=a,empty", "--table=counts"] {
+                importer.run(&[tables], 0).await?;
+            }
+            target
+                .admin(1, &["backup", "init", "old", "--adopt", "--no-encryption"])
+                .await?;
+            target
+                .admin(1, &["backup", "prune", "old", "--keep", "1"])
+                .await?;
+            target.admin(1, &["restore", "old"]).await?;
+            assert_eq!(same_rows(source, target, "SELECT * FROM ks.a").await?, 2);
+            assert_eq!(
+                same_rows(source, target, "SELECT * FROM ks.counts").await?,
+                1
+            );
+            Ok(())
+        },
+    )
+}
+
 async fn fill(source: &Cluster) -> anyhow::Result<()> {
     execute(source, SCRIPT).await?;
     for row in 0..ROWS {

@@ -39,13 +39,13 @@
 //! | `snapshot list` | `snapshots`: as for `snapshot create` |
 //! | `snapshot drop` | `dropped`: the name |
 //! | `backup init` | `repository`, `keys` |
-//! | `backup list` | `backups`: `id`, `error` (null if the manifest and the archive are readable), `started_millis`, `ended_millis`, `restorable_until_millis` (null without an archive), `bytes`, `tables`, `all_replicas_answered`, `omitted` |
+//! | `backup list` | `backups`: `id`, `state` (`restorable`, `incomplete`, `damaged` or `unreadable`), `damaged`, `error` (null if the manifest and the archive are readable), `started_millis`, `ended_millis`, `restorable_until_millis` (null without an archive), `bytes`, `tables`, `all_replicas_answered`, `omitted` |
 //! | `backup archive` | `is_on`, `keep_secs`, `nodes`: `node`, `archived_millis`, `error` |
 //! | `backup schedule` | `repository`, `last_backup_millis`, `failed`: job kinds, `schedule` (null without one): `every_secs`, `keyspace`, `table`, `keep`, `deep` |
 //! | `backup verify`, `backup prune`, `job wait`, `job pause`, `job resume`, `job cancel` | `job`, `state` (`running`, `paused`, `succeeded`, `failed` or `cancelled`), `message` |
 //! | `backup run` | `job`, `state`, `message`, `backup` |
 //! | `backup prune --dry-run` | `job`: null, `state`: `dry_run`, `message`, `kept`, `removed`: backup ids |
-//! | `restore`, `undrop` | `job`, `state` (null and `dry_run` for a dry run), `message`, `source`, `tables`: `keyspace`, `table`, `bytes` |
+//! | `restore`, `undrop` | `job`, `state` (null and `dry_run` for a dry run), `message`, `source`, `warnings`, `tables`: `keyspace`, `table`, `bytes`; `backups`: `id`, `started_millis`, `tables`; `lost`: `table`, `start`, `end` (tokens as strings) |
 //! | `job list` | `jobs`: `id`, `kind`, `subject`, `state`, `message`, `started_millis`, `ended_millis`, `progress` (null once it has ended): `step`, `fraction`, `bytes_per_second`, `secs_left`, `obstacles` |
 //!
 //! # Exit codes

@@ -11,7 +11,7 @@ use crate::copy::{TableReport, copy_table};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use jiff::Timestamp;
-use quorate_backup::{Header, Manifest, TableBackup};
+use quorate_backup::{Header, Manifest, TableBackup, import_cluster_id};
 use quorate_cluster::Selection;
 use quorate_repository::{Parts, Repository, Store};
 use quorate_stores::RepositorySettings;
@@ -69,9 +69,9 @@ pub(crate) async fn run(
         " --roles"
     };
     cx.progress.note(&format!(
-        "Wrote the backup to {}. Configure this directory as a repository on every node, and run: quorate admin restore REPOSITORY/{}{roles}",
-        directory.display(),
-        backup.id
+        "Wrote the backup {} to {}. Configure this directory as a repository on every node, and run: quorate admin restore REPOSITORY{roles}",
+        backup.id,
+        directory.display()
     ));
     Ok(reports)
 }
@@ -90,7 +90,7 @@ impl Backup {
             .open(path)?;
         let (store, owner) = (
             Arc::clone(&access.store),
-            ClusterId(digest(&cx.source.cluster().name)),
+            import_cluster_id(&cx.source.cluster().name),
         );
         let repository = if directory.join("repository.json").exists() {
             Repository::open(access)

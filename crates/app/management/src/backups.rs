@@ -40,9 +40,22 @@ impl<W: World> AdminApi<W> {
     ) -> Result<proto::ListBackupsResponse, AdminError> {
         let repository = self.node.backups().open(&request.repository).await?;
         let mut archive = ArchiveReader::new(&repository).in_datacenters(&request.datacenters);
+        let damage = repository.damage().await.map_err(BackupError::from)?;
         let mut backups = Vec::new();
         for id in repository.backup_ids().await.map_err(BackupError::from)? {
-            let (manifest, error) = match repository.manifest(&id).await {
+            let manifest = repository.manifest(&id).await;
+            let damaged: Vec<_> = manifest
+                .iter()
+                .flat_map(|manifest| damage.tables_of(manifest))
+                .collect();
+            let state = match &manifest {
+                Err(_) => "unreadable",
+                Ok(_) if !damaged.is_empty() => "damaged",
+                Ok(manifest) if !manifest.header.omitted.is_empty() => "incomplete",
+                Ok(_) => "restorable",
+            };
+            let (manifest, error) = match manifest {
+                Ok(manifest) if !damaged.is_empty() => (Some(summarize(&manifest, None)), None),
                 Ok(manifest) => match archive.restorable_until(&manifest).await {
                     Ok(until) => (Some(summarize(&manifest, until)), None),
                     Err(error) => (Some(summarize(&manifest, None)), Some(error.to_string())),
@@ -53,6 +66,8 @@ impl<W: World> AdminApi<W> {
                 id,
                 manifest,
                 error,
+                state: state.to_owned(),
+                damaged,
             });
         }
         let others = repository

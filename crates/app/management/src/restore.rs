@@ -21,11 +21,33 @@ impl<W: World> AdminApi<W> {
             table: table.name,
             bytes,
         });
+        let backups =
+            preview
+                .provenance
+                .backups
+                .into_iter()
+                .map(|backup| proto::restore_response::Backup {
+                    id: backup.id,
+                    started_millis: millis(backup.started_secs),
+                    tables: backup.tables,
+                });
+        let lost = preview.provenance.lost.iter().flat_map(|(table, ranges)| {
+            ranges
+                .iter()
+                .map(|range| proto::restore_response::LostRange {
+                    table: table.clone(),
+                    start: range.start,
+                    end: range.end,
+                })
+        });
         Ok(proto::RestoreResponse {
+            backups: backups.collect(),
+            lost: lost.collect(),
             job: preview.job.map(|job| job.0),
             source: preview.source,
             archived_until_millis: preview.archived_until_secs.map(millis),
             tables: tables.collect(),
+            warnings: preview.warnings,
         })
     }
 }
@@ -55,6 +77,7 @@ fn validate(request: proto::RestoreRequest) -> Result<RestoreRequest, AdminError
         Source::Backup(from) => RestoreFrom::Backup {
             repository: from.repository,
             backup: from.backup,
+            allows_partial: from.allow_partial,
             shifts_ttl: from.shift_ttl,
             datacenters: from.datacenters,
             at_secs: from

@@ -1,7 +1,7 @@
 //! `quorate verify-backup`: checks a backup without a running cluster.
 
 use crate::settings::Settings;
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 use quorate_node::ArchiveReader;
 use quorate_repository::Repository;
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 /// The arguments of `quorate verify-backup`.
 #[derive(Args)]
 pub(crate) struct VerifyArgs {
-    /// REPOSITORY/ID, or REPOSITORY for its newest backup
+    /// REPOSITORY/ID, or REPOSITORY for the newest backup of each table
     backup: String,
     /// Path of a configuration file that declares the repository
     #[arg(long, env = "QUORATE_CONFIG")]
@@ -28,21 +28,28 @@ pub(crate) async fn run(args: VerifyArgs) -> anyhow::Result<ExitCode> {
         Settings::load(args.config.as_deref(), std::env::vars(), &[])?.repositories()?;
     let settings = repositories.get(name).with_context(|| format!("repository '{name}' is not configured; pass --config with a file that has a [repositories.{name}] section"))?;
     let repository = Repository::open(settings.open(name)?).await?;
-    let found = repository
-        .backup_ids()
+    let ids = repository.backup_ids().await?;
+    ensure!(
+        ids.iter().any(|other| id.is_empty() || other == id),
+        "there is no complete backup in '{}'",
+        args.backup
+    );
+    for target in repository
+        .verify_targets((!id.is_empty()).then_some(id))
         .await?
-        .into_iter()
-        .rfind(|other| id.is_empty() || other == id);
-    let id = found.with_context(|| format!("there is no complete backup in '{}'", args.backup))?;
-    let manifest = repository.manifest(&id).await?;
-    repository.verify(&manifest, args.deep, |_| ()).await?;
-    let archive = ArchiveReader::new(&repository)
-        .verify(&manifest, args.deep)
-        .await?;
-    writeln!(
-        std::io::stdout(),
-        "Backup {name}/{id} of {} passed the verification{archive}",
-        manifest.header.describe_scope()
-    )?;
+    {
+        let id = &target.backup;
+        let manifest = repository.manifest_to_verify(&target).await?;
+        repository.scrub(&manifest, args.deep, |_| ()).await?;
+        let archive = ArchiveReader::new(&repository)
+            .verify(&manifest, args.deep)
+            .await?;
+        writeln!(
+            std::io::stdout(),
+            "Backup {name}/{id} of {} passed the verification{}{archive}",
+            manifest.header.describe_scope(),
+            manifest.header.describe_omitted()
+        )?;
+    }
     Ok(ExitCode::SUCCESS)
 }

@@ -7,18 +7,24 @@
 pub mod base64_field;
 pub mod blocks;
 mod branch;
+mod choice;
 mod coverage;
+mod damage;
 mod expiry;
 mod log_index;
 mod log_object;
 mod manifest;
 mod retention;
+mod summary;
 
 pub use branch::{Branch, lineages_of_originals};
+pub use choice::{Choice, Layer, is_covered, replay_bases};
 pub use coverage::Coverage;
+pub use damage::Damage;
 pub use expiry::shift_expiry;
 pub use log_index::{LogIndex, Period, REPLAY_MARGIN_SECS, restored_without_backup};
 pub use log_object::{LogBuilder, LogContents, LogName, LogOrigin, LogPoint};
 pub use manifest::{Chunk, Header, Manifest, ObjectRef, Part, TableBackup, TableVersion};
-pub use quorate_cluster::{Lineage, TimelineId};
+pub use quorate_cluster::{Lineage, Selection, TimelineId};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
+pub use summary::{Summary, import_cluster_id};

@@ -104,6 +104,17 @@ pub struct ObjectRef {
 }
 
 impl Header {
+    /// Returns a clause that names the omitted tables, or nothing if there are none.
+    pub fn describe_omitted(&self) -> String {
+        if self.omitted.is_empty() {
+            return String::new();
+        }
+        format!(
+            ", but it is incomplete: it omitted {}",
+            self.omitted.join(", ")
+        )
+    }
+
     /// Returns the scope for a message.
     pub fn describe_scope(&self) -> &str {
         if self.scope.is_empty() {

@@ -1,10 +1,10 @@
 //! Retention policies, such as `7d,4w,12m`.
 
-use crate::Header;
+use crate::Summary;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_cluster::Selection;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -24,8 +24,59 @@ pub struct Retention(Vec<(usize, &'static str)>);
 pub struct InvalidRetention(String);
 
 impl Retention {
+    /// Returns the IDs of the backups to keep, given all backups in ascending order. These include the backups that a
+    /// point-in-time restore to `window_start_secs` or later needs.
+    ///
+    /// Within each scope, the policy applies to all backups, again to the flawless ones, and again for each table to those
+    /// that do not lack it. A backup therefore never displaces one that can restore more.
+    pub fn kept_backups<'a>(
+        &self,
+        backups: &'a [Summary],
+        window_start_secs: Option<u32>,
+    ) -> BTreeSet<&'a str> {
+        let mut by_scope: BTreeMap<String, Vec<&Summary>> = BTreeMap::new();
+        for backup in backups {
+            by_scope
+                .entry(backup.scope.to_string())
+                .or_default()
+                .push(backup);
+        }
+        let mut kept = BTreeSet::new();
+        for group in by_scope.into_values() {
+            let mut keep_among = |counts: &dyn Fn(&Summary) -> bool| {
+                let counted: Vec<&Summary> = group
+                    .iter()
+                    .copied()
+                    .filter(|backup| counts(backup))
+                    .collect();
+                let starts: Vec<u32> = counted.iter().map(|backup| backup.started_secs).collect();
+                kept.extend(
+                    self.kept(&starts)
+                        .into_iter()
+                        .filter_map(|index| Some(counted.get(index)?.id.as_str())),
+                );
+            };
+            keep_among(&|_| true);
+            keep_among(&Summary::is_flawless);
+            let tables: BTreeSet<_> = group.iter().flat_map(|backup| &backup.tables).collect();
+            for table in tables {
+                if group.iter().any(|backup| backup.lacks(table)) {
+                    keep_among(&|backup| !backup.lacks(table));
+                }
+            }
+            if let Some(start) = window_start_secs {
+                let first = group
+                    .iter()
+                    .rposition(|backup| backup.ended_secs < start && backup.damaged.is_empty())
+                    .unwrap_or(0);
+                kept.extend(group.iter().skip(first).map(|backup| backup.id.as_str()));
+            }
+        }
+        kept
+    }
+
     /// Returns the indexes of the backups to keep, given their start times in ascending order. The last is always kept.
-    pub fn kept(&self, started_secs: &[u32]) -> BTreeSet<usize> {
+    fn kept(&self, started_secs: &[u32]) -> BTreeSet<usize> {
         let mut kept = BTreeSet::new();
         for (count, unit) in &self.0 {
             let mut periods = BTreeSet::new();
@@ -39,12 +90,12 @@ impl Retention {
 }
 
 /// Returns the earliest start of a backup from which a restore to `oldest_secs` or later could begin. The backups are in
-/// order, and each one that ended before that time supersedes the earlier ones whose scope it includes.
-pub fn log_needed_since(backups: &[Header], oldest_secs: u32) -> u32 {
+/// order, and each intact one that ended before that time supersedes the earlier ones whose scope it includes.
+pub fn log_needed_since(backups: &[Summary], oldest_secs: u32) -> u32 {
     let mut needed: Vec<(Selection, u32)> = Vec::new();
     for backup in backups {
-        let scope = Selection::of_text(&backup.scope);
-        if backup.ended_secs < oldest_secs {
+        let scope = backup.scope.clone();
+        if backup.ended_secs < oldest_secs && backup.damaged.is_empty() {
             needed.retain(|(earlier, _)| !scope.covers(earlier));
         }
         needed.push((scope, backup.started_secs));
@@ -115,15 +166,37 @@ mod tests {
     #[test]
     fn only_a_backup_of_the_same_tables_releases_the_log() {
         let backups =
-            [("x", 10), ("y", 20), ("x.t", 30), ("x", 40), ("", 50)].map(|(scope, secs)| Header {
-                scope: scope.to_owned(),
+            [("x", 10), ("y", 20), ("x.t", 30), ("x", 40), ("", 50)].map(|(scope, secs)| Summary {
+                scope: Selection::of_text(scope),
                 started_secs: secs,
                 ended_secs: secs + 1,
-                ..Header::default()
+                ..Summary::default()
             });
         assert_eq!(
             [5, 35, 45, 55].map(|oldest| log_needed_since(&backups, oldest)),
             [10, 10, 20, 50]
+        );
+    }
+
+    #[test]
+    fn a_backup_never_displaces_one_that_can_restore_more() {
+        for (backups, expected) in [
+            (&[": k.t", ": k.t", ": -k.t", ": !k.t"][..], "13"),
+            (&[": k.t k.u", ": k.t -k.u", ": -k.t k.u"], "012"),
+            (&[": k.t", ": -k.t", ": k.t"], "2"),
+            (&[": k.t k.dropped", ": k.t"], "1"),
+            (&["+k: k.t", "+k: k.u", "+k: k.u"], "02"),
+        ] {
+            let summaries = Summary::parse_all(backups);
+            let kept = "1"
+                .parse::<Retention>()
+                .unwrap()
+                .kept_backups(&summaries, None);
+            assert_eq!(String::from_iter(kept), expected, "{backups:?}");
+        }
+        assert_eq!(
+            log_needed_since(&Summary::parse_all(&[": k.t", ": !k.t"]), 9),
+            0
         );
     }
 

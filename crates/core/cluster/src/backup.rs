@@ -9,7 +9,7 @@
 //! * **BK1** A staging table is in no keyspace, so no statement, repair, tombstone GC or range movement sees it.
 //! * **BK2** A restore is published only if every node has finished every step under the current replica placement.
 
-use crate::{ReplicationStrategy, TableOptions};
+use crate::{BackupSource, ReplicationStrategy, TableOptions};
 use bytes::Bytes;
 use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,7 +148,7 @@ pub enum Task {
     Verify {
         /// The repository's name.
         repository: String,
-        /// The backup's ID.
+        /// The backup's ID, or [`Task::NEWEST`].
         backup: String,
         /// Whether all data is downloaded and decoded.
         is_deep: bool,
@@ -204,6 +204,13 @@ pub enum RestoreSource {
         ttl_shift_secs: u32,
         /// The archived writes to add, for a point-in-time restore.
         replay: Option<LogReplay>,
+    },
+    /// Several backups, or the remaining rows of a damaged one.
+    Backups {
+        /// The repository's name.
+        repository: String,
+        /// The backups, which are loaded in this order. Each table is in one of them.
+        sources: Vec<BackupSource>,
     },
 }
 
@@ -291,7 +298,7 @@ pub struct RepositoryState {
     /// The start time of the last successful backup. While there is a schedule, only backups that include its
     /// selection count.
     pub last_backup_secs: Option<u32>,
-    /// The kinds of job whose last run failed.
+    /// The kinds of job whose last run failed, and the alerts [`Self::DEEP_VERIFY`] and [`Self::COVERAGE`].
     pub failed: BTreeSet<String>,
 }
 
@@ -385,6 +392,13 @@ pub enum BackupChange {
         repository: String,
         /// [`Archive::keep_secs`], or `None` to turn the archive off.
         keep_secs: Option<u32>,
+    },
+    /// Raises or clears the alert [`RepositoryState::COVERAGE`].
+    SetCoverage {
+        /// The repository's name.
+        repository: String,
+        /// Whether the newest backup of a table is damaged or omits it.
+        is_lacking: bool,
     },
     /// Sets or removes the schedule of a repository.
     SetSchedule {
@@ -531,6 +545,9 @@ impl SavedTable {
 }
 
 impl Task {
+    /// In place of an ID, selects the newest backup of each table for verification.
+    pub const NEWEST: &str = "newest";
+
     /// Returns the name of the kind of task.
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -565,7 +582,8 @@ impl Task {
             | Self::Verify { repository, .. }
             | Self::Prune { repository, .. } => Some(repository),
             Self::Restore { plan, .. } => match &plan.source {
-                RestoreSource::Backup { repository, .. } => Some(repository),
+                RestoreSource::Backup { repository, .. }
+                | RestoreSource::Backups { repository, .. } => Some(repository),
                 RestoreSource::Snapshot { .. } => None,
             },
         };
@@ -584,6 +602,11 @@ impl RestorePlan {
 }
 
 impl RepositoryState {
+    /// The alert that the last deep verification failed.
+    pub const DEEP_VERIFY: &str = "deep_verify";
+    /// The alert that the newest backup of a table is damaged or omits it.
+    pub const COVERAGE: &str = "coverage";
+
     /// Returns whether the current time slot has had no scheduled backup yet.
     pub fn is_due(&self, now_secs: u32) -> bool {
         self.schedule.as_ref().is_some_and(|schedule| {

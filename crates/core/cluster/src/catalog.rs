@@ -1,5 +1,7 @@
 //! Catalogs: copies of the metadata that are reduced to some tables, and renamed for a restore.
 
+mod merge;
+
 use crate::{
     BackupState, Keyspace, Metadata, Refused, ReplicationStrategy, Resource, Routine, SavedTable,
     Selection, TableSchema,
@@ -124,11 +126,7 @@ impl Metadata {
     }
 
     /// Checks that the selected keyspace or table exists. `place` names this state in the error.
-    pub(crate) fn check_selection(
-        &self,
-        selection: &Selection,
-        place: &str,
-    ) -> Result<(), Refused> {
+    pub fn check_selection(&self, selection: &Selection, place: &str) -> Result<(), Refused> {
         let Selection { keyspace, table } = selection;
         let message = match self.table(keyspace, table).map(|table| &table.view) {
             Ok(None) => return Ok(()),

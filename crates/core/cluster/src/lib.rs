@@ -13,6 +13,7 @@ mod allocation;
 mod apply;
 mod authorization;
 mod backup;
+mod backup_source;
 mod catalog;
 mod codec;
 mod describe;
@@ -52,6 +53,7 @@ pub use backup::{
     RestorePlan, RestoreReport, RestoreSource, RestoreState, RestoreStep, SavedTable, Schedule,
     Selection, Snapshot, SnapshotCause, StagingTable, Task,
 };
+pub use backup_source::{BackupSource, LostRange};
 pub use catalog::RestoreOptions;
 pub use codec::CorruptMetadata;
 pub use describe::{

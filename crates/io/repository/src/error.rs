@@ -6,6 +6,9 @@ pub enum StoreError {
     /// The object does not exist.
     #[error("it is missing")]
     NotFound,
+    /// The object is in a storage class from which it cannot be read.
+    #[error("it has been moved to an archive storage class, probably by a lifecycle rule")]
+    Archived,
     /// The store is unreachable, slow or throttling. A write may still have happened.
     #[error("the store is unavailable: {0}")]
     Unavailable(String),
@@ -57,13 +60,13 @@ impl RepositoryError {
         )
     }
 
-    /// Returns whether one object is missing or corrupt, while the store itself works.
+    /// Returns whether one object is missing, archived or corrupt, while the store itself works.
     pub const fn is_bad_object(&self) -> bool {
         matches!(
             self,
             Self::Corrupt { .. }
                 | Self::Store {
-                    cause: StoreError::NotFound,
+                    cause: StoreError::NotFound | StoreError::Archived,
                     ..
                 }
         )

@@ -8,6 +8,7 @@
 //! * **BR1** An object is stored before any part that refers to it, and a manifest only when its parts cover the ring.
 //! * **BR2** A data object is deleted only if every manifest is readable and none has referred to it for a day.
 
+mod damage;
 mod error;
 mod keys;
 mod log;
@@ -15,15 +16,18 @@ mod prune;
 mod reader;
 mod repository;
 mod sealing;
+mod search;
 mod store;
 mod timelines;
 mod writer;
 
+pub use damage::Findings;
 pub use error::{RepositoryError, StoreError};
 pub use keys::Key;
 pub use log::{LOG_READS_AT_ONCE, LogListing};
 pub use prune::PruneReport;
 pub use repository::{Parts, Repository, RepositoryAccess};
+pub use search::VerifyTarget;
 pub use store::{InlineRuntime, MemoryStore, Runtime, Store, StoreResult};
 pub use timelines::OtherBranch;
 pub use writer::RangeWriter;

@@ -5,7 +5,7 @@ use crate::repository::is_id;
 use crate::{Repository, RepositoryError};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use quorate_backup::{Header, LogContents, LogName, REPLAY_MARGIN_SECS, log_needed_since};
+use quorate_backup::{LogContents, LogName, REPLAY_MARGIN_SECS, log_needed_since};
 use quorate_types::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,12 +172,10 @@ impl Repository {
     /// Deletes the objects that no restore to `oldest_secs` or later needs, and returns their number. Such a restore starts
     /// from the last backup before that time. The objects of other branches stay.
     pub async fn prune_log(&self, oldest_secs: u32) -> Result<usize, RepositoryError> {
+        let damage = self.damage().await?;
         let mut backups = Vec::new();
         for id in self.backup_ids().await? {
-            backups.push(Header {
-                catalog: Bytes::new(),
-                ..self.manifest(&id).await?.header
-            });
+            backups.push(self.summary(&id, &damage).await?);
         }
         let cutoff = log_needed_since(&backups, oldest_secs).saturating_sub(REPLAY_MARGIN_SECS);
         let mut paths = self.access.list("log/").await?;

@@ -1,9 +1,10 @@
 //! Deletes the backups that a retention policy does not keep, and later their objects (**BR2**).
 
+use crate::damage::mark_name;
 use crate::error::failed_to;
 use crate::repository::{DATA, MANIFESTS, PARTS, UNREFERENCED, is_prunable, to_json};
 use crate::{Repository, RepositoryError};
-use quorate_backup::{Chunk, Retention};
+use quorate_backup::{Chunk, Retention, Summary};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which an unreferenced object is kept. Another cluster may still be restoring its backup.
@@ -35,32 +36,14 @@ impl Repository {
         now_secs: u32,
         is_dry_run: bool,
     ) -> Result<PruneReport, RepositoryError> {
-        let mut by_scope: BTreeMap<_, (Vec<_>, Vec<_>, Vec<_>)> = BTreeMap::new();
-        for id in self.backup_ids().await? {
-            let header = self.manifest(&id).await?.header;
-            by_scope.entry(header.scope).or_default().extend([(
-                id,
-                header.started_secs,
-                header.ended_secs,
-            )]);
-        }
+        let backups = self.summarize_all(is_dry_run).await?;
+        let kept = retention.kept_backups(&backups, window_start_secs);
         let mut report = PruneReport::default();
-        for (ids, starts, ends) in by_scope.into_values() {
-            let mut kept = retention.kept(&starts);
-            if let Some(window_start) = window_start_secs {
-                kept.extend(
-                    ends.iter()
-                        .rposition(|end| *end < window_start)
-                        .unwrap_or(0)..ids.len(),
-                );
-            }
-            for (index, id) in ids.into_iter().enumerate() {
-                let list = if kept.contains(&index) || self.is_shared(&id).await? {
-                    &mut report.kept
-                } else {
-                    &mut report.removed
-                };
-                list.push(id);
+        for Summary { id, .. } in &backups {
+            if kept.contains(id.as_str()) || self.is_shared(id).await? {
+                report.kept.push(id.clone());
+            } else {
+                report.removed.push(id.clone());
             }
         }
         if !is_dry_run {
@@ -70,6 +53,33 @@ impl Repository {
             self.delete_unreferenced(now_secs, &mut report).await?;
         }
         Ok(report)
+    }
+
+    /// Summarizes all backups. It looks for missing objects itself, because no verification may have run.
+    async fn summarize_all(&self, is_dry_run: bool) -> Result<Vec<Summary>, RepositoryError> {
+        // In this order, the listing has the objects of all these backups (BR1).
+        let ids = self.backup_ids().await?;
+        let present = BTreeSet::from_iter(self.access.list(DATA).await?);
+        let mut damage = self.damage().await?;
+        let mut backups = Vec::new();
+        for id in ids {
+            let manifest = self.manifest(&id).await?;
+            for table in &manifest.tables {
+                let missing = table
+                    .chunks()
+                    .into_iter()
+                    .flat_map(|(_, chunk)| chunk.delta.iter().chain([&chunk.base]))
+                    .find(|object| !present.contains(&object.name()));
+                if let Some(object) = missing
+                    && damage.0.insert(object.id)
+                    && !is_dry_run
+                {
+                    self.mark(object.id).await;
+                }
+            }
+            backups.push(Summary::new(&id, &manifest, &damage));
+        }
+        Ok(backups)
     }
 
     async fn delete_unreferenced(
@@ -91,11 +101,14 @@ impl Repository {
         let mut unreferenced = BTreeSet::from_iter(self.access.list(DATA).await?);
         unreferenced.extend(self.access.list(PARTS).await?);
         unreferenced.retain(|name| is_prunable(name));
+        let mut marked = self.damage().await?.0;
         for id in self.all_backup_ids().await? {
             for object in self.manifest(&id).await?.chunks().flat_map(Chunk::objects) {
                 unreferenced.remove(&object.name());
+                marked.remove(&object.id);
             }
         }
+        unreferenced.extend(marked.into_iter().map(mark_name));
         let mut pending = BTreeMap::new();
         for name in unreferenced {
             let since = first_seen

@@ -19,7 +19,7 @@ pub trait Store: Send + Sync {
     fn put_if_absent(&self, name: &str, bytes: Bytes) -> StoreResult<()>;
     /// Returns an object.
     fn get(&self, name: &str) -> StoreResult<Bytes>;
-    /// Returns the size of an object.
+    /// Returns the size of an object. Fails if the store would refuse to read it.
     fn size(&self, name: &str) -> StoreResult<u64>;
     /// Returns the full names of all objects below a directory, whose name ends with a slash.
     fn list(&self, directory: &str) -> StoreResult<Vec<String>>;

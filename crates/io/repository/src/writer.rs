@@ -122,6 +122,7 @@ impl<'a> RangeWriter<'a> {
             Ok(Some(chunk)) => chunk,
             Ok(None) => self.write_base(new).await?,
             Err(error) if error.is_bad_object() => {
+                self.repository.record_damage(&error).await;
                 tracing::warn!(%error, "an earlier backup is damaged; uploading these rows again");
                 self.write_base(new).await?
             }

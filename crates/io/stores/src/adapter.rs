@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode};
 use quorate_repository::{Runtime, Store, StoreError, StoreResult};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -129,6 +129,12 @@ impl Adapter {
             && !text.contains("RequestTimeout")
             || text.contains("peer certificate")
             || text.contains("Received redirect");
+        if text.contains("InvalidObjectState")
+            || text.contains("BlobArchived")
+            || text.contains("BlobBeingRehydrated")
+        {
+            return StoreError::Archived;
+        }
         let lacks_bucket = text.contains("NoSuchBucket");
         let lacks_container = text.contains("ContainerNotFound");
         let text: String = text
@@ -151,6 +157,18 @@ impl Adapter {
             _ => StoreError::Refused(text),
         }
     }
+}
+
+/// Returns whether the read of a range failed only because the object is empty or the server ignores ranges.
+fn rejects_range(error: &Error) -> bool {
+    let text = describe(error);
+    [
+        "status code: 416",
+        "non-partial response",
+        "range starting at",
+    ]
+    .iter()
+    .any(|sign| text.contains(sign))
 }
 
 async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Failure> {
@@ -198,7 +216,22 @@ impl Store for Adapter {
 
     fn size(&self, name: &str) -> StoreResult<u64> {
         self.request(name, |store, path| async move {
-            Ok(within(0, store.head(&path)).await??.size)
+            // HEAD also succeeds for an archived object.
+            let first_byte = GetOptions {
+                range: Some((0..1).into()),
+                ..GetOptions::default()
+            };
+            match within(0, store.get_opts(&path, first_byte)).await? {
+                Err(error) if rejects_range(&error) => {
+                    Ok(within(0, store.head(&path)).await??.size)
+                }
+                response => {
+                    let response = response?;
+                    let size = response.meta.size;
+                    within(0, response.bytes()).await??;
+                    Ok(size)
+                }
+            }
         })
     }
 

@@ -77,7 +77,7 @@ pub enum BackupCommand {
     Schedule(ScheduleArgs),
     /// Show the commit log archive, or turn it on or off; `restore --at` needs it
     Archive(ArchiveArgs),
-    /// List the complete backups in a repository
+    /// List the finished backups in a repository, and whether each can be restored
     List {
         /// Repository name, or NAME@TIMELINE for another copy of the cluster
         repository: String,
@@ -85,9 +85,9 @@ pub enum BackupCommand {
         #[arg(long = "datacenter", value_name = "NAME")]
         datacenters: Vec<String>,
     },
-    /// Check that every object of a backup exists and has the right size
+    /// Check that every object of a backup can be read and has the right size
     Verify {
-        /// REPOSITORY/ID, or REPOSITORY for its newest backup
+        /// REPOSITORY/ID, or REPOSITORY for the newest backup of each table
         backup: BackupName,
         /// Also download, decrypt and decode all data
         #[arg(long)]
@@ -151,7 +151,7 @@ pub struct ArchiveArgs {
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct RestoreArgs {
-    /// REPOSITORY/ID, or REPOSITORY for its newest backup; omit it with --snapshot
+    /// REPOSITORY/ID, or REPOSITORY for the newest backup of each table; omit it with --snapshot
     // With --snapshot, the parser puts the tables here, because they are the first positional argument.
     #[arg(value_name = "BACKUP", required_unless_present = "snapshot")]
     pub first: Option<String>,
@@ -187,7 +187,7 @@ pub struct RestoreOptions {
     /// CQL replication map for the keyspaces that are created (default: their original replication)
     #[arg(long, value_name = "MAP")]
     pub replication: Option<Replication>,
-    /// Proceed even if too few replicas still have the snapshot; rows may be missing or outdated
+    /// Restore what remains of a partial snapshot, or of a damaged or incomplete backup; rows may be missing or outdated
     #[arg(long)]
     pub allow_partial: bool,
     /// Run the checks and list the tables, but restore nothing

@@ -80,6 +80,8 @@ fn backup(backup: &proto::list_backups_response::Backup) -> Value {
     json!({
         "id": backup.id,
         "error": backup.error,
+        "state": backup.state,
+        "damaged": backup.damaged,
         "started_millis": manifest.map(|manifest| manifest.started_millis),
         "ended_millis": manifest.map(|manifest| manifest.ended_millis),
         "restorable_until_millis": manifest.and_then(|manifest| manifest.restorable_until_millis),
@@ -107,7 +109,18 @@ fn restore(plan: &proto::RestoreResponse) -> Value {
         &plan.tables,
         |table| json!({ "keyspace": table.keyspace, "table": table.table, "bytes": table.bytes }),
     );
-    json!({ "source": plan.source, "tables": tables })
+    json!({
+        "source": plan.source,
+        "tables": tables,
+        "warnings": plan.warnings,
+        "backups": array(&plan.backups, |backup| {
+            json!({ "id": backup.id, "started_millis": backup.started_millis, "tables": backup.tables })
+        }),
+        // Many JSON parsers would round a token.
+        "lost": array(&plan.lost, |range| {
+            json!({ "table": range.table, "start": range.start.to_string(), "end": range.end.to_string() })
+        }),
+    })
 }
 
 fn job(job: &proto::Job) -> Value {

@@ -20,7 +20,17 @@ pub(super) async fn send(service: &mut Service, verb: BackupVerb) -> Result<Outc
         BackupVerb::Restore(args) => (args.options.job, restore_request(args)),
     };
     let request = request.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if matches!(&request.source, Some(proto::restore_request::Source::Backup(from)) if from.allow_partial)
+    {
+        terminal::note("Reading all selected rows to find the damage");
+    }
     let answer = started(!request.dry_run, service.restore(request).await)?;
+    for line in super::text::provenance(&answer, crate::text::now_millis()) {
+        terminal::note(&line);
+    }
+    for warning in &answer.warnings {
+        terminal::note(&format!("Warning: {warning}"));
+    }
     if let Some(note) = super::text::archive_note(&answer) {
         terminal::note(&note);
     }

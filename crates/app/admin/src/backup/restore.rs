@@ -23,13 +23,11 @@ pub(super) fn restore_request(args: RestoreArgs) -> Result<RestoreRequest, Argum
         let tables = args.first.map(parse).transpose()?;
         return request(snapshot(args.snapshot, &options), tables, options);
     }
-    if options.allow_partial {
-        return Err(ArgumentError::PartialBackup);
-    }
     let name: BackupName = args.first.unwrap_or_default().parse()?;
     let source = Source::Backup(FromBackup {
         repository: name.repository,
         backup: name.id,
+        allow_partial: options.allow_partial,
         shift_ttl: args.shift_ttl,
         roles: args.roles,
         at_millis: args.at,

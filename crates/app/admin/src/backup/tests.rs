@@ -58,7 +58,6 @@ fn parser_accepts_only_options_that_apply() {
 #[test]
 fn contradictory_restores_are_rejected() {
     for (line, error) in [
-        ("restore main --allow-partial", ArgumentError::PartialBackup),
         ("restore main shop --snapshot s", ArgumentError::TwoSources),
         ("restore main/id --snapshot s", ArgumentError::TwoSources),
         ("restore main --as copy", ArgumentError::NothingToRename),
@@ -90,6 +89,7 @@ fn backup_id_is_optional() {
             repository: "main".to_owned(),
             backup: id.map(str::to_owned),
             shift_ttl: false,
+            allow_partial: false,
             roles: true,
         };
         let request = request(&format!("restore {name} --roles")).unwrap();
@@ -141,11 +141,13 @@ fn backup_list_shows_problems_without_control_characters() {
                 id: "b1".to_owned(),
                 manifest: None,
                 error: Some(error.to_owned()),
+                ..Default::default()
             },
             Backup {
                 id: "b2".to_owned(),
                 manifest: Some(manifest),
-                error: None,
+                damaged: vec!["shop.a".to_owned()],
+                ..Default::default()
             },
         ],
         Vec::new(),
@@ -154,12 +156,36 @@ fn backup_list_shows_problems_without_control_characters() {
     for expected in [
         r"unreadable: bad\u001b[2J\u009b\u000a",
         "majority",
-        "shop.a; omitted: shop.b",
+        "shop.a; omitted: shop.b; damaged: shop.a",
     ] {
         assert!(text.contains(expected), "{text}");
     }
     assert!(!json::of(&outcome).contains(char::is_control));
     assert_eq!(parsed_json(&outcome)["backups"][0]["error"], error);
+}
+
+#[test]
+fn restore_prints_the_age_of_each_backup_and_the_lost_ranges() {
+    let plan = proto::RestoreResponse {
+        backups: vec![proto::restore_response::Backup {
+            id: "b1".to_owned(),
+            started_millis: 0,
+            tables: vec!["k.t".to_owned()],
+        }],
+        lost: vec![proto::restore_response::LostRange {
+            table: "k.t".to_owned(),
+            start: -5,
+            end: 7,
+        }],
+        ..Default::default()
+    };
+    assert_eq!(
+        text::provenance(&plan, 7_200_000),
+        [
+            "Backup b1, started 2 h ago: k.t",
+            "Lost: k.t, token > -5 and <= 7"
+        ]
+    );
 }
 
 #[test]

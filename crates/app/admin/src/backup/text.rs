@@ -73,6 +73,25 @@ pub(super) fn archive_note(plan: &proto::RestoreResponse) -> Option<String> {
     ))
 }
 
+/// Returns a line for each backup of a restore, and for each range that is lost.
+pub(super) fn provenance(plan: &proto::RestoreResponse, now_millis: u64) -> Vec<String> {
+    let backups = plan.backups.iter().map(|backup| {
+        format!(
+            "Backup {}, started {}: {}",
+            backup.id,
+            age(backup.started_millis, now_millis),
+            names(&backup.tables)
+        )
+    });
+    let lost = plan.lost.iter().map(|range| {
+        format!(
+            "Lost: {}, token > {} and <= {}",
+            range.table, range.start, range.end
+        )
+    });
+    backups.chain(lost).map(|line| printable(&line)).collect()
+}
+
 pub(super) fn job_heading(id: u64, details: &JobDetails) -> String {
     format!("Waiting for job {id}{}", subject(details))
 }
@@ -166,11 +185,14 @@ fn backups(all: &[proto::list_backups_response::Backup], now_millis: u64) -> Str
     let rows = all.iter().map(|backup| {
         let Some(manifest) = &backup.manifest else {
             let error = format!("unreadable: {}", backup.error());
-            return [backup.id.as_str(), "?", "?", "?", &error].map(str::to_owned);
+            return [backup.id.as_str(), "unreadable", "?", "?", "?", &error].map(str::to_owned);
         };
         let mut tables = names(&manifest.tables);
         if !manifest.omitted.is_empty() {
             tables = format!("{tables}; omitted: {}", manifest.omitted.join(", "));
+        }
+        if !backup.damaged.is_empty() {
+            tables = format!("{tables}; damaged: {}", names(&backup.damaged));
         }
         let replicas = if manifest.all_replicas_answered {
             "all"
@@ -179,13 +201,17 @@ fn backups(all: &[proto::list_backups_response::Backup], now_millis: u64) -> Str
         };
         [
             backup.id.clone(),
+            backup.state.clone(),
             age(manifest.started_millis, now_millis),
             Size(manifest.bytes).to_string(),
             replicas.to_owned(),
             tables,
         ]
     });
-    table(["ID", "Started", "Size", "Replicas read", "Tables"], rows) + &restorable_times(all)
+    table(
+        ["ID", "State", "Started", "Size", "Replicas read", "Tables"],
+        rows,
+    ) + &restorable_times(all)
 }
 
 /// Lists the times that `restore --at` accepts. Adjacent spans of backups with the same tables are joined.
@@ -312,9 +338,11 @@ fn schedule(repository: &str, answer: &proto::ScheduleResponse, now_millis: u64)
         lines.push(format!("Last backup: {}", age(millis, now_millis)));
     }
     for kind in &answer.failed {
-        lines.push(format!(
-            "The last {kind} job failed; see `quorate admin job list`"
-        ));
+        lines.push(if kind == "coverage" {
+            "The newest backup of a table is damaged or omits it; take a new one".to_owned()
+        } else {
+            format!("The last {kind} job failed; see `quorate admin job list`")
+        });
     }
     lines.iter().map(|line| printable(line) + "\n").collect()
 }

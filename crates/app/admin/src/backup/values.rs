@@ -26,8 +26,6 @@ pub enum ArgumentError {
     DuplicateKey(String),
     #[error("name either a backup or --snapshot, not both")]
     TwoSources,
-    #[error("--allow-partial applies only to snapshots")]
-    PartialBackup,
     #[error("--as needs the KEYSPACE or KEYSPACE.TABLE to restore")]
     NothingToRename,
     #[error("a keyspace cannot be restored as a table; give --as a keyspace name")]

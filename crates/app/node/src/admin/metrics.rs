@@ -9,7 +9,7 @@ use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
 use crate::statements::system_tables::SystemTables;
 use crate::{Condition, World};
-use quorate_cluster::{Keyspace, Level, ReplicaSet};
+use quorate_cluster::{Keyspace, Level, ReplicaSet, RepositoryState};
 use quorate_coordinator::BlockFor;
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
@@ -153,7 +153,13 @@ impl<W: World> MetricsReader<W> {
                     f64::from(schedule.every_secs),
                 );
             }
-            for kind in ["backup", "verify", "prune"] {
+            for kind in [
+                "backup",
+                "verify",
+                "prune",
+                RepositoryState::DEEP_VERIFY,
+                RepositoryState::COVERAGE,
+            ] {
                 samples.put(
                     &catalogue::BACKUP_FAILED,
                     &[name, kind],

@@ -170,7 +170,7 @@ catalogue! {
     Backups {
         BACKUP_AGE: Gauge "quorate_backup_age_seconds" ["repository"] "Time since the last successful backup started or, if there is none, since the schedule was set.";
         BACKUP_INTERVAL: Gauge "quorate_backup_interval_seconds" ["repository"] "Interval of the repository's backup schedule.";
-        BACKUP_FAILED: Gauge "quorate_backup_failed" ["repository", "kind"] "1 if the last job of this kind (backup, verify or prune) failed.";
+        BACKUP_FAILED: Gauge "quorate_backup_failed" ["repository", "kind"] "1 if the last job of this kind (backup, verify, deep_verify or prune) failed. The kind coverage is 1 while the newest backup of a table is damaged or omits it.";
         ARCHIVE_LAG: Gauge "quorate_archive_lag_seconds" [] "Age of the oldest part of this node's commit log that is not in the archive yet, or 0 if the archive is off.";
         ARCHIVE_GAPS: Counter "quorate_archive_gaps_total" [] "Times that this node had to leave a part of its commit log out of the archive, or started a backup to close a gap.";
         ARCHIVE_RESTORABLE_AGE: Gauge "quorate_archive_restorable_age_seconds" [] "Age of the latest time to which all tables with a backup can be restored. One node checks this every five minutes while the archive is on; the others report 0.";
@@ -291,8 +291,8 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_backup_failed == 1",
         lasting: "5m",
         pages: false,
-        meaning: "The last {{ $labels.kind }} job of repository {{ $labels.repository }} failed.",
-        cure: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification, take a new backup and verify that.",
+        meaning: "The last {{ $labels.kind }} job or check of repository {{ $labels.repository }} failed.",
+        cure: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification or coverage check, take a new backup and verify it with `--deep`.",
     },
     Alert {
         name: "ArchiveLagging",

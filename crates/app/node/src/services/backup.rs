@@ -11,12 +11,14 @@ mod archive_cursor;
 mod archive_monitor;
 mod archive_reader;
 mod commands;
+mod coverage;
 mod error;
 mod maintenance;
 mod point_in_time;
 mod progress;
 mod restore;
 mod scheduler;
+mod sources;
 mod status;
 mod timelines;
 mod upload;
@@ -26,6 +28,7 @@ pub use commands::{RestoreFrom, RestorePreview, RestoreRequest};
 pub use error::BackupError;
 pub use point_in_time::NodeArchive;
 pub(crate) use restore::invalidate_restore_checkpoint;
+pub use sources::{Provenance, UsedBackup};
 pub use status::{JobStatus, SnapshotState, SnapshotStatus};
 
 use crate::World;
@@ -232,7 +235,10 @@ impl<W: World> Worker<W> {
             };
             match self.work(&metadata, job, &mut upload).await {
                 Ok(()) | Err(BackupError::Interrupted) => self.progress.clear_obstacle(),
-                Err(error) => self.handle_error(&error).await,
+                Err(error) => {
+                    self.service.note_failure(&job.task, &error).await;
+                    self.handle_error(&error).await;
+                }
             }
             let pause = (context.now().since(begun) / 20).clamp(IDLE_PAUSE_MIN, IDLE_PAUSE_MAX);
             let changed = self.service.until(|now| now.epoch > metadata.epoch);
@@ -284,6 +290,7 @@ impl<W: World> Worker<W> {
             ),
         };
         if let Some(summary) = summary {
+            self.service.note_success(&job.task).await;
             self.service
                 .finish_job(self.id, JobOutcome::Succeeded, summary)
                 .await?;

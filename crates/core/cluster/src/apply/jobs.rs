@@ -2,7 +2,8 @@
 
 use super::invalid;
 use crate::{
-    BackupChange, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused, Schedule, Task,
+    BackupChange, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused, RepositoryState,
+    Schedule, Task,
 };
 use quorate_types::Epoch;
 use std::sync::Arc;
@@ -62,6 +63,10 @@ impl Metadata {
                 repository,
                 keep_secs,
             } => self.set_archive(repository, *keep_secs),
+            BackupChange::SetCoverage {
+                repository,
+                is_lacking,
+            } => self.set_coverage(repository, *is_lacking),
             BackupChange::SetSchedule {
                 repository,
                 schedule,
@@ -162,6 +167,16 @@ impl Metadata {
             .repositories
             .entry(repository.clone())
             .or_default();
+        // A plain verification cannot see most corruption, so its success must not end the alert.
+        if matches!(job.task, Task::Verify { is_deep: true, .. })
+            && self.level >= Level::BACKUP_CHOICE
+        {
+            set_alert(
+                state,
+                RepositoryState::DEEP_VERIFY,
+                outcome == JobOutcome::Failed,
+            );
+        }
         if outcome == JobOutcome::Failed {
             state.failed.insert(job.task.kind().to_owned());
             return None;
@@ -188,6 +203,17 @@ impl Metadata {
         }
     }
 
+    fn set_coverage(&mut self, repository: &str, is_lacking: bool) -> Result<Change, Refused> {
+        self.require_level(Level::BACKUP_CHOICE, "The coverage alert")?;
+        let state = self
+            .backups
+            .repositories
+            .entry(repository.to_owned())
+            .or_default();
+        set_alert(state, RepositoryState::COVERAGE, is_lacking);
+        Ok(Change::Backups)
+    }
+
     fn set_schedule(
         &mut self,
         repository: &str,
@@ -209,5 +235,13 @@ impl Metadata {
             .or_default();
         state.schedule = Some(schedule.clone());
         Ok(Change::Backups)
+    }
+}
+
+fn set_alert(state: &mut RepositoryState, alert: &str, is_on: bool) {
+    if is_on {
+        state.failed.insert(alert.to_owned());
+    } else {
+        state.failed.remove(alert);
     }
 }

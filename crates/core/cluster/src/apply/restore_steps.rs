@@ -249,6 +249,15 @@ impl Metadata {
                 .as_deref()
                 .unwrap_or("no tables")
         )];
+        if let RestoreSource::Backups { sources, .. } = &plan.source {
+            let lost = sources
+                .iter()
+                .flat_map(|source| source.tables.values().flatten())
+                .count();
+            if lost > 0 {
+                notes.push(format!("token ranges lost to damage: {lost}"));
+            }
+        }
         if state.expired_cells > 0 {
             notes.push(format!(
                 "cells that have expired since, which --shift-ttl would keep: {}",

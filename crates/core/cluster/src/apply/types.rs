@@ -197,7 +197,7 @@ impl Metadata {
 impl Keyspace {
     /// Returns the tables that use the named type in any column or, with `in_partition_key`, in their partition
     /// key.
-    pub(super) fn dependents(
+    pub(crate) fn dependents(
         &self,
         name: &str,
         in_partition_key: bool,

@@ -3,9 +3,9 @@
 use super::wire::{Coded, Reader, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
-    Archive, BackupChange, BackupState, FinishedJob, Job, JobOutcome, LogReplay, RepositoryState,
-    RestorePlan, RestoreReport, RestoreSource, RestoreState, RestoreStep, SavedTable, Schedule,
-    Selection, Snapshot, SnapshotCause, StagingTable, Task,
+    Archive, BackupChange, BackupSource, BackupState, FinishedJob, Job, JobOutcome, LogReplay,
+    LostRange, RepositoryState, RestorePlan, RestoreReport, RestoreSource, RestoreState,
+    RestoreStep, SavedTable, Schedule, Selection, Snapshot, SnapshotCause, StagingTable, Task,
 };
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
@@ -51,6 +51,13 @@ coded_struct!(LogReplay {
     since,
     without_base
 });
+coded_struct!(BackupSource {
+    backup,
+    ttl_shift_secs,
+    replay,
+    tables
+});
+coded_struct!(LostRange { start, end });
 coded_struct!(Selection { keyspace, table });
 coded_struct!(SavedTable {
     id,
@@ -136,6 +143,7 @@ coded_enum!(JobOutcome, "job outcome" { 1 => Succeeded {}, 2 => Failed {}, 3 => 
 coded_enum!(RestoreSource, "restore source" {
     1 => Snapshot { epoch, allows_partial },
     2 => Backup { repository, backup, ttl_shift_secs, replay },
+    3 => Backups { repository, sources },
 });
 
 coded_enum!(Task, "task" {
@@ -158,4 +166,5 @@ coded_enum!(BackupChange, "backup change" {
     60 => SetArchive { repository, keep_secs },
     62 => BeginTimeline { timeline },
     63 => CloseGap { job },
+    64 => SetCoverage { repository, is_lacking },
 });

@@ -121,6 +121,14 @@ fn backups(report: &Report, findings: &mut Findings) {
                 .fix("Take a backup now.", command);
         }
         for kind in &repository.failed {
+            if kind == "coverage" {
+                let message = "The newest backup of a table is damaged or omits it.".to_owned();
+                let command = format!("quorate admin backup run {}", quoted(&repository.name));
+                findings
+                    .warning("backup_failed", &repository.name, message)
+                    .fix("Take a backup now.", command);
+                continue;
+            }
             let message = format!("The last {kind} job of this repository failed.");
             let advice = "Fix the cause, and repeat the job. To see the error:";
             findings

@@ -54,6 +54,13 @@ async fn a_stopped_server_makes_the_store_unavailable() {
 }
 
 #[tokio::test]
+async fn an_archived_object_fails_the_check_of_its_size() {
+    let store = mock(&[(403, "InvalidObjectState"); 2]).await;
+    assert_fails(store.size("a").await, "Archived", "");
+    assert_fails(store.get("a").await, "Archived", "");
+}
+
+#[tokio::test]
 async fn refusals_and_redirects_are_final() {
     let store = mock(&[
         (403, "InvalidAccessKeyId"),

@@ -146,6 +146,9 @@ fn describe_backup(change: &BackupChange) -> String {
         BackupChange::SetArchive { repository, .. } => {
             format!("changed the commit log archive of repository {repository}")
         }
+        BackupChange::SetCoverage { repository, .. } => {
+            format!("changed the coverage alert of repository {repository}")
+        }
         BackupChange::SetSchedule { repository, .. } => {
             format!("changed the backup schedule of repository {repository}")
         }

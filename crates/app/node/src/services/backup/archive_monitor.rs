@@ -186,6 +186,11 @@ impl<W: World> Monitor<'_, W> {
         let ids = repository.backup_ids().await?;
         self.scopes.retain(|id, _| ids.binary_search(id).is_ok());
         let mut previous = std::mem::take(&mut self.bases);
+        let damage = repository.damage().await?;
+        if !damage.0.is_empty() {
+            // The cached manifests lack their chunks.
+            previous.clear();
+        }
         let mut newer_scopes: Vec<Selection> = Vec::new();
         for id in ids.into_iter().rev() {
             let is_base = |scope: &Selection| !newer_scopes.iter().any(|newer| newer.covers(scope));
@@ -204,6 +209,9 @@ impl<W: World> Monitor<'_, W> {
                     read => read?,
                 },
             };
+            if !damage.tables_of(&manifest).is_empty() {
+                continue;
+            }
             let is_own = catalog_of(&manifest)?.cluster_id == metadata.cluster_id;
             let scope = is_own.then(|| Selection::of_text(&manifest.header.scope));
             self.scopes.insert(id.clone(), scope.clone());

@@ -1,18 +1,19 @@
 //! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
 //! its ID without waiting for it.
 
-use super::point_in_time::{catalog_of, time};
-use super::{ArchiveReader, BackupError, BackupService};
+use super::point_in_time::time;
+use super::sources::{Planner, Provenance, ResolvedSource};
+use super::{BackupError, BackupService};
 use crate::World;
 use crate::context::world::random_bytes;
-use quorate_backup::{Manifest, Retention};
+use quorate_backup::Retention;
 use quorate_cluster::{
-    BackupChange, Change, Job, JobOutcome, Metadata, RestoreOptions, RestorePlan, RestoreSource,
-    RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
+    BackupChange, Change, Job, JobOutcome, Level, Metadata, RestoreOptions, RestorePlan,
+    RestoreSource, RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
 };
 use quorate_gossip::ApplicationState;
 use quorate_repository::Repository;
-use quorate_types::{Epoch, HostId, TableId};
+use quorate_types::{Epoch, HostId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -42,8 +43,10 @@ pub enum RestoreFrom {
     Backup {
         /// The repository's name.
         repository: String,
-        /// The backup's ID, or `None` for the newest.
+        /// The backup's ID, or `None` for the newest backup of each table.
         backup: Option<String>,
+        /// Whether to restore the remaining rows of a damaged or incomplete backup. All rows are then read in advance.
+        allows_partial: bool,
         /// Whether to extend all expiry times by the age of the backup.
         shifts_ttl: bool,
         /// The time to restore, in seconds since 1970. Only writes before it are restored.
@@ -60,20 +63,14 @@ pub struct RestorePreview {
     pub job: Option<Epoch>,
     /// The source, as `snapshot NAME` or `backup REPOSITORY/ID`.
     pub source: String,
+    /// The backups that are used, and the rows that they lack.
+    pub provenance: Provenance,
     /// For a restore that ignores the commit log archive, the latest time that it could have restored.
     pub archived_until_secs: Option<u32>,
     /// The tables to create, each with its size in bytes in the repository, or in the snapshot on all nodes.
     pub tables: Vec<(StagingTable, u64)>,
-}
-
-/// A snapshot or backup that has been found.
-struct ResolvedSource {
-    source: RestoreSource,
-    description: String,
-    catalog: Metadata,
-    archived_until_secs: Option<u32>,
-    /// For a backup, the stored size of each table.
-    bytes: BTreeMap<TableId, u64>,
+    /// The ways in which the restored objects will differ from the source.
+    pub warnings: Vec<String>,
 }
 
 impl<W: World> BackupService<W> {
@@ -131,14 +128,25 @@ impl<W: World> BackupService<W> {
         Ok((self.start(change).await?, backup))
     }
 
-    /// Starts the verification of a backup, or of the newest one.
+    /// Starts the verification of a backup, or of the newest backup of each table.
     pub async fn start_verify(
         &self,
         repository: &str,
         backup: Option<String>,
         is_deep: bool,
     ) -> Result<Epoch, BackupError> {
-        let backup = backup_id(&self.open(repository).await?, repository, backup).await?;
+        let opened = self.open(repository).await?;
+        let mut ids = candidate_ids(&opened, repository, backup).await?;
+        let needs_several = ids.len() > 1
+            && self.context().current_metadata().level >= Level::BACKUP_CHOICE
+            && !opened
+                .verify_targets(None)
+                .await
+                .is_ok_and(|targets| targets.len() == 1);
+        let backup = match ids.pop() {
+            Some(id) if !needs_several => id,
+            _ => Task::NEWEST.to_owned(),
+        };
         self.start(self.start_of(Task::Verify {
             repository: repository.to_owned(),
             backup,
@@ -249,7 +257,7 @@ impl<W: World> BackupService<W> {
             .iter()
             .map(|table| (table.clone(), size(table)))
             .collect();
-        if matches!(found.source, RestoreSource::Backup { .. }) {
+        if !matches!(found.source, RestoreSource::Snapshot { .. }) {
             self.check_disk_space(&metadata, &tables)?;
         }
         let job = if request.is_dry_run {
@@ -260,8 +268,10 @@ impl<W: World> BackupService<W> {
         Ok(RestorePreview {
             job,
             source: found.description,
+            provenance: found.provenance,
             archived_until_secs: found.archived_until_secs,
             tables,
+            warnings: found.warnings,
         })
     }
 
@@ -303,66 +313,31 @@ impl<W: World> BackupService<W> {
                     catalog: metadata.snapshot_catalog(epoch)?,
                     bytes: BTreeMap::new(),
                     archived_until_secs: None,
+                    provenance: Provenance::default(),
+                    warnings: Vec::new(),
                 })
             }
             RestoreFrom::Backup {
                 repository,
                 backup,
                 shifts_ttl,
+                allows_partial,
                 at_secs,
                 datacenters,
             } => {
                 let opened = self.open(&repository).await?;
-                let (backup, manifest) =
-                    choose_backup((&repository, &opened), backup, &options.selection, at_secs)
-                        .await?;
-                let (mut catalog, mut replay) = (catalog_of(&manifest)?, None);
-                opened.check_unambiguous(catalog.cluster_id).await?;
-                let mut archived_until_secs = None;
-                let mut description = format!("backup {repository}/{backup}");
-                if let Some(at_secs) = at_secs {
-                    let planned = self
-                        .plan_replay(
-                            &repository,
-                            &manifest,
-                            &options.selection,
-                            at_secs,
-                            &datacenters,
-                        )
-                        .await?;
-                    (catalog, replay) = (planned.0, Some(planned.1));
-                    description = format!("{description} at {}", time(at_secs));
-                    if !datacenters.is_empty() {
-                        description = format!(
-                            "{description}, complete only for {}",
-                            datacenters.join(", ")
-                        );
-                    }
-                } else if let Ok(Some(until)) = ArchiveReader::new(&opened)
-                    .restorable_until(&manifest)
-                    .await
-                {
-                    archived_until_secs = Some(until);
-                }
-                let age = self
-                    .now_secs()
-                    .saturating_sub(at_secs.unwrap_or(manifest.header.started_secs));
-                Ok(ResolvedSource {
-                    description,
-                    archived_until_secs,
-                    source: RestoreSource::Backup {
-                        repository,
-                        backup,
-                        ttl_shift_secs: if shifts_ttl { age } else { 0 },
-                        replay,
-                    },
-                    catalog,
-                    bytes: manifest
-                        .tables
-                        .iter()
-                        .map(|table| (table.version.id, table.stored_bytes()))
-                        .collect(),
-                })
+                let ids = candidate_ids(&opened, &repository, backup).await?;
+                let planner = Planner {
+                    service: self,
+                    name: &repository,
+                    repository: &opened,
+                    selection: &options.selection,
+                    at_secs,
+                    datacenters: &datacenters,
+                    shifts_ttl,
+                    allows_partial,
+                };
+                Box::pin(planner.plan(&ids)).await
             }
         }
     }
@@ -474,67 +449,21 @@ fn snapshot_named(metadata: &Metadata, name: &str) -> Result<Epoch, BackupError>
     found.ok_or_else(|| BackupError::invalid(format!("snapshot '{name}' does not exist")))
 }
 
-/// Returns `wanted` if it is a complete backup, or the newest backup if none is named.
-async fn backup_id(
+/// Returns the ID of the named backup, or else those of all backups in ascending order. There is at least one.
+async fn candidate_ids(
     repository: &Repository,
     name: &str,
-    wanted: Option<String>,
-) -> Result<String, BackupError> {
-    let mut ids = repository.backup_ids().await?;
-    match wanted {
-        Some(id) if ids.contains(&id) => Ok(id),
+    backup: Option<String>,
+) -> Result<Vec<String>, BackupError> {
+    let ids = repository.backup_ids().await?;
+    match backup {
+        Some(id) if ids.contains(&id) => Ok(vec![id]),
         Some(id) => Err(BackupError::invalid(format!(
             "repository '{name}' has no complete backup '{id}'"
         ))),
-        None => ids.pop().ok_or_else(|| {
-            BackupError::invalid(format!("repository '{name}' has no complete backup"))
-        }),
+        None if ids.is_empty() => Err(BackupError::invalid(format!(
+            "repository '{name}' has no complete backup"
+        ))),
+        None => Ok(ids),
     }
-}
-
-/// Returns the named backup, or else the newest one whose scope includes the selection. If none does, it returns the newest
-/// of a smaller scope, unless that would leave out what another backup has. The backup must have ended before `at_secs`.
-async fn choose_backup(
-    (name, repository): (&str, &Repository),
-    wanted: Option<String>,
-    selection: &Selection,
-    at_secs: Option<u32>,
-) -> Result<(String, Manifest), BackupError> {
-    let mut ids = repository.backup_ids().await?;
-    if wanted.is_some() || ids.is_empty() {
-        ids = vec![backup_id(repository, name, wanted).await?];
-    }
-    let (mut newest, mut scopes) = (None, Vec::<Selection>::new());
-    for id in ids.into_iter().rev() {
-        let manifest = repository.manifest(&id).await?;
-        if at_secs.is_some_and(|at_secs| manifest.header.ended_secs >= at_secs) {
-            continue;
-        }
-        let scope = Selection::of_text(&manifest.header.scope);
-        if scope.covers(selection) {
-            return Ok((id, manifest));
-        }
-        if selection.covers(&scope) && !scopes.iter().any(|newer| newer.covers(&scope)) {
-            scopes.push(scope);
-            newest.get_or_insert((id, manifest));
-        }
-    }
-    let problem = match newest {
-        Some(found) if scopes.len() == 1 => return Ok(found),
-        Some(_) => format!(
-            "there are separate backups of {}; restore each by name",
-            scopes
-                .iter()
-                .map(Selection::to_string)
-                .collect::<Vec<_>>()
-                .join(", ")
-        ),
-        None if at_secs.is_some() => {
-            "--at must be later than the end of a backup of these tables".to_owned()
-        }
-        None => format!("there is no such backup of {selection}"),
-    };
-    Err(BackupError::invalid(format!(
-        "{problem}; see `quorate admin backup list {name}`"
-    )))
 }

@@ -4,21 +4,43 @@ use super::commands::parse_retention;
 use super::point_in_time::KEEP_SECS_DEFAULT;
 use super::{BackupError, Worker};
 use crate::World;
+use quorate_cluster::Task;
+use quorate_repository::{Repository, VerifyTarget};
 
 impl<W: World> Worker<W> {
     pub(super) async fn verify(
         &self,
-        repository: &str,
+        name: &str,
         backup: &str,
         is_deep: bool,
     ) -> Result<String, BackupError> {
-        let name = repository;
-        let repository = self.service.open(repository).await?;
-        let manifest = repository.manifest(backup).await?;
+        let repository = self.service.open(name).await?;
+        let mut summaries = Vec::new();
+        for target in repository
+            .verify_targets((backup != Task::NEWEST).then_some(backup))
+            .await?
+        {
+            summaries.push(
+                self.verify_target(name, &repository, &target, is_deep)
+                    .await?,
+            );
+        }
+        Ok(summaries.join("; "))
+    }
+
+    async fn verify_target(
+        &self,
+        name: &str,
+        repository: &Repository,
+        target: &VerifyTarget,
+        is_deep: bool,
+    ) -> Result<String, BackupError> {
+        let backup = &target.backup;
+        let manifest = repository.manifest_to_verify(target).await?;
         self.progress
             .begin(0, manifest.raw_bytes(), self.context().now());
         repository
-            .verify(&manifest, is_deep, |bytes| {
+            .scrub(&manifest, is_deep, |bytes| {
                 self.progress.advance(bytes, bytes);
             })
             .await?;
@@ -32,8 +54,9 @@ impl<W: World> Worker<W> {
             "all objects are present"
         };
         Ok(format!(
-            "backup {backup} of {}: {summary}{archive}",
-            manifest.header.describe_scope()
+            "backup {backup} of {}: {summary}{}{archive}",
+            manifest.header.describe_scope(),
+            manifest.header.describe_omitted()
         ))
     }
 

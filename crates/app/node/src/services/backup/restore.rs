@@ -17,8 +17,10 @@ use super::{BackupError, Worker};
 use crate::World;
 use checkpoint::Checkpoint;
 use quorate_cluster::{
-    BackupChange, Metadata, RestorePlan, RestoreReport, RestoreSource, RestoreState, RestoreStep,
+    BackupChange, BackupSource, Metadata, RestorePlan, RestoreReport, RestoreSource, RestoreState,
+    RestoreStep,
 };
+use std::collections::BTreeMap;
 
 /// One step of a restore on this node.
 struct Step<'a, W: World> {
@@ -83,6 +85,38 @@ impl<W: World> Worker<W> {
 }
 
 impl<W: World> Step<'_, W> {
+    /// Loads each backup as a restore of only its tables.
+    async fn load_backups(
+        &mut self,
+        repository: &str,
+        sources: &[BackupSource],
+    ) -> Result<(), BackupError> {
+        for source in sources.iter().skip(self.checkpoint.sources_done) {
+            let mut state = self.state.clone();
+            state
+                .tables
+                .retain(|table| source.tables.contains_key(&table.source));
+            let mut step = Step {
+                worker: self.worker,
+                metadata: self.metadata,
+                state: &state,
+                checkpoint: self.checkpoint.clone(),
+            };
+            step.load_backup(
+                repository,
+                &source.backup,
+                source.ttl_shift_secs,
+                source.replay.as_ref(),
+                &source.tables,
+            )
+            .await?;
+            self.checkpoint = step.checkpoint;
+            self.checkpoint.sources_done += 1;
+            self.checkpoint.items_done = 0;
+        }
+        Ok(())
+    }
+
     async fn perform(&mut self, source: &RestoreSource) -> Result<(), BackupError> {
         match (source, self.state.step) {
             (
@@ -94,9 +128,22 @@ impl<W: World> Step<'_, W> {
                 },
                 _,
             ) => {
-                self.load_backup(repository, backup, *ttl_shift_secs, replay.as_ref())
-                    .await
+                self.load_backup(
+                    repository,
+                    backup,
+                    *ttl_shift_secs,
+                    replay.as_ref(),
+                    &BTreeMap::new(),
+                )
+                .await
             }
+            (
+                RestoreSource::Backups {
+                    repository,
+                    sources,
+                },
+                _,
+            ) => Box::pin(self.load_backups(repository, sources)).await,
             (RestoreSource::Snapshot { epoch, .. }, RestoreStep::Loading) => {
                 self.import_snapshot(*epoch).await
             }

@@ -71,6 +71,8 @@ impl<W: World> Worker<W> {
         self.service
             .check_sole_writer(&upload.repository, task.backup)
             .await?;
+        // Another job may have found damage in an object after this one reused it.
+        upload.repository.check_marked(&manifest).await?;
         upload.repository.commit(task.backup, &manifest).await?;
         Ok(Some(match &manifest.header.omitted[..] {
             [] => String::new(),
@@ -108,7 +110,9 @@ impl<W: World> Worker<W> {
         {
             match upload.repository.manifest(&id).await {
                 Ok(manifest) if manifest.header.scope == task.selection.to_string() => {
-                    upload.previous = Some(manifest);
+                    if upload.repository.is_reusable(&manifest).await? {
+                        upload.previous = Some(manifest);
+                    }
                     break;
                 }
                 Err(error) if !error.is_bad_object() => return Err(error.into()),

@@ -173,11 +173,25 @@ impl Admin<'_> {
         ))
     }
 
-    /// Starts a restore into a new keyspace.
+    /// Starts a restore into a new keyspace. It accepts a backup during which the table `emptied` was truncated.
     pub(crate) async fn start_restore(
         self,
         source: &Source,
         keyspace: &str,
+    ) -> Result<Option<Epoch>, String> {
+        match self.request_restore(source, keyspace, false).await {
+            Err(error) if error.contains("omitted ks.emptied") => {
+                self.request_restore(source, keyspace, true).await
+            }
+            result => result,
+        }
+    }
+
+    async fn request_restore(
+        self,
+        source: &Source,
+        keyspace: &str,
+        allows_partial: bool,
     ) -> Result<Option<Epoch>, String> {
         let from = match source.clone() {
             Source::Snapshot(name) | Source::Truncation(name) => RestoreFrom::Snapshot {
@@ -187,6 +201,7 @@ impl Admin<'_> {
             Source::Backup(id) => RestoreFrom::Backup {
                 repository: REPOSITORY.to_owned(),
                 backup: Some(id),
+                allows_partial,
                 shifts_ttl: false,
                 at_secs: None,
                 datacenters: Vec::new(),
@@ -194,6 +209,7 @@ impl Admin<'_> {
             Source::PointInTime(id, secs) => RestoreFrom::Backup {
                 repository: REPOSITORY.to_owned(),
                 backup: Some(id),
+                allows_partial,
                 shifts_ttl: false,
                 at_secs: Some(secs),
                 datacenters: Vec::new(),

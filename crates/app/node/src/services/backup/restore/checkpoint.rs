@@ -1,7 +1,7 @@
 //! The durable record of this node's work on the current restore.
 //!
 //! ```text
-//! attempt (8) · steps done (1) · items done (8) · expired cells (8) · missing tables (16 each)
+//! attempt (8) · steps done (1) · backups done (4) · items done (4) · expired cells (8) · missing tables (16 each)
 //! ```
 
 use crate::World;
@@ -18,7 +18,9 @@ const BLOB: &str = "restore";
 pub(super) struct Checkpoint {
     attempt: Epoch,
     pub(super) steps_done: u8,
-    /// The finished chunks or ranges of the next step.
+    /// The backups that have been loaded, in a restore from several.
+    pub(super) sources_done: usize,
+    /// The finished chunks or ranges of the next step or backup.
     pub(super) items_done: usize,
     pub(super) expired_cells: u64,
     /// The staging tables that this node could not import.
@@ -41,7 +43,8 @@ impl Checkpoint {
         Some(Self {
             attempt: Epoch(bytes.try_get_u64().ok()?),
             steps_done: bytes.try_get_u8().ok()?,
-            items_done: bytes.try_get_u64().ok()? as usize,
+            sources_done: bytes.try_get_u32().ok()? as usize,
+            items_done: bytes.try_get_u32().ok()? as usize,
             expired_cells: bytes.try_get_u64().ok()?,
             missing: bytes
                 .as_chunks()
@@ -56,7 +59,8 @@ impl Checkpoint {
         let mut bytes = Vec::new();
         bytes.put_u64(self.attempt.0);
         bytes.put_u8(self.steps_done);
-        bytes.put_u64(self.items_done as u64);
+        bytes.put_u32(self.sources_done as u32);
+        bytes.put_u32(self.items_done as u32);
         bytes.put_u64(self.expired_cells);
         bytes.extend(self.missing.iter().flat_map(|table| table.0.into_bytes()));
         world.persist_blob(BLOB, bytes.into()).await

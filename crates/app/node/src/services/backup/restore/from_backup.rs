@@ -6,11 +6,12 @@ use crate::World;
 use crate::services::backup::BackupError;
 use futures_util::future::join;
 use quorate_backup::{Chunk, Manifest, shift_expiry};
-use quorate_cluster::LogReplay;
+use quorate_cluster::{LogReplay, LostRange};
 use quorate_data::{CorruptFragment, PartitionData};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
 use quorate_repository::Repository;
 use quorate_types::{TableId, TokenRange};
+use std::collections::BTreeMap;
 
 /// The origin of the rows.
 pub(super) struct Source {
@@ -35,9 +36,15 @@ impl<W: World> Step<'_, W> {
         backup: &str,
         ttl_shift_secs: u32,
         replay: Option<&LogReplay>,
+        lost: &BTreeMap<TableId, Vec<LostRange>>,
     ) -> Result<(), BackupError> {
         let repository = self.worker.service.open(repository).await?;
-        let manifest = repository.manifest(backup).await?;
+        let mut manifest = repository.manifest(backup).await?;
+        for table in &mut manifest.tables {
+            if let Some(ranges) = lost.get(&table.version.id) {
+                table.exclude(ranges);
+            }
+        }
         let as_of_secs = replay.map_or(manifest.header.started_secs, |replay| replay.until_secs);
         let source = Source {
             repository,
