@@ -2,6 +2,7 @@
 
 use crate::error;
 use quorate_engine::{DiskAdmission, EngineError};
+use quorate_types::TableId;
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -17,6 +18,8 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct Health {
     poisoned: SetOnce<String>,
     pub(crate) corrupt_files: CorruptFiles,
+    /// The error of the last failed compaction of each table.
+    pub(crate) compaction_failures: Mutex<BTreeMap<TableId, EngineError>>,
     closing: AtomicBool,
     stopped: AtomicBool,
     /// Whether RocksDB ran out of disk space. Resuming it is attempted periodically.

@@ -14,18 +14,19 @@
 use crate::error::is_disk_full;
 use crate::health::Health;
 use crate::operands::note_merge;
-use crate::table::{AllVersions, Table};
+use crate::table::{AllVersions, Table, table_of_family};
 use crate::{EngineConfig, Space};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
 use quorate_engine::EngineError;
+use quorate_types::sync::lock;
 use rocksdb::event_listener::{
     CompactionJobInfo, DBBackgroundErrorReason, EventListener, MutableStatus, StatusSeverity,
 };
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, DB, DBCompressionType,
-    DataBlockIndexType, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
+    DataBlockIndexType, ErrorKind, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
     SstFileManager, WriteBufferManager, WriteOptions,
 };
 use std::cell::Cell;
@@ -304,6 +305,18 @@ pub(crate) struct BackgroundListener(pub(crate) Arc<Health>);
 impl EventListener for BackgroundListener {
     fn on_compaction_begin(&self, _: &CompactionJobInfo) {
         lower_thread_priority();
+    }
+
+    fn on_compaction_completed(&self, job: &CompactionJobInfo) {
+        // The other kinds mean that the compaction was cancelled.
+        if let Err(error) = job.status()
+            && matches!(error.kind(), ErrorKind::IOError | ErrorKind::Corruption)
+            && let Some(family) = job.cf_name()
+            && let Some(table) = table_of_family(&String::from_utf8_lossy(&family))
+        {
+            lock(&self.0.compaction_failures)
+                .insert(table, crate::error::rocksdb("compact", &error));
+        }
     }
 
     fn on_background_error(&self, reason: DBBackgroundErrorReason, status: MutableStatus) {

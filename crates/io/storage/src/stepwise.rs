@@ -120,7 +120,10 @@ pub(crate) fn compact(state: &State, table: &Table) -> Result<(), EngineError> {
         .map(|file| file.name)
         .collect();
     // RocksDB skips a compaction that does not fit, and reports no error.
-    sweep::compact_range(state, table, None)?;
+    match sweep::compact_range(state, table, None) {
+        Ok(()) | Err(EngineError::DiskFull(_)) => {}
+        Err(error) => return Err(error),
+    }
     let mut waits = 0;
     loop {
         state.health.check_running()?;

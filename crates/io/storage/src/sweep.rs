@@ -119,7 +119,9 @@ pub(crate) fn compact_range(
     options.set_exclusive_manual_compaction(false);
     // Otherwise RocksDB may move a file to the bottom level unchanged, with its deletes and its old compression.
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    // RocksDB's C API reports the result only to the listener.
+    let failures = &state.health.compaction_failures;
+    lock(failures).remove(&table.id);
     state.db.compact_range_cf_opt(&family, start, end, &options);
-    // RocksDB's API does not report the result. A failure shows in the next write.
-    Ok(())
+    lock(failures).get(&table.id).cloned().map_or(Ok(()), Err)
 }

@@ -70,3 +70,16 @@ fn a_compaction_that_finds_corruption_does_not_stop_writes() {
     // RocksDB would stop writes at 36 files in level 0 if it still waited for compactions.
     (8..50).for_each(write_file);
 }
+
+#[test]
+fn a_manual_compaction_reports_its_failure() {
+    let dir = temp_dir();
+    write_corrupt_file(dir.path(), 0.5);
+    let (engine, _) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
+    apply(&engine, insert(1, b"k", 0, b"v", 2));
+    let error = block_on(engine.compact(table_id(1)))
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("failed to compact: Corruption"), "{error}");
+    block_on(engine.compact(table_id(2))).unwrap();
+}
