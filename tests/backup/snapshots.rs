@@ -145,3 +145,35 @@ fn a_snapshot_that_lost_its_only_replica_needs_allow_partial() -> anyhow::Result
         Ok(())
     })
 }
+
+#[test]
+fn drop_and_truncate_warn_if_a_replica_fails_to_take_the_snapshot() -> anyhow::Result<()> {
+    with_cluster(shop::setup(2), async |cluster| {
+        shop::create(cluster, 1).await?;
+        let node = cluster.direct(1)?;
+        let warnings = async |statement| {
+            anyhow::Ok(
+                node.execute(statement, Vec::new(), Quorum)
+                    .await?
+                    .warnings
+                    .concat(),
+            )
+        };
+        assert_eq!(warnings("TRUNCATE shop.hits").await?, "");
+        cql(cluster, "CREATE TABLE shop.spare (k int PRIMARY KEY)").await?;
+        assert_eq!(warnings("DROP TABLE shop.spare").await?, "");
+        std::fs::remove_dir_all(cluster.data_directory(2)?.join("snapshots"))?;
+        for statement in [
+            "TRUNCATE shop.hits",
+            "DROP TABLE shop.hits",
+            "DROP KEYSPACE shop",
+        ] {
+            let text = warnings(statement).await?;
+            ensure!(
+                text.contains("automatic snapshot of shop") && text.contains(&cluster.host(2)),
+                "{statement}: {text}"
+            );
+        }
+        Ok(())
+    })
+}

@@ -6,24 +6,19 @@
 use crate::index_set::Family;
 use crate::snapshot_catalog::{Manifest, delete};
 use crate::state::State;
-use crate::stats::compaction_backlog;
+use crate::write_stall::without_stalls;
 use crate::{Space, error, export};
 use quorate_engine::{DiskAdmission, EngineError, SnapshotRequest};
 use quorate_types::{Epoch, TableId};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
-use std::time::{Duration, Instant};
 
 /// The space that an export must leave for its own small files, and for the DROP or TRUNCATE that follows.
 const SPARE_BYTES: u64 = 2 << 20;
-/// With more level 0 files than this, RocksDB's export waits for compactions without a time limit.
-const LEVEL0_FILES_MAX: u64 = 18;
-const COMPACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Exports the snapshots that have not been attempted yet, except those that `defer` takes over. Failures are only
-/// logged.
+/// Exports the snapshots that have not been attempted yet, except those that `defer` takes over. A failure is
+/// logged here, and the coordinator of the statement warns its client.
 pub(crate) fn export_new(
     state: &State,
     requests: &[SnapshotRequest],
@@ -132,16 +127,12 @@ fn export_table(
     }
     let memtable_bytes = property(state, &family, "rocksdb.cur-size-all-mem-tables")?;
     check_space(state, request, memtable_bytes)?;
-    let deadline = Instant::now() + COMPACTION_TIMEOUT;
-    while compaction_backlog(state, &table).0 > LEVEL0_FILES_MAX {
-        if Instant::now() >= deadline {
-            return Err(EngineError::Overloaded("compactions are too far behind"));
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
     let directory = state.snapshots.export_directory(request.epoch, id);
-    export::write(&state.db, &family, &state.snapshots.scratch()?, &directory)
-        .inspect_err(|_| delete(&directory))
+    let scratch = state.snapshots.scratch()?;
+    without_stalls(state, &table, &family, || {
+        export::write(&state.db, &family, &scratch, &directory)
+    })
+    .inspect_err(|_| delete(&directory))
 }
 
 /// Checks that the flush fits, and that the snapshot would not be evicted at once.

@@ -5,6 +5,8 @@
 //! its writes are rejected before they would stop the database.
 
 use crate::apply::{Ack, Completion};
+use crate::error;
+use crate::index_set::Family;
 use crate::state::State;
 use crate::stats::compaction_backlog;
 use crate::table::Table;
@@ -15,6 +17,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// The queued bytes of a throttled table. RocksDB starts to throttle at 16 MiB per second.
 const THROTTLED_BYTES_MAX: usize = 1 << 20;
+
+/// RocksDB's limits on the compaction backlog: the option, its default, and a value that is never reached.
+const STALL_LIMITS: [(&str, &str, &str); 4] = [
+    ("level0_slowdown_writes_trigger", "20", "1000000"),
+    ("level0_stop_writes_trigger", "36", "1000000"),
+    ("soft_pending_compaction_bytes_limit", "64G", "1000000G"),
+    ("hard_pending_compaction_bytes_limit", "256G", "1000000G"),
+];
 
 /// A table's share of the commit log's queue.
 #[derive(Debug)]
@@ -84,4 +94,32 @@ pub(crate) fn update_shares(state: &State) -> bool {
         is_any_limited |= table.queue_share.is_limited();
     }
     is_any_limited
+}
+
+/// Runs `work` while the table's backlog cannot stall RocksDB. The flush of an export would otherwise wait for
+/// compactions without a time limit. The table's queue share still limits its writes. Calls must not overlap.
+pub(crate) fn without_stalls<T>(
+    state: &State,
+    table: &Table,
+    family: &Family<'_>,
+    work: impl FnOnce() -> Result<T, EngineError>,
+) -> Result<T, EngineError> {
+    let (level0_files, pending_bytes) = compaction_backlog(state, table);
+    // Each change rewrites the options of all tables, so it is avoided below half of the limits.
+    if level0_files < 10 && pending_bytes < 32 << 30 {
+        return work();
+    }
+    let result = state
+        .db
+        .set_options_cf(
+            family,
+            &STALL_LIMITS.map(|(name, _, lifted)| (name, lifted)),
+        )
+        .map_err(|error| error::rocksdb("lift the write stall limits", &error))
+        .and_then(|()| work());
+    let defaults = STALL_LIMITS.map(|(name, default, _)| (name, default));
+    if let Err(error) = state.db.set_options_cf(family, &defaults) {
+        tracing::warn!(table = %table.id, %error, "failed to reset the write stall limits; they may stay lifted until a restart");
+    }
+    result
 }

@@ -26,6 +26,7 @@ mod observe;
 mod prepare;
 mod report;
 mod select;
+mod snapshot_check;
 mod truncate;
 
 use crate::context::NodeContext;

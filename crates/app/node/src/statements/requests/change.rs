@@ -72,6 +72,13 @@ impl<W: World> Executor<W> {
             consistency_warnings(&request.metadata, &metadata, &change).unwrap_or_default(),
         );
         warnings.extend(plan.warning().map(str::to_owned));
+        warnings.extend(match &change {
+            Change::KeyspaceDropped { name, .. } => self.snapshot_warning(request, name, "").await,
+            Change::TableDropped { keyspace, name, .. } => {
+                self.snapshot_warning(request, keyspace, name).await
+            }
+            _ => None,
+        });
         let outcome = match schema_change(&change) {
             None => Outcome::Void,
             Some((change, keyspace, target)) => {

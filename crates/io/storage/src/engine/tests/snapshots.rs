@@ -375,3 +375,24 @@ fn new_table_with_the_id_of_a_kept_table_is_empty() {
         assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "saved");
     }
 }
+
+#[test]
+fn export_does_not_wait_for_a_compaction_backlog() {
+    let (_dir, engine) = with_row();
+    let state = &engine.inner.state;
+    let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
+    let trigger = [("level0_file_num_compaction_trigger", "100")];
+    state.db.set_options_cf(&family, &trigger).unwrap();
+    while engine.stats().level0_files_max < 22 {
+        block_on(engine.flush(None)).unwrap();
+        apply(&engine, insert(1, b"k", 2, b"flushed", 10));
+    }
+    // With an unflushed row, the export must add another file.
+    apply(&engine, insert(1, b"k", 3, b"last", 10));
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    assert_eq!(import(&engine, 2), Ok(true));
+    assert_eq!(
+        [1, 3].map(|row| value(&engine, 2, b"k", row).unwrap()),
+        ["saved", "last"]
+    );
+}

@@ -36,6 +36,10 @@ impl<W: World> Executor<W> {
         self.checks(request, &mut warnings)
             .not_allowed(Guardrail::DropTruncateTable, "TRUNCATE")?;
         self.truncate(request.options, table).await?;
+        warnings.extend(
+            self.snapshot_warning(request, &table.keyspace, &table.name)
+                .await,
+        );
         Ok(Response {
             warnings,
             ..Outcome::Void.into()
