@@ -10,7 +10,7 @@
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
-//! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the clocks of earlier runs |
+//! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the clocks of earlier runs |
 //!
 //! # Invariants
 //!
@@ -73,6 +73,10 @@ impl Level {
     pub const HISTORY: Self = Self(5);
     /// The first level with timelines in backup repositories.
     pub const TIMELINES: Self = Self(5);
+    /// The first level with SHA-512 crypt password hashes.
+    pub(crate) const SHA_CRYPT: Self = Self(5);
+    /// The first level at which a restore keeps the revocations and masks that were made while it ran.
+    pub(crate) const PROTECTED_RESTORES: Self = Self(5);
     /// More than 1,000 tables.
     pub(crate) const MANY_TABLES: Self = Self(4);
 

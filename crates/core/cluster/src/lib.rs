@@ -80,7 +80,7 @@ pub use options::{
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};
-pub use role::{Login, Resource, Role, SaltedHash};
+pub use role::{Login, Resource, Role, SaltedHash, ShaCrypt};
 pub use routine::{Routine, RoutineBody, RoutineKind, RoutineName, Routines};
 pub use schema::{
     Column, ColumnKind, DroppedColumn, Keyspace, Mask, SYSTEM_KEYSPACES, TableSchema,

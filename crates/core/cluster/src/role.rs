@@ -5,6 +5,7 @@ use crate::RoutineName;
 use quorate_types::{Epoch, Permission};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The highest bcrypt work factor accepted. Above it, checking one password would take seconds.
@@ -40,15 +41,58 @@ pub struct Login {
     pub created: Epoch,
 }
 
-/// The bcrypt hash of a password. Its `Debug` output hides the hash.
+/// The parts of a SHA-512 crypt hash, which ScyllaDB uses: `$6$[rounds=N$]SALT$DIGEST`.
+#[derive(Clone, Copy)]
+pub struct ShaCrypt<'a> {
+    /// The number of rounds.
+    pub rounds: u32,
+    /// The salt.
+    pub salt: &'a str,
+    /// The encoded digest.
+    pub digest: &'a str,
+}
+
+impl<'a> ShaCrypt<'a> {
+    const DEFAULT_ROUNDS: u32 = 5_000;
+    /// The upper limit costs about as much as [`HASH_COST_MAX`].
+    const ROUNDS: RangeInclusive<u32> = 1_000..=1_000_000;
+
+    fn parse(text: &'a str) -> Option<Self> {
+        let (setting, digest) = text.strip_prefix("$6$")?.rsplit_once('$')?;
+        let (rounds, salt) = match setting.split_once('$') {
+            Some((rounds, salt)) => (rounds.strip_prefix("rounds=")?.parse().ok()?, salt),
+            None => (Self::DEFAULT_ROUNDS, setting),
+        };
+        let is_valid = Self::ROUNDS.contains(&rounds)
+            && salt.len() <= 16
+            && digest.len() == 86
+            && is_crypt_text(salt)
+            && is_crypt_text(digest);
+        is_valid.then_some(Self {
+            rounds,
+            salt,
+            digest,
+        })
+    }
+}
+
+fn is_crypt_text(text: &str) -> bool {
+    text.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'/')
+}
+
+/// The bcrypt or SHA-512 crypt hash of a password. Its `Debug` output hides the hash.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaltedHash(String);
 
 impl SaltedHash {
-    /// Parses a bcrypt hash: `$2a$10$`, 22 characters of salt and 31 of digest. Returns `None` for any other text,
-    /// and for a work factor that would make logins too expensive.
+    /// Parses a [`ShaCrypt`] hash, or a bcrypt hash: `$2a$10$`, 22 characters of salt and 31 of digest. Returns `None`
+    /// for any other text, and for a work factor that would make logins too expensive.
     pub fn new(text: impl Into<String>) -> Option<Self> {
         let text = text.into();
+        if ShaCrypt::parse(&text).is_some() {
+            return Some(Self(text));
+        }
         let rest = ["$2a$", "$2b$", "$2x$", "$2y$"]
             .into_iter()
             .find_map(|prefix| text.strip_prefix(prefix))?;
@@ -56,10 +100,13 @@ impl SaltedHash {
         let is_hash = text.len() == HASH_CHARS
             && cost.len() == 2
             && matches!(cost.parse(), Ok(4..=HASH_COST_MAX))
-            && digest
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'/');
+            && is_crypt_text(digest);
         is_hash.then_some(Self(text))
+    }
+
+    /// Returns the parts of the hash, or `None` for bcrypt.
+    pub fn sha_crypt(&self) -> Option<ShaCrypt<'_>> {
+        ShaCrypt::parse(&self.0)
     }
 
     /// Returns the hash, for verifying a password or for showing it to an authorized role.

@@ -11,6 +11,7 @@
 //! therefore delays only logins with the same name and address, and cannot lock a role out.
 
 pub(crate) mod permits;
+mod sha_crypt;
 
 pub(crate) use permits::at_once_max;
 
@@ -160,6 +161,11 @@ impl Passwords {
         let _verification = VerificationGuard(self, digest);
         let (password, own_hash) = (password.to_owned(), hash.cloned());
         let work = move || {
+            if let Some(hash) = own_hash.as_ref().and_then(SaltedHash::sha_crypt) {
+                // This hash is much cheaper. Alone, it would reveal that the role exists, and allow faster guessing.
+                std::hint::black_box(bcrypt::verify(&password, DUMMY_HASH).is_ok());
+                return sha_crypt::verify(password.as_bytes(), hash);
+            }
             let compared = own_hash.as_ref().map_or(DUMMY_HASH, SaltedHash::expose);
             // A hash that a client supplied may be malformed. It then matches no password.
             bcrypt::verify(password, compared).unwrap_or(false) && own_hash.is_some()

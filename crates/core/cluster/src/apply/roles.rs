@@ -89,7 +89,16 @@ impl Metadata {
         self.create_role(role, false)
     }
 
+    /// Rejects a hash that the builds of the cluster's level cannot decode.
+    pub(super) fn check_hash(&self, hash: Option<&SaltedHash>) -> Result<(), Refused> {
+        match hash.and_then(SaltedHash::sha_crypt) {
+            Some(_) => self.require_level(Level::SHA_CRYPT, "A SHA-512 crypt password hash"),
+            None => Ok(()),
+        }
+    }
+
     fn create_role(&mut self, mut role: Role, if_not_exists: bool) -> Result<Change, Refused> {
+        self.check_hash(role.salted_hash.as_ref())?;
         if role.name.is_empty() {
             return invalid("Role name can't be an empty string");
         }
@@ -110,6 +119,7 @@ impl Metadata {
         update: &RoleUpdate<'_>,
         if_exists: bool,
     ) -> Result<Change, Refused> {
+        self.check_hash(update.salted_hash)?;
         let Some(role) = self.roles.get_mut(name) else {
             if if_exists {
                 return Ok(Change::None);
