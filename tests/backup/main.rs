@@ -6,6 +6,7 @@ mod choice;
 mod damage;
 mod point_in_time;
 mod repository;
+mod restored_schema;
 mod s3;
 mod shop;
 mod snapshots;

@@ -1,6 +1,7 @@
 //! Catalogs: copies of the metadata that are reduced to some tables, and renamed for a restore.
 
 mod merge;
+mod protection;
 
 use crate::{
     BackupState, Keyspace, Metadata, Refused, ReplicationStrategy, Resource, Routine, SavedTable,
@@ -142,12 +143,13 @@ impl Metadata {
     }
 
     /// Returns the catalog for a [`RestorePlan`](crate::RestorePlan): the selected objects of `source` under their new
-    /// names. `place` names the source in errors.
+    /// names. `place` names the source in errors. Each deviation from the source adds to `warnings`.
     pub fn restore_catalog(
         &self,
         source: &Self,
         place: &str,
         options: &RestoreOptions,
+        warnings: &mut Vec<String>,
     ) -> Result<Self, Refused> {
         source.check_selection(&options.selection, place)?;
         let mut catalog = source.catalog(&options.selection, |_| true);
@@ -155,6 +157,7 @@ impl Metadata {
         if !options.adds_roles {
             catalog.keep_only_grants();
         }
+        catalog.keep_protection_of(self, options.adds_roles, warnings)?;
         if let Some(target) = &options.rename_to {
             catalog.rename(&options.selection, target)?;
         }
@@ -194,7 +197,37 @@ impl Metadata {
                 }
             }
         }
+        catalog.fit_consistency(self, warnings);
         Ok(catalog.rebuilt())
+    }
+
+    /// Lowers the `consistency` options that need more replicas than their keyspaces will have in `cluster`.
+    fn fit_consistency(&mut self, cluster: &Self, warnings: &mut Vec<String>) {
+        for keyspace in self.keyspaces.values_mut().map(Arc::make_mut) {
+            let strategy = cluster
+                .keyspaces
+                .get(&keyspace.name)
+                .map_or(&keyspace.replication, |live| &live.replication);
+            for table in keyspace.tables.values_mut() {
+                let Err(reason) = table.options.consistency.check_replication(strategy) else {
+                    continue;
+                };
+                let lowered = table.options.consistency.lowered_to(strategy);
+                Arc::make_mut(table).options.consistency = lowered;
+                if table.view.is_none() {
+                    let entries: Vec<_> = lowered
+                        .to_map()
+                        .iter()
+                        .map(|(key, value)| format!("'{key}': '{value}'"))
+                        .collect();
+                    warnings.push(format!(
+                        "{} is restored with consistency = {{{}}}, because {reason}",
+                        table.full_name(),
+                        entries.join(", ")
+                    ));
+                }
+            }
+        }
     }
 
     fn rename(&mut self, from: &Selection, to: &Selection) -> Result<(), Refused> {

@@ -3,7 +3,7 @@
 use super::create_table::{TABLES_MAX, check_name};
 use super::invalid;
 use super::types::unknown;
-use crate::{Keyspace, Metadata, Refused, Resource, RestorePlan, Role, TableSchema};
+use crate::{Keyspace, Level, Metadata, Refused, Resource, RestorePlan, Role, TableSchema};
 use quorate_types::Epoch;
 use quorate_value::{CqlType, UserType};
 use std::collections::BTreeMap;
@@ -19,6 +19,14 @@ impl Metadata {
         attempt: Epoch,
     ) -> Result<(), Refused> {
         let before = self.clone();
+        let mut catalog = catalog.clone();
+        if self.level >= Level::PROTECTED_RESTORES {
+            // The plan has the revocations and masks up to its start, but loading can take hours.
+            catalog.follow_protection(self, self, &mut Vec::new());
+        }
+        for role in catalog.roles.values() {
+            self.check_hash(role.salted_hash.as_ref())?;
+        }
         for saved in catalog.keyspaces.values() {
             let mut keyspace = self.keyspace_for(saved)?;
             add_types(&mut keyspace, saved)?;
@@ -54,8 +62,8 @@ impl Metadata {
                 "the restore would exceed the limit of {TABLES_MAX} tables"
             ));
         }
-        self.add_routines(catalog)?;
-        self.add_roles_and_grants(&before, catalog, plan.adds_roles);
+        self.add_routines(&catalog)?;
+        self.add_roles_and_grants(&before, &catalog, plan.adds_roles);
         self.check_size(&before)
     }
 

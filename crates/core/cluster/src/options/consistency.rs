@@ -162,6 +162,26 @@ impl TableConsistency {
         }
     }
 
+    /// Returns the nearest option that `strategy` can satisfy.
+    #[must_use]
+    pub fn lowered_to(self, strategy: &ReplicationStrategy) -> Self {
+        let total = strategy.total_factor();
+        let smallest =
+            datacenter_factors(strategy).fold(total, |least, (_, factor)| least.min(*factor));
+        let lower = |level| match (level, total) {
+            (ConsistencyLevel::Two | ConsistencyLevel::Three, 0..=1) => ConsistencyLevel::One,
+            (ConsistencyLevel::Three, 2) => ConsistencyLevel::Two,
+            _ => level,
+        };
+        Self {
+            min_write_level: self.min_write_level.map(lower),
+            min_read_level: self.min_read_level.map(lower),
+            // Majorities take its place. A read quorum of all replicas would make one replica a write quorum.
+            read_quorum: self.read_quorum.filter(|size| u32::from(*size) <= smallest),
+            ..self
+        }
+    }
+
     /// Checks that `strategy` has enough replicas for the quorum sizes and minimum levels.
     pub fn check_replication(&self, strategy: &ReplicationStrategy) -> Result<(), String> {
         let (size, total) = (

@@ -221,7 +221,12 @@ impl<W: World> BackupService<W> {
         let plan = RestorePlan {
             source: found.source.clone(),
             catalog: metadata
-                .restore_catalog(&found.catalog, &found.description, options)?
+                .restore_catalog(
+                    &found.catalog,
+                    &found.description,
+                    options,
+                    &mut found.warnings,
+                )?
                 .encode(),
             seed: Uuid::from_bytes(random_bytes(self.context().world())),
             replaces: options.replaces,

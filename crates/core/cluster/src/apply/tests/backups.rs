@@ -112,9 +112,12 @@ impl Cluster {
             .backups
             .snapshot_to_undrop(&options.selection)
             .unwrap();
-        let catalog = self
-            .0
-            .restore_catalog(&self.0.snapshot_catalog(epoch)?, "it", options)?;
+        let catalog = self.0.restore_catalog(
+            &self.0.snapshot_catalog(epoch)?,
+            "it",
+            options,
+            &mut Vec::new(),
+        )?;
         let plan = RestorePlan {
             source: RestoreSource::Snapshot {
                 epoch,
@@ -202,6 +205,44 @@ fn undrop_publishes_the_table_and_its_grants_with_the_last_report() {
     );
     assert_ne!(new.id, old.id);
     assert!(cluster.may_read("k", "t"));
+}
+
+#[test]
+fn a_revocation_and_a_mask_during_a_restore_apply_to_its_copy() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&grant(
+        "reader",
+        Resource::Keyspace("k".to_owned()),
+        &[Permission::Select],
+    ));
+    cluster.apply(&cluster.truncation());
+    cluster.undrop(&options("k.t", Some("other.u"))).unwrap();
+    for resource in [
+        Resource::Keyspace("k".to_owned()),
+        Resource::table("k", "t"),
+    ] {
+        cluster.apply(&Transformation::Role(RoleChange::RevokePermissions {
+            role: "reader".to_owned(),
+            resource,
+            permissions: [Permission::Select].into(),
+        }));
+    }
+    let mask = Some(Mask {
+        function: "mask_null".to_owned(),
+        arguments: Vec::new(),
+    });
+    let change = TableChange::MaskColumn {
+        name: "b".to_owned(),
+        mask: mask.clone(),
+        if_exists: false,
+    };
+    cluster.apply(&testing::alter_table("t", change));
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    assert!(!cluster.may_read("other", "u"));
+    assert_eq!(
+        cluster.0.table("other", "u").unwrap().regulars()[0].mask,
+        mask
+    );
 }
 
 #[test]

@@ -1,0 +1,214 @@
+//! Keeps a restore from undoing a REVOKE or removing a mask.
+//!
+//! The catalog to restore is compared with later states: the live metadata, and the snapshots that DROP took. It loses
+//! each grant that a later state lacks, and gains each mask that a later state has.
+
+use super::renamed_resource;
+use crate::{Column, Mask, Metadata, Refused, Resource, Selection, SnapshotCause, TableSchema};
+use quorate_types::Permission;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Metadata {
+    /// Applies the revocations and masks of `live` to this catalog, whose objects still have their original names.
+    pub(super) fn keep_protection_of(
+        &mut self,
+        live: &Self,
+        adds_roles: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Refused> {
+        let is_own = self.cluster_id == live.cluster_id;
+        if !adds_roles {
+            self.roles.retain(|name, saved| {
+                is_own
+                    && live
+                        .roles
+                        .get(name)
+                        .is_some_and(|role| role.created == saved.created)
+            });
+        } else if is_own {
+            let dropped = self
+                .roles
+                .keys()
+                .filter(|name| !live.roles.contains_key(*name));
+            warnings.extend(dropped.map(|name| format!("--roles creates the dropped role {name} again, with its former password and grants")));
+        }
+        // The dropped objects whose last grants are unknown.
+        let mut unknown: BTreeSet<Resource> = self
+            .granted_objects()
+            .filter(|resource| !live.exists(resource))
+            .cloned()
+            .collect();
+        for (&epoch, snapshot) in live.backups.snapshots.iter() {
+            let drops_keyspace = snapshot.cause == SnapshotCause::DropKeyspace;
+            if (drops_keyspace || snapshot.cause == SnapshotCause::DropTable)
+                && (epoch > self.epoch || !is_own)
+                && snapshot
+                    .tables
+                    .iter()
+                    .any(|table| self.keyspaces.contains_key(&table.keyspace))
+            {
+                let later = live.snapshot_catalog(epoch)?;
+                self.follow_protection(&later, live, warnings);
+                unknown.retain(|resource| {
+                    !(later.exists(resource)
+                        && (drops_keyspace || matches!(resource, Resource::Table { .. })))
+                });
+            }
+        }
+        self.follow_protection(live, live, warnings);
+        if !adds_roles {
+            for role in self.roles.values_mut().map(Arc::make_mut) {
+                for (resource, permissions) in role
+                    .permissions
+                    .extract_if(.., |resource, _| unknown.contains(resource))
+                {
+                    warnings.push(format!(
+                        "role {} does not regain {} on {resource}, because the grants at the time of the DROP are no longer known; use GRANT if it should",
+                        role.name, names(permissions)
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn granted_objects(&self) -> impl Iterator<Item = &Resource> {
+        self.roles.values().flat_map(|role| role.permissions.keys())
+    }
+
+    /// Applies the revocations and masks of one later state of the cluster `live`.
+    pub(crate) fn follow_protection(
+        &mut self,
+        later: &Self,
+        live: &Self,
+        warnings: &mut Vec<String>,
+    ) {
+        self.follow_revocations(later, live, warnings);
+        for keyspace in self.keyspaces.values_mut().map(Arc::make_mut) {
+            let bases: Vec<_> = keyspace
+                .tables
+                .values()
+                .filter(|table| table.view.is_none())
+                .cloned()
+                .collect();
+            for base in bases {
+                for column in base.columns() {
+                    let Some(mask) = later
+                        .successors(&base)
+                        .find_map(|table| mask_in(table, column))
+                    else {
+                        continue;
+                    };
+                    if column.mask.as_ref() == Some(&mask) {
+                        continue;
+                    }
+                    warnings.push(format!(
+                        "column {} of {} is restored with its newer mask, {}",
+                        column.name,
+                        base.full_name(),
+                        mask.function
+                    ));
+                    for table in keyspace.tables.values_mut() {
+                        if table.view.as_ref().map_or(table.id, |view| view.base) == base.id {
+                            *table = Arc::new(with_mask(table, &column.name, &mask));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn follow_revocations(&mut self, later: &Self, live: &Self, warnings: &mut Vec<String>) {
+        let mut roles = std::mem::take(&mut self.roles);
+        for (name, role) in &mut roles {
+            // A state says nothing about a role that did not exist in it.
+            if live
+                .roles
+                .get(name)
+                .is_none_or(|role| role.created > later.epoch)
+            {
+                continue;
+            }
+            Arc::make_mut(role).permissions.retain(|resource, permissions| {
+                let Some(successor) = self.resource_in(later, resource) else {
+                    return true;
+                };
+                let held = later.roles.get(name).and_then(|role| role.permissions.get(&successor));
+                let revoked = names(permissions.extract_if(.., |permission| held.is_none_or(|held| !held.contains(permission))));
+                if !revoked.is_empty() {
+                    warnings.push(format!("role {name} does not regain {revoked} on {resource}, which it has lost since"));
+                }
+                !permissions.is_empty()
+            });
+        }
+        self.roles = roles;
+    }
+
+    /// Returns the tables that continue a saved one: that with its name, and that with its ID. They differ if the
+    /// restore renames the table.
+    fn successors(&self, saved: &TableSchema) -> impl Iterator<Item = &Arc<TableSchema>> {
+        self.table(&saved.keyspace, &saved.name)
+            .ok()
+            .into_iter()
+            .chain(self.table_by_id(saved.id))
+    }
+
+    /// Returns the name that an object of this catalog has in a later state, if it exists there.
+    fn resource_in(&self, later: &Self, resource: &Resource) -> Option<Resource> {
+        let keyspace = self.keyspaces.get(resource.keyspace()?)?;
+        if later.exists(resource) {
+            return Some(resource.clone());
+        }
+        if let Resource::Table { name, .. } = resource {
+            let table = later.table_by_id(keyspace.tables.get(name)?.id)?;
+            return Some(Resource::table(&table.keyspace, &table.name));
+        }
+        let table = keyspace
+            .tables
+            .values()
+            .find_map(|table| later.table_by_id(table.id))?;
+        let original = renamed_resource(
+            resource.clone(),
+            &Selection::of_text(&keyspace.name),
+            &Selection::of_text(&table.keyspace),
+        );
+        later.exists(&original).then_some(original)
+    }
+}
+
+fn names(permissions: impl IntoIterator<Item = Permission>) -> String {
+    permissions
+        .into_iter()
+        .map(Permission::name)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Returns the mask that a later version of a table has for a saved column.
+fn mask_in(later: &TableSchema, saved: &Column) -> Option<Mask> {
+    // A key column may have been renamed, even to the former name of another.
+    let renamed = later
+        .column_by_id(saved.id)
+        .filter(|column| saved.is_primary_key() && column.kind == saved.kind);
+    let column = renamed
+        .into_iter()
+        .chain(later.column(&saved.name))
+        .find(|column| column.mask.is_some())?;
+    if column.cql_type == saved.cql_type || column.mask == saved.mask {
+        return column.mask.clone();
+    }
+    // The function or its arguments may not fit the saved type.
+    Some(Mask {
+        function: "mask_default".to_owned(),
+        arguments: Vec::new(),
+    })
+}
+
+fn with_mask(table: &TableSchema, name: &str, mask: &Mask) -> TableSchema {
+    let mut columns = table.columns().to_vec();
+    if let Some(column) = columns.iter_mut().find(|column| column.name == name) {
+        column.mask = Some(mask.clone());
+    }
+    TableSchema::new(table.head(), columns)
+}

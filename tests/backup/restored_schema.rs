@@ -1,0 +1,113 @@
+//! The grants, masks and options in which a restored table differs from its source.
+
+use crate::shop::{self, WITHIN, admin, cql, number};
+use quorate_client::proto::Consistency::One;
+use quorate_tests::{Cluster, Direct, until, with_cluster};
+
+const KEYSPACE: &str =
+    "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+
+async fn run(cluster: &Cluster, script: &str) -> anyhow::Result<()> {
+    for statement in script.split(';') {
+        cql(cluster, statement).await?;
+    }
+    Ok(())
+}
+
+/// Checks the text of the rows or the error that a role gets from a table.
+async fn expect_read(
+    cluster: &Cluster,
+    role: &str,
+    table: &str,
+    expected: &str,
+) -> anyhow::Result<()> {
+    let login = cluster.security()?.access()?.credentials(role, "secret")?;
+    let node = Direct::new(&cluster.client_address(1)?, login)?;
+    // A view is built in the background.
+    let answer = until("the table has rows", WITHIN, async || {
+        let rows = node
+            .read_all_pages(&format!("SELECT card FROM {table}"), One, 10)
+            .await;
+        anyhow::ensure!(!rows.as_ref().is_ok_and(Vec::is_empty));
+        Ok(format!("{rows:?}"))
+    })
+    .await?;
+    anyhow::ensure!(answer.contains(expected), "{role} on {table}: {answer}");
+    Ok(())
+}
+
+#[test]
+fn a_restore_keeps_later_revocations_and_masks() -> anyhow::Result<()> {
+    with_cluster(shop::setup(1).secured(), async |cluster| {
+        cql(cluster, KEYSPACE).await?;
+        run(
+            cluster,
+            "CREATE TABLE k.t (k int PRIMARY KEY, card text);
+             CREATE MATERIALIZED VIEW k.v AS SELECT * FROM k.t WHERE k IS NOT NULL PRIMARY KEY (k);
+             INSERT INTO k.t (k, card) VALUES (1, '4111');
+             CREATE ROLE former WITH LOGIN = true AND PASSWORD = 'secret';
+             CREATE ROLE analyst WITH LOGIN = true AND PASSWORD = 'secret';
+             GRANT SELECT ON k.t TO former; GRANT SELECT ON KEYSPACE k TO former;
+             GRANT SELECT, UNMASK ON k.t TO analyst",
+        )
+        .await?;
+        admin(cluster, "snapshot create old k").await?;
+        run(
+            cluster,
+            "REVOKE SELECT ON k.t FROM former; REVOKE SELECT ON KEYSPACE k FROM former;
+             REVOKE UNMASK ON k.t FROM analyst; ALTER TABLE k.t ALTER card MASKED WITH DEFAULT",
+        )
+        .await?;
+        for (drop, arguments, keyspace) in [
+            (None, "k --as rehearsal", "rehearsal"),
+            (None, "k.t --replace", "k"),
+            (Some("DROP KEYSPACE k"), "k", "k"),
+        ] {
+            if let Some(drop) = drop {
+                cql(cluster, drop).await?;
+            }
+            admin(cluster, &format!("restore --snapshot old {arguments}")).await?;
+            expect_read(
+                cluster,
+                "former",
+                &format!("{keyspace}.t"),
+                "no SELECT permission",
+            )
+            .await?;
+            for table in ["t", "v"] {
+                expect_read(cluster, "analyst", &format!("{keyspace}.{table}"), "****").await?;
+            }
+        }
+
+        // Without the snapshot of the DROP, no grant is known to have lasted.
+        cql(cluster, "DROP KEYSPACE k").await?;
+        while let Ok(name) = shop::admin_field(cluster, "snapshot list", "/snapshots/1/name").await
+        {
+            admin(cluster, &format!("snapshot drop {name}")).await?;
+        }
+        let report = admin(cluster, "restore --snapshot old k")
+            .await?
+            .to_string();
+        assert!(report.contains("role analyst does not regain"), "{report}");
+        expect_read(cluster, "analyst", "k.t", "no SELECT permission").await
+    })
+}
+
+#[test]
+fn a_restore_into_fewer_replicas_lowers_the_consistency_option() -> anyhow::Result<()> {
+    with_cluster(shop::setup(2), async |cluster| {
+        cql(cluster, KEYSPACE).await?;
+        run(cluster, "CREATE KEYSPACE wide WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2};
+             CREATE TABLE wide.t (k int PRIMARY KEY) WITH consistency = {'read_quorum': 2, 'min_write_level': 'TWO'};
+             CREATE MATERIALIZED VIEW wide.v AS SELECT * FROM wide.t WHERE k IS NOT NULL PRIMARY KEY (k);
+             INSERT INTO wide.t (k) VALUES (1); DROP KEYSPACE wide").await?;
+        let report = admin(cluster, "undrop wide --as k").await?.to_string();
+        assert!(
+            report.contains("consistency = {'min_write_level': 'ONE'}"),
+            "{report}"
+        );
+        cql(cluster, "INSERT INTO k.t (k) VALUES (2)").await?;
+        assert_eq!(number(cluster, "SELECT count(*) FROM k.t").await?, 2);
+        Ok(())
+    })
+}
