@@ -234,6 +234,39 @@ class Files(unittest.TestCase):
         fails("COPY parts FROM 'parts/region=b/*'", "Delta Lake")
         fails("COPY parts FROM 'parts'", "Delta Lake")
 
+    def test_spark_legacy_calendar_keeps_the_written_dates(self) -> None:
+        shell("CREATE TABLE ancient (d date PRIMARY KEY, t timestamp)")
+        days = [-719164, -682945, -141428, -141427]
+        times = pa.array([day * 86_400_000 + 1 for day in days], pa.timestamp("ms", "UTC"))
+        table = pa.table({"d": pa.array(days, pa.date32()), "t": times})
+        julian = ["0001-01-01", "0100-03-01", "1582-10-04", "1582-10-15"]
+        gregorian = ["0000-12-30", "0100-02-28", "1582-10-14", "1582-10-15"]
+        for metadata, int96, dates, moments in [
+            ({"version": "3.5.1", "legacyDateTime": ""}, False, julian, julian),
+            ({"version": "2.4.8"}, True, julian, julian),
+            ({"version": "3.5.1", "legacyINT96": ""}, True, gregorian, julian),
+            ({"version": "3.5.1"}, True, gregorian, gregorian),
+        ]:
+            marked = table.replace_schema_metadata({f"org.apache.spark.{key}": text for key, text in metadata.items()})
+            pq.write_table(marked, "ancient.parquet", use_deprecated_int96_timestamps=int96)
+            shell("TRUNCATE ancient; COPY ancient FROM 'ancient.parquet'")
+            loaded = [(row[:10], row[11:21]) for row in rows("ancient")]
+            self.assertEqual(loaded, list(zip(dates, moments, strict=True)))
+
+    def test_uncommitted_files_of_a_spark_stream_are_skipped(self) -> None:
+        shell("CREATE TABLE stream (k int PRIMARY KEY, day int)")
+        log = Path("stream/_spark_metadata")
+        log.mkdir(parents=True)
+        Path("stream/day=1").mkdir()
+        for k, batch in enumerate(["9.compact", "10", ".11.tmp"]):
+            pq.write_table(pa.table({"k": [k]}), f"stream/day=1/part-{k}.parquet")
+            (log / batch).write_text("v1\n" + json.dumps({"path": f"file:///old/day=1/part-{k}.parquet"}))
+        for path in "stream", "stream/day=1/*.parquet":
+            shell(f"COPY stream FROM '{path}'", "2 rows imported")
+        self.assertEqual(rows("stream"), ["0,1", "1,1"])
+        (log / "11").write_text("v1\n{")
+        fails("COPY stream FROM 'stream'", "cannot read Spark's log")
+
     def test_pandas_indexes_and_periods_are_restored(self) -> None:
         shell("CREATE TABLE frames (k int PRIMARY KEY, v text)")
 

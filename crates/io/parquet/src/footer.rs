@@ -3,7 +3,7 @@
 use crate::compression::Codec;
 use crate::schema_check::read_schema;
 use crate::thrift::{BINARY, I32, I64, Input, LIST, STRUCT};
-use crate::{Error, arrow, checksum, pandas};
+use crate::{Error, arrow, calendar, checksum, pandas};
 use parquet::schema::types::SchemaDescPtr;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -186,7 +186,10 @@ fn read_metadata<'b>(input: &mut Input<'b>) -> Result<BTreeMap<&'static str, &'b
             }
             Ok(())
         })?;
-        for name in [arrow::KEY, checksum::KEY, pandas::KEY] {
+        for name in [arrow::KEY, checksum::KEY, pandas::KEY]
+            .into_iter()
+            .chain(calendar::KEYS)
+        {
             if name.as_bytes() == key {
                 metadata.insert(name, value);
             }

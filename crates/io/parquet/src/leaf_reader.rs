@@ -1,5 +1,6 @@
 //! Reads a leaf column one row at a time, and converts its values to CQL scalars.
 
+use crate::calendar::{LegacyCalendar, to_gregorian};
 use crate::error::decoding;
 use crate::sentinel::Creator;
 use crate::{Datum, Error, Unit};
@@ -171,6 +172,7 @@ pub(crate) struct LeafReader {
     annotation: Annotation,
     unit: Option<Unit>,
     creator: Creator,
+    has_legacy_calendar: bool,
     pub(crate) entries: Entries,
 }
 
@@ -180,12 +182,14 @@ impl LeafReader {
         descriptor: &ColumnDescriptor,
         unit: Option<Unit>,
         creator: Creator,
+        calendar: LegacyCalendar,
     ) -> Self {
         Self {
             column,
             annotation: Annotation::of(descriptor),
             unit,
             creator,
+            has_legacy_calendar: calendar.applies_to(descriptor),
             entries: Entries::default(),
         }
     }
@@ -195,6 +199,7 @@ impl LeafReader {
         self.entries.next += 1;
         Some(match (self.entries.values.pop_front()?, self.unit) {
             (Value::Bigint(count), Some(unit)) => Datum::Count(count, unit),
+            (value, _) if self.has_legacy_calendar => Datum::Scalar(to_gregorian(value)),
             (value, _) => Datum::Scalar(value),
         })
     }

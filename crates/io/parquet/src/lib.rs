@@ -14,6 +14,7 @@
 mod arrow;
 mod assembly;
 mod budget;
+mod calendar;
 mod checksum;
 mod compression;
 mod datum;

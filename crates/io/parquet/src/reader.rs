@@ -2,6 +2,7 @@
 
 use crate::assembly::Node;
 use crate::budget::Budget;
+use crate::calendar::LegacyCalendar;
 use crate::checksum::{Checksum, from_metadata, verify};
 use crate::compression::Codec;
 use crate::footer::{Footer, RowGroup};
@@ -92,6 +93,7 @@ pub struct Reader {
     schema: SchemaDescPtr,
     groups: Vec<RowGroup>,
     creator: Creator,
+    calendar: LegacyCalendar,
     checksums: Vec<Checksum>,
     /// The unit of each leaf, if the file has an Arrow schema.
     arrow_units: Option<Vec<Option<Unit>>>,
@@ -130,6 +132,7 @@ impl Reader {
             file: Arc::new(file),
             checksums: from_metadata(&footer)?,
             creator: Creator::of(footer.created_by),
+            calendar: LegacyCalendar::of(&footer.metadata),
             schema: footer.schema,
             groups: footer.groups,
             arrow_units,
@@ -279,7 +282,8 @@ impl Reader {
                     None => self.pandas.units.get(&column.name).copied(),
                 };
                 let decoder = get_column_reader(Arc::clone(&descriptor), Box::new(pages));
-                let mut reader = LeafReader::new(decoder, &descriptor, unit, self.creator);
+                let mut reader =
+                    LeafReader::new(decoder, &descriptor, unit, self.creator, self.calendar);
                 for _ in group.rows.start..self.position {
                     reader.advance(None)?;
                 }

@@ -1,6 +1,8 @@
 //! Lists the files of an input: one file, a list of patterns, or a directory of parts as Spark, DuckDB and
 //! pyarrow write it. Subdirectories named `column=value` give that value to all rows below them.
 
+mod spark_log;
+
 use super::wildcard::{self, WILDCARDS};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -51,6 +53,9 @@ pub(super) fn list(path: &Path) -> io::Result<Vec<Part>> {
         }
     } else {
         visit(path, Vec::new(), &mut parts)?;
+    }
+    if !path.is_file() {
+        parts = spark_log::committed(parts)?;
     }
     if parts.is_empty() {
         return Err(io::Error::other("it is a directory without data files"));
