@@ -5,6 +5,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 folder=$CARGO_TARGET_DIR/dist
 version=$("$folder/quorate" --version | cut -d ' ' -f 2)
 architecture=$(dpkg --print-architecture)
+# The newest symbol version that the binary needs depends on the machine that built it.
+glibc=$(objdump -p "$folder/quorate" | sed 's/GLIBC_ABI_DT_RELR/GLIBC_2.36/' | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 
@@ -16,7 +18,7 @@ Version: $version
 Architecture: $architecture
 Maintainer: The Quorate developers <quorate@localhost>
 Installed-Size: $(du -sk "$root" | cut -f 1)
-Depends: libc6 (>= 2.36)
+Depends: libc6 (>= $glibc)
 Recommends: chrony | time-daemon
 Section: database
 Priority: optional

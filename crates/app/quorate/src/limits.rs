@@ -126,13 +126,14 @@ pub(crate) fn bytes_in(text: &str, name: &str) -> Option<u64> {
 fn limits_of(line: &str) -> Option<Vec<PathBuf>> {
     let mut parts = line.splitn(3, ':');
     let (_, controllers, path) = (parts.next()?, parts.next()?, parts.next()?);
-    let (root, name) = if controllers.is_empty() {
-        ("/sys/fs/cgroup", "memory.max")
+    let (root, names): (_, &[&str]) = if controllers.is_empty() {
+        // Above `memory.high`, the kernel throttles the process almost to a halt.
+        ("/sys/fs/cgroup", &["memory.max", "memory.high"])
     } else if controllers
         .split(',')
         .any(|controller| controller == "memory")
     {
-        ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+        ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
     } else {
         return None;
     };
@@ -140,7 +141,11 @@ fn limits_of(line: &str) -> Option<Vec<PathBuf>> {
     let groups = path.ancestors();
     Some(
         groups
-            .map(|group| Path::new(root).join(group).join(name))
+            .flat_map(|group| {
+                names
+                    .iter()
+                    .map(move |name| Path::new(root).join(group).join(name))
+            })
             .collect(),
     )
 }
@@ -183,7 +188,11 @@ mod tests {
         };
         assert_eq!(
             files("0::/a/b"),
-            "/sys/fs/cgroup/a/b/memory.max /sys/fs/cgroup/a/memory.max /sys/fs/cgroup/memory.max"
+            ["/a/b", "/a", ""]
+                .map(|group| format!(
+                    "/sys/fs/cgroup{group}/memory.max /sys/fs/cgroup{group}/memory.high"
+                ))
+                .join(" ")
         );
         assert_eq!(
             files("4:memory:/"),
