@@ -46,10 +46,15 @@ fn sessions_follow_the_roles() -> anyhow::Result<()> {
             let refusal = get(&address, &format!("/api/v1/{route}"), &[]).await?;
             assert_eq!(
                 (refusal.status, refusal.header("www-authenticate")),
-                (401, None),
+                (401, Some("Basic realm=\"quorate\"")),
                 "{route}"
             );
         }
+        let from_page = get(&address, "/api/v1/session", &["x-requested-with: fetch"]).await?;
+        assert_eq!(
+            from_page.header("www-authenticate"),
+            Some("Cookie realm=\"quorate\"")
+        );
         let basic = |pair: &str| format!("authorization: Basic {}", STANDARD.encode(pair));
         assert_eq!(
             status(&basic(&format!("{SUPERUSER}:{SUPERUSER_PASSWORD}"))).await?,
@@ -198,6 +203,37 @@ fn starting_node_reports_what_it_is_waiting_for() -> anyhow::Result<()> {
                     status == 503 && text.contains("cannot serve requests yet"),
                     "{status} {text}"
                 );
+                Ok(())
+            },
+        )
+        .await
+    })
+}
+
+#[test]
+fn behind_a_proxy_logins_name_the_client_and_weak_tags_match() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1)
+        .with_roles()
+        .set("audit_log=audit.jsonl")
+        .set("console_proxies=127.0.0.1");
+    with_cluster(setup, async |cluster| {
+        let address = cluster.http_address(1)?;
+        let page = get(&address, "/console/", &[]).await?;
+        let cached = format!(
+            "if-none-match: \"other\", W/{}",
+            page.header("etag").context("no ETag")?
+        );
+        assert_eq!(get(&address, "/console/", &[&cached]).await?.status, 304);
+
+        let headers = format!("origin: http://{address}\r\nx-forwarded-for: 192.0.2.7");
+        assert_eq!(log_in(&address, &headers, "wrong").await?.status, 401);
+        let log = cluster.data_directory(1)?.join("audit.jsonl");
+        until(
+            "the login is audited",
+            Duration::from_secs(30),
+            async || {
+                let text = std::fs::read_to_string(&log)?;
+                ensure!(text.contains("192.0.2.7"), "{text}");
                 Ok(())
             },
         )

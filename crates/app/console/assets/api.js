@@ -32,9 +32,11 @@ export class ApiError extends Error {
  * @returns {Promise<T | ApiError>}
  */
 export async function request(path, body) {
+  // Without this header, a 401 would open the browser's own login dialog.
+  const headers = { "X-Requested-With": "fetch" };
   const post = body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
   try {
-    const response = await fetch(`../api/v1/${path}`, { ...post, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const response = await fetch(`../api/v1/${path}`, { headers, ...post, signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (response.ok) return await response.json();
     // A proxy's error page is not JSON.
     const { error = `the request failed with status ${response.status}` } = await response.json().catch(() => ({}));

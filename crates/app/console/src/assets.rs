@@ -42,7 +42,14 @@ pub(crate) fn page(request: &HttpRequest) -> Page {
         return Page::plain(StatusCode::NOT_FOUND, "the console has no such file\n");
     };
     let tag = format!("\"{:08x}\"", crc32fast::hash(contents));
-    let page = if request.header(header::IF_NONE_MATCH) == Some(tag.as_str()) {
+    // A proxy that compresses the file marks its tag as weak.
+    let is_cached = request.header(header::IF_NONE_MATCH).is_some_and(|tags| {
+        tags == "*"
+            || tags
+                .split(',')
+                .any(|cached| cached.trim().trim_start_matches("W/") == tag)
+    });
+    let page = if is_cached {
         Page::new(StatusCode::NOT_MODIFIED, content_type, "")
     } else {
         Page::new(StatusCode::OK, content_type, contents)

@@ -2,7 +2,7 @@
 
 use crate::json_page;
 use quorate_diagnostics::QueryError;
-use quorate_http::{Page, StatusCode};
+use quorate_http::{HttpRequest, Method, Page, StatusCode, header};
 use quorate_management::AdminError;
 use quorate_types::RequestError;
 use serde_json::json;
@@ -34,9 +34,20 @@ impl ApiError {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
-    /// Returns the response. A 401 has no `WWW-Authenticate` header, which would open the browser's own login dialog.
-    pub(crate) fn into_page(self) -> Page {
-        json_page(self.status, json!({ "error": self.message }).to_string())
+    /// Returns the response to `request`.
+    pub(crate) fn into_page(self, request: &HttpRequest) -> Page {
+        let page = json_page(self.status, json!({ "error": self.message }).to_string());
+        if self.status != StatusCode::UNAUTHORIZED {
+            return page;
+        }
+        // On the console's own page, a Basic challenge would open the browser's login dialog.
+        let challenge =
+            if request.method == Method::POST || request.headers.contains_key("x-requested-with") {
+                "Cookie realm=\"quorate\""
+            } else {
+                "Basic realm=\"quorate\""
+            };
+        page.with_header(header::WWW_AUTHENTICATE, challenge)
     }
 }
 

@@ -24,6 +24,7 @@ use quorate_diagnostics::ReportQuery;
 use quorate_http::{HttpRequest, Method, Page, StatusCode, header};
 use quorate_node::{Node, World};
 use quorate_request::Frontend;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -48,10 +49,10 @@ pub struct Console {
 
 impl Console {
     /// Creates a console that builds reports on the current runtime. `allows_plaintext` permits logins from other hosts
-    /// without TLS.
-    pub fn new(allows_plaintext: bool) -> Self {
+    /// without TLS. The `X-Forwarded-For` header is believed only from `proxies`.
+    pub fn new(allows_plaintext: bool, proxies: Vec<IpAddr>) -> Self {
         Self {
-            authenticator: Authenticator::new(allows_plaintext),
+            authenticator: Authenticator::new(allows_plaintext, proxies),
             runtime: Handle::current(),
             reports: Arc::new(Semaphore::new(REPORTS_MAX)),
             replays: Arc::new(Semaphore::new(1)),
@@ -77,7 +78,7 @@ impl Console {
                         "the node is too busy to answer in time",
                     ))
                 })
-                .unwrap_or_else(ApiError::into_page)
+                .unwrap_or_else(|error| error.into_page(request))
                 .with_header(header::CACHE_CONTROL, "no-store")
         } else {
             assets::page(request)
@@ -109,7 +110,7 @@ impl Console {
                 StatusCode::METHOD_NOT_ALLOWED,
                 format!("method not allowed: use {allowed}"),
             );
-            return Ok(error.into_page().with_header(header::ALLOW, allowed));
+            return Ok(error.into_page(request).with_header(header::ALLOW, allowed));
         }
         let node = node.map_err(ApiError::unavailable)?;
         self.authenticator.check_source(&node, request)?;

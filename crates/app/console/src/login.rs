@@ -16,12 +16,14 @@ use quorate_types::sync::lock;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::Deserialize;
 use serde_json::json;
+use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Identifies the role behind each request.
 pub(crate) struct Authenticator {
     allows_plaintext: bool,
+    proxies: Vec<IpAddr>,
     sessions: Mutex<Sessions>,
 }
 
@@ -32,9 +34,10 @@ struct Credentials {
 }
 
 impl Authenticator {
-    pub(crate) fn new(allows_plaintext: bool) -> Self {
+    pub(crate) fn new(allows_plaintext: bool, proxies: Vec<IpAddr>) -> Self {
         Self {
             allows_plaintext,
+            proxies,
             sessions: Mutex::default(),
         }
     }
@@ -65,6 +68,7 @@ impl Authenticator {
         if !node.config().authentication {
             return Ok(None);
         }
+        let client = origin::client_address(request, &self.proxies);
         let login = if let Some(login) = self.resume(node, request) {
             login
         } else {
@@ -74,10 +78,10 @@ impl Authenticator {
             let why = "authentication required: log in, or send a role name and password with Basic authentication";
             let (role, password) =
                 basic.ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, why))?;
-            node.log_in(role, password, request.from).await?
+            node.log_in(role, password, client).await?
         };
         // Ending the session brings the login form back.
-        admit(node, &login, request).inspect_err(|_| self.end_session(node, request))?;
+        admit(node, &login, client).inspect_err(|_| self.end_session(node, request))?;
         Ok(Some(login))
     }
 
@@ -102,10 +106,9 @@ impl Authenticator {
             .roles
             .get(&given.role)
             .and_then(|role| role.salted_hash.clone());
-        let login = node
-            .log_in(given.role, given.password, request.from)
-            .await?;
-        admit(node, &login, request)?;
+        let client = origin::client_address(request, &self.proxies);
+        let login = node.log_in(given.role, given.password, client).await?;
+        admit(node, &login, client)?;
         let (id, began) = (random_id()?, Instant::now());
         let page = json_page(StatusCode::OK, describe(node, Some(&login)));
         self.end_session(node, request);
@@ -156,7 +159,7 @@ pub(crate) fn describe<W: World>(node: &Node<W>, viewer: Option<&Login>) -> Stri
 }
 
 /// Admits superusers and the members of `monitor_role`, and records a denial in the audit log.
-fn admit<W: World>(node: &Node<W>, login: &Login, request: &HttpRequest) -> Result<(), ApiError> {
+fn admit<W: World>(node: &Node<W>, login: &Login, client: IpAddr) -> Result<(), ApiError> {
     let (metadata, monitors) = (
         node.current_metadata(),
         node.config().monitor_role.as_deref(),
@@ -175,7 +178,7 @@ fn admit<W: World>(node: &Node<W>, login: &Login, request: &HttpRequest) -> Resu
             category: Category::Admin,
             operation: "Console",
             role: Some(login.role.to_string()),
-            client: Some(request.from),
+            client: Some(client),
             ..AuditRecord::default()
         };
         log.note(record, Some(&error));

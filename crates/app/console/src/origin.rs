@@ -2,7 +2,26 @@
 
 use crate::error::ApiError;
 use quorate_http::{HttpRequest, header};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Returns the address of the client, as far as trusted proxies vouch for it.
+pub(crate) fn client_address(request: &HttpRequest, proxies: &[IpAddr]) -> IpAddr {
+    // Each proxy appends its peer. The entries before the last untrusted address may be forged.
+    let mut hops = request
+        .headers
+        .get_all("x-forwarded-for")
+        .iter()
+        .rev()
+        .flat_map(|value| value.as_bytes().rsplit(|byte| *byte == b','));
+    let mut client = request.from;
+    while proxies.contains(&client.to_canonical())
+        && let Some(hop) = hops.next()
+        && let Ok(address) = String::from_utf8_lossy(hop).trim().parse()
+    {
+        client = address;
+    }
+    client
+}
 
 /// Checks that passwords and cookies do not cross a network unencrypted.
 pub(crate) fn check_transport(request: &HttpRequest) -> Result<(), ApiError> {
@@ -95,6 +114,23 @@ mod tests {
             let mut request = request("db", "", is_tls);
             request.from = from.parse().unwrap();
             assert_eq!(check_transport(&request).is_ok(), expected, "{from}");
+        }
+    }
+
+    #[test]
+    fn forwarded_address_is_believed_only_from_trusted_proxies() {
+        let proxies = [Ipv4Addr::LOCALHOST.into()];
+        for (forwarded, expected) in [
+            ("192.0.2.9, 192.0.2.1", "192.0.2.1"),
+            ("192.0.2.1,127.0.0.1", "192.0.2.1"),
+            ("192.0.2.9, unknown", "127.0.0.1"),
+        ] {
+            let mut request = request("db", "", false);
+            request
+                .headers
+                .insert("x-forwarded-for", HeaderValue::from_static(forwarded));
+            assert_eq!(client_address(&request, &proxies).to_string(), expected);
+            assert_eq!(client_address(&request, &[]), request.from);
         }
     }
 

@@ -91,9 +91,9 @@ impl Monitor {
             cache_capacity: settings.budget().engine.block_cache_bytes,
             low_memory_seconds: AtomicU64::new(0),
             requires_login: settings.metrics_login,
-            console: settings
-                .console
-                .then(|| Console::new(settings.console_plaintext)),
+            console: settings.console.then(|| {
+                Console::new(settings.console_plaintext, settings.console_proxies.clone())
+            }),
             certificates: OnceLock::new(),
             workers: OnceLock::new(),
             started: Instant::now(),

@@ -28,6 +28,7 @@ use quorate_storage::EngineConfig;
 use quorate_types::{ConsistencyLevel, Endpoint};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io, thread};
@@ -80,6 +81,7 @@ pub(crate) struct Settings {
     pub(crate) metrics_login: bool,
     pub(crate) console: bool,
     pub(crate) console_plaintext: bool,
+    pub(crate) console_proxies: Vec<IpAddr>,
     pub(crate) seeds: Vec<String>,
     pub(crate) datacenter: String,
     pub(crate) rack: String,
@@ -184,6 +186,7 @@ impl Default for Settings {
             metrics_login: false,
             console: true,
             console_plaintext: false,
+            console_proxies: Vec::new(),
             seeds: Vec::new(),
             datacenter: "dc1".to_owned(),
             rack: "rack1".to_owned(),
