@@ -248,3 +248,38 @@ fn rejected_rows_are_listed_and_retried_by_the_next_run() -> anyhow::Result<()> 
         Ok(())
     })
 }
+
+#[test]
+fn no_part_of_a_rejected_large_row_is_written() -> anyhow::Result<()> {
+    let setup = || Setup::nodes(1).with_default_sizes();
+    let limited = setup().set("column_value_size_fail_threshold=2000000");
+    with_clusters(setup(), limited, async |source, target| {
+        let script = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+            CREATE TABLE ks.t (k int PRIMARY KEY, a text, b text)";
+        execute(source, script).await?;
+        let client = source.client().await?;
+        for (k, a, b) in [
+            (1, 1, 2_100_000),
+            (2, 2_100_000, 1),
+            (3, 1_100_000, 1_100_000),
+        ] {
+            client
+                .execute(
+                    "INSERT INTO ks.t (k, a, b) VALUES (?, ?, ?)",
+                    (k, "x".repeat(a), "x".repeat(b)),
+                )
+                .await?;
+        }
+        let importer =
+            Importer::new(source, target)?.with(&["--keyspace=ks", "--json", "--no-verify"]);
+        assert_eq!(importer.run(&[], 3).await?.json("/copy/rejected")?, 2);
+        assert_eq!(rows(target, "SELECT k FROM ks.t").await?.len(), 1);
+        same_rows(
+            source,
+            target,
+            "SELECT WRITETIME(a), WRITETIME(b) FROM ks.t WHERE k = 3",
+        )
+        .await
+        .map(drop)
+    })
+}

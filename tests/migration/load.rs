@@ -30,6 +30,7 @@ fn request(table: &str, rows: Vec<LoadRow>) -> LoadRequest {
         rows,
         consistency: Consistency::Quorum.into(),
         timeout_micros: 0,
+        dry_run: false,
     }
 }
 

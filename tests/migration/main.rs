@@ -12,6 +12,7 @@ mod load;
 mod rerun;
 mod roles;
 mod schema;
+mod sources;
 mod support;
 mod to_backup;
 mod verify;

@@ -188,6 +188,7 @@ fn load(table: &str, values: Vec<Vec<u8>>) -> proto::LoadRequest {
         rows: rows.collect(),
         consistency: Consistency::One.into(),
         timeout_micros: 0,
+        dry_run: false,
     }
 }
 

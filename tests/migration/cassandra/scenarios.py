@@ -133,6 +133,20 @@ def verify_finds_and_fixes_each_kind_of_difference():
         check_equal(source, target, f"planted.{table}", write_times=False)
 
 
+def runs_of_tombstones_are_passed():
+    source = create_keyspace("graves")
+    columns = [f"v{number}" for number in range(100)]
+    source.query(f"CREATE TABLE t (k int, c int, {' int, '.join(columns)} int, PRIMARY KEY (k, c))")
+    for k in range(1000):
+        source.query(f"INSERT INTO t (k, c, v0) VALUES ({k}, 0, 1)")
+    # Twelve adjacent partitions get 10,000 tombstones each, and Cassandra aborts a read at 100,000.
+    for (key,) in source.query("SELECT k FROM t LIMIT 15")[1][3:]:
+        k = int.from_bytes(key, "big")
+        source.query(f"DELETE FROM t WHERE k = {k} AND c = 0")
+        source.query(f"DELETE {', '.join(columns)} FROM t WHERE k = {k} AND c IN {tuple(range(1, 101))}")
+    assert run("graves", "--concurrency=1")["copy"]["rows"] == 988
+
+
 def check_lists_findings_and_roles_keep_their_passwords():
     source, target = create_keyspace("shop"), connect(TARGET)
     script = """
@@ -242,6 +256,7 @@ if __name__ == "__main__":
     every_type_keeps_its_value_write_time_and_ttl()
     verify_finds_and_fixes_each_kind_of_difference()
     check_lists_findings_and_roles_keep_their_passwords()
+    runs_of_tombstones_are_passed()
     import_beside_dual_writes_ends_equal()
     schema_change_stops_the_import()
     partition_of_a_million_rows_survives_faults()

@@ -1,10 +1,10 @@
-//! A native protocol proxy that injects faults into EXECUTE requests.
+//! A native protocol proxy that injects faults into EXECUTE requests, and rewrites responses.
 
 use anyhow::ensure;
 use bytes::{Bytes, BytesMut};
 use quorate_frame::{
-    Acks, ErrorBody, ErrorDetail, HEADER_BYTES, Header, Opcode, Response, ResponseFrame, Version,
-    encode_response,
+    Acks, ErrorBody, ErrorDetail, HEADER_BYTES, Header, Opcode, Request, Response, ResponseFrame,
+    Version, decode_request, decode_response, encode_response,
 };
 use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;
@@ -40,10 +40,13 @@ pub(crate) struct Proxy {
     task: JoinHandle<()>,
 }
 
+type Rewrite = Box<dyn FnMut(Request, &mut Response) + Send>;
+
 struct State {
     upstream: SocketAddr,
     script: Box<dyn FnMut(usize) -> Fault + Send>,
     executions: usize,
+    rewrite: Option<Rewrite>,
 }
 
 impl Proxy {
@@ -54,6 +57,7 @@ impl Proxy {
             upstream,
             script: Box::new(|_| Fault::None),
             executions: 0,
+            rewrite: None,
         }));
         let (address, shared) = (listener.local_addr()?, Arc::clone(&state));
         let task = tokio::spawn(async move {
@@ -78,6 +82,11 @@ impl Proxy {
         let mut state = lock(&self.state);
         state.script = Box::new(script);
         state.executions = 0;
+    }
+
+    /// Lets `rewrite` change each response of the server.
+    pub(crate) fn rewrite(&self, rewrite: impl FnMut(Request, &mut Response) + Send + 'static) {
+        lock(&self.state).rewrite = Some(Box::new(rewrite));
     }
 
     /// Returns the number of EXECUTE requests since the script was set.
@@ -118,7 +127,16 @@ async fn relay(mut client: TcpStream, state: Arc<Mutex<State>>) -> anyhow::Resul
         let mut response = match fault {
             Fault::None | Fault::Cut => {
                 server.write_all(&request).await?;
-                read_message(&mut server).await?.1
+                let (reply, bytes) = read_message(&mut server).await?;
+                if let Some(rewrite) = &mut lock(&state).rewrite {
+                    let body = |message: Vec<u8>| Bytes::from(message).slice(HEADER_BYTES..);
+                    let request = decode_request(Version::V4, &header, body(request))?.request;
+                    let mut response = decode_response(Version::V4, &reply, body(bytes))?.response;
+                    rewrite(request, &mut response);
+                    encode(header, response)
+                } else {
+                    bytes
+                }
             }
             Fault::Hang => continue,
             Fault::Garbage => b"HTTP/1.1 502 Bad Gateway\r\n\r\n".to_vec(),
@@ -180,6 +198,10 @@ fn error(request: Header, message: &str, detail: ErrorDetail) -> Vec<u8> {
         message: message.to_owned(),
         detail,
     });
+    encode(request, response)
+}
+
+fn encode(request: Header, response: Response) -> Vec<u8> {
     let mut bytes = BytesMut::new();
     encode_response(
         Version::V4,

@@ -2,7 +2,7 @@
 
 mod report;
 
-use crate::schema::{Schema, SchemaArgs, select_nothing};
+use crate::schema::{Schema, SchemaArgs, list_permissions, select_nothing};
 use anyhow::Context as _;
 use futures_util::future::join_all;
 use quorate_cassandra::{ErrorKind, Session};
@@ -122,21 +122,9 @@ async fn may_unmask(source: &Session, role: &str, table: &SourceTable) -> anyhow
         return Ok(true);
     }
     let list = format!("LIST UNMASK ON TABLE {} OF {role}", table.cql_name());
-    // Without authorization, Cassandra answers with an internal error, which `Session::query` would keep retrying.
-    for node in 0..source.cluster().nodes.len() {
-        match source.query_node(node, &list).await {
-            Ok(page) => return Ok(!page.rows.is_empty()),
-            Err(error)
-                if error
-                    .message
-                    .contains("not supported by AllowAllAuthorizer") =>
-            {
-                return Ok(true);
-            }
-            Err(_) => {}
-        }
-    }
-    Ok(!source.query(&list).await?.rows.is_empty())
+    Ok(list_permissions(source, &list)
+        .await?
+        .is_none_or(|page| !page.rows.is_empty()))
 }
 
 /// Finds the tables with recent lightweight transactions. Each node has its own `system.paxos`.
@@ -167,10 +155,7 @@ async fn find_conditional_writes(
             .flatten()
             .any(|ids| ids.contains(&table.source_id))
         {
-            findings.pause(
-                &format!("table {}", table.schema.full_name()),
-                "it receives conditional writes, which each cluster evaluates separately",
-            );
+            findings.pause_conditional_writes(&format!("table {}", table.schema.full_name()));
         }
     }
     if let Some(error) = samples.into_iter().find_map(Result::err) {

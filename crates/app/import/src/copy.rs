@@ -89,25 +89,21 @@ impl<S: Sink> TableCopy<'_, S> {
 
     async fn copy_range(&self, range: TokenRange) -> anyhow::Result<()> {
         let has_ttls = |page: &Page| convert(&self.layout, self.rules, &page.rows).has_ttls;
+        let (mut cursor, mut rows) = self.state(|state| state.cursor(range));
         loop {
-            let (paging_state, rows) = self.state(|state| state.cursor(range));
-            let mut page = self
-                .scanner
-                .fresh_page(range, paging_state, has_ttls)
-                .await?;
-            let token = self.scanner.position(range, &page);
-            let next = page.paging_state.take();
+            let page = self.scanner.fresh_page(&mut cursor, has_ttls).await?;
             let counts = self.store(range, page).await?;
+            rows += counts.rows;
             ensure!(
-                next.is_some() || rows + counts.rows != RESULT_ROWS_MAX,
+                cursor.paging_state().is_some() || rows != RESULT_ROWS_MAX,
                 "token range {range} of {} has more rows than the source returns for one query; use --restart with a higher --concurrency",
                 self.name
             );
-            self.state(|state| state.advance(range, token, next.as_deref(), counts));
+            self.state(|state| state.advance(&cursor, counts));
             if let Some(checkpoint) = self.checkpoint {
                 checkpoint.save_if_due()?;
             }
-            if next.is_none() {
+            if cursor.is_finished() {
                 return self.sink.finish_range(range).await;
             }
         }

@@ -37,8 +37,32 @@ impl LoadTarget {
         client: &Client,
         rows: &[LoadRow],
     ) -> Result<Vec<RejectedRow>, ClientError> {
-        let (pieces, mut rejected) = pieces(rows);
-        for pieces in chunks(&pieces, REQUEST_ROWS, |piece| piece.bytes) {
+        let (mut pieces, mut rejected) = pieces(rows);
+        // The target judges each piece separately, so it could store one part of a row and reject another.
+        for of_row in pieces.chunk_by(|piece, next| piece.index == next.index) {
+            if of_row.len() > 1 {
+                rejected.extend(self.send(client, of_row, true).await?);
+            }
+        }
+        pieces.retain(|piece| {
+            rejected
+                .iter()
+                .all(|rejection| rejection.row != piece.index)
+        });
+        rejected.extend(self.send(client, &pieces, false).await?);
+        rejected.sort_by_key(|rejection| rejection.row);
+        rejected.dedup_by_key(|rejection| rejection.row);
+        Ok(rejected)
+    }
+
+    async fn send(
+        &self,
+        client: &Client,
+        pieces: &[Piece<'_>],
+        dry_run: bool,
+    ) -> Result<Vec<RejectedRow>, ClientError> {
+        let mut rejected = Vec::new();
+        for pieces in chunks(pieces, REQUEST_ROWS, |piece| piece.bytes) {
             let request = proto::LoadRequest {
                 keyspace: self.keyspace.clone(),
                 table: self.table.clone(),
@@ -46,6 +70,7 @@ impl LoadTarget {
                 rows: pieces.iter().map(row_message).collect(),
                 consistency: proto::Consistency::from(self.consistency).into(),
                 timeout_micros: 0,
+                dry_run,
             };
             for rejection in client.load(request).await?.rejected {
                 let piece = pieces.get(rejection.row as usize).ok_or_else(|| {
@@ -58,8 +83,6 @@ impl LoadTarget {
                 });
             }
         }
-        rejected.sort_by_key(|rejection| rejection.row);
-        rejected.dedup_by_key(|rejection| rejection.row);
         Ok(rejected)
     }
 }

@@ -65,9 +65,9 @@ impl Progress {
     }
 
     /// Counts a page. `token` is the position that it reached, if known.
-    pub(crate) fn advance(&self, range: TokenRange, token: Option<i64>, rows: usize, bytes: usize) {
+    pub(crate) fn advance(&self, range: TokenRange, token: i64, rows: usize, bytes: usize) {
         let mut scan = self.scan.borrow_mut();
-        scan.positions.extend(token.map(|token| (range, token)));
+        scan.positions.insert(range, token);
         scan.rows += rows as u64;
         scan.bytes += bytes as u64;
     }
@@ -164,7 +164,7 @@ mod tests {
         progress.plan("ks.b".to_owned(), 200);
         progress.begin("copying", "ks.a", &[(TokenRange::FULL, 0)]);
         assert_eq!(line(), "[1/2] copying ks.a: 50%");
-        progress.advance(TokenRange::FULL, Some(1 << 62), 20_000, 10 << 20);
+        progress.advance(TokenRange::FULL, 1 << 62, 20_000, 10 << 20);
         assert_eq!(
             line(),
             "[1/2] copying ks.a: 75%, 20,000 rows, 2,000 rows/s, 1.0 MiB/s, 10 s left (1 min 30 s for all tables)"

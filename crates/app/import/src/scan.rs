@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cassandra::{Error, ErrorKind, Page, PageRequest, Statement};
 use quorate_migrate::Layout;
-use quorate_migrate::scan::{ScanLimits, split_ring};
+use quorate_migrate::scan::{RangeCursor, ScanLimits, split_ring};
 use quorate_migrate::schema::SourceTable;
 use quorate_types::TokenRange;
 use std::cell::{Cell, RefCell};
@@ -134,26 +134,21 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Returns the page of `range` that follows `state`.
-    pub(crate) async fn page(
-        &self,
-        range: TokenRange,
-        state: Option<Bytes>,
-    ) -> anyhow::Result<Page> {
-        self.fresh_page(range, state, |_| false).await
+    /// Returns the next page, and moves the cursor past it.
+    pub(crate) async fn page(&self, cursor: &mut RangeCursor) -> anyhow::Result<Page> {
+        self.fresh_page(cursor, |_| false).await
     }
 
     /// Like [`Self::page`], but reads a slow page up to two more times if it contains TTLs.
     pub(crate) async fn fresh_page(
         &self,
-        range: TokenRange,
-        state: Option<Bytes>,
+        cursor: &mut RangeCursor,
         has_ttls: impl Fn(&Page) -> bool,
     ) -> anyhow::Result<Page> {
         let mut rereads = 0;
         let page = loop {
             let limits = self.limits.get();
-            let (page, latency) = Box::pin(self.fetch(range, state.clone())).await?;
+            let (page, latency) = Box::pin(self.fetch(cursor)).await?;
             self.cx.throttle.consume(page.bytes).await;
             if latency <= FRESH_PAGE_LATENCY || rereads == 2 || !has_ttls(&page) {
                 break page;
@@ -161,37 +156,26 @@ impl<'a> Scanner<'a> {
             self.limits.update(|current| current.after_timeout(limits));
             rereads += 1;
         };
-        self.cx.progress.advance(
-            range,
-            self.position(range, &page),
-            page.rows.len(),
-            page.bytes,
+        let last_token = page.rows.last().and_then(|row| self.layout.token(row));
+        // A slice would keep the whole page in memory.
+        cursor.advance(
+            last_token,
+            page.paging_state.as_deref().map(Bytes::copy_from_slice),
         );
+        self.cx
+            .progress
+            .advance(cursor.range(), cursor.token(), page.rows.len(), page.bytes);
         Ok(page)
     }
 
-    /// Returns the token up to which `range` has been read after `page`, if the page shows it.
-    pub(crate) fn position(&self, range: TokenRange, page: &Page) -> Option<i64> {
-        match page.paging_state {
-            Some(_) => self.layout.token(page.rows.last()?),
-            None => Some(range.end().value()),
-        }
-    }
-
     /// Reads a page with retries. Also returns the latency of the successful request.
-    async fn fetch(
-        &self,
-        range: TokenRange,
-        paging_state: Option<Bytes>,
-    ) -> anyhow::Result<(Page, Duration)> {
+    async fn fetch(&self, cursor: &mut RangeCursor) -> anyhow::Result<(Page, Duration)> {
+        let range = cursor.range();
         self.release_large_row(range);
-        let bounds = [range.start(), range.end().value()];
         let mut request = PageRequest {
-            values: bounds
-                .map(|token| Bytes::copy_from_slice(&token.to_be_bytes()))
-                .into(),
+            values: Vec::new(),
             page_size: u32::MAX,
-            paging_state,
+            paging_state: cursor.paging_state().cloned(),
             token: Some(range.end()),
             bytes_max: RESPONSE_BYTES_MAX,
         };
@@ -209,6 +193,10 @@ impl<'a> Scanner<'a> {
             let permits = self.requests.acquire_many(permits).await?;
             let (used, started) = (self.limits.get(), Instant::now());
             request.page_size = request.page_size.clamp(1, used.page_rows());
+            request.values = cursor
+                .window()
+                .map(|token| Bytes::copy_from_slice(&token.to_be_bytes()))
+                .into();
             let result = self.cx.source.page(&self.statement, &request).await;
             drop(permits);
             match result {
@@ -233,14 +221,47 @@ impl<'a> Scanner<'a> {
                         // Other ranges can raise the shared limit again before the retry.
                         request.page_size /= 2;
                     }
+                    let is_aborted = error.kind == ErrorKind::ReadFailure;
+                    if is_aborted && (cursor.narrow() || request.page_size > 0) {
+                        continue;
+                    }
+                    if error.kind == ErrorKind::Timeout && request.page_size == 0 {
+                        // Tombstones can also make the search for a single row too slow.
+                        cursor.narrow();
+                    }
                     let action = format!(
                         "reading token range {range} of {} from the source",
                         self.table.schema.full_name()
                     );
-                    backoff.wait(&action, error).await?;
+                    match backoff.wait(&action, error).await {
+                        Err(error) if is_aborted => {
+                            return Err(error.context(self.describe_unreadable(cursor).await));
+                        }
+                        result => result?,
+                    }
                 }
             }
         }
+    }
+
+    /// Names the partition at which a cursor is stuck, and the remedy.
+    async fn describe_unreadable(&self, cursor: &RangeCursor) -> String {
+        let [_, token] = cursor.window();
+        // This fails too if the partition begins with the tombstones.
+        let page = self
+            .cx
+            .source
+            .query_node(0, &self.layout.partition_query(token))
+            .await;
+        let key = page
+            .ok()
+            .and_then(|mut page| page.rows.pop()?.pop()?)
+            .map(|json| format!(" {}", String::from_utf8_lossy(&json)));
+        format!(
+            "the source cannot read the partition{} with token {token}. If its log reports too many tombstones, compact the \
+             table or raise tombstone_failure_threshold there, then run the command again",
+            key.unwrap_or_default()
+        )
     }
 
     /// Changes a request whose response was too large: it asks for fewer rows, or accepts one large row.

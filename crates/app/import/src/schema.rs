@@ -14,6 +14,7 @@ pub(crate) use quorate_migrate::schema::ImportPlan as Schema;
 use quorate_migrate::schema::{AuthCatalog, Catalog, SourceTable, Step, Target, plan};
 use quorate_value::CqlType;
 use std::collections::BTreeSet;
+pub(crate) use system_tables::list_permissions;
 
 /// Reads and translates the source's schema, and changes nothing. Without a target, the plan is for a backup.
 pub(crate) async fn read(
@@ -53,7 +54,7 @@ pub(crate) async fn read(
                 .context("cannot read the roles of the target (--roles needs a superuser)")?,
             None => AuthCatalog::default(),
         };
-        schema.add_roles(&wanted, &existing);
+        schema.add_roles(&wanted, &existing, args.role_options());
     }
     Ok(schema)
 }
@@ -245,7 +246,8 @@ pub(crate) async fn ensure_no_new_tables(
     args: &SchemaArgs,
 ) -> anyhow::Result<()> {
     for keyspace in &args.keyspaces {
-        let read = system_tables::source_catalog(&cx.source, keyspace, &["tables"], None);
+        let read =
+            system_tables::source_catalog(&cx.source, keyspace, &["tables", "columns"], None);
         let catalog = read
             .await
             .with_context(|| format!("cannot read the schema of {keyspace} from the source"))?;
@@ -253,6 +255,7 @@ pub(crate) async fn ensure_no_new_tables(
             let name = row.text("table_name");
             ensure!(
                 schema.metadata.table(keyspace, name).is_ok()
+                    || catalog.is_internal_table(name)
                     || !args.selection().includes_table(keyspace, name),
                 "table {keyspace}.{name} was created in the source during the import; run the import again to copy it"
             );

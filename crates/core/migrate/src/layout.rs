@@ -63,6 +63,15 @@ impl Layout {
         self.select(&format!("token({key}) > ? AND token({key}) <= ?"))
     }
 
+    /// Returns a SELECT of the key of the partition with this token, as JSON.
+    pub fn partition_query(&self, token: i64) -> String {
+        let key = self.key_names(self.partition_key_len).join(", ");
+        format!(
+            "SELECT JSON DISTINCT {key} FROM {} WHERE token({key}) = {token} LIMIT 1",
+            self.table
+        )
+    }
+
     /// Returns a SELECT of the first row that matches the first `key_len` key columns, which are its markers.
     pub fn point_query(&self, key_len: usize) -> String {
         let conditions = self.key_names(key_len).join(" = ? AND ");

@@ -1,5 +1,6 @@
 //! Divides a table scan into token ranges, and adapts its requests to the rows and to the source's load.
 
+use bytes::Bytes;
 use quorate_types::{Token, TokenRange};
 
 /// The number of token ranges above which adjacent ones are merged, to keep checkpoints small.
@@ -22,6 +23,99 @@ pub fn split_ring(ring: &[TokenRange], parts: usize) -> Vec<TokenRange> {
             .filter_map(move |index| TokenRange::new(bound(index), Token::new(bound(index + 1))))
     };
     merged.flat_map(split).collect()
+}
+
+/// The position of a scan within a token range.
+///
+/// Cassandra fails a read at its limit on tombstones, but counts only live rows toward a page. No page is therefore
+/// small enough to pass a long run of deleted rows. The cursor passes it by reading a *window* of the range at a time,
+/// which is halved after a failure and doubled once it has been read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RangeCursor {
+    range: TokenRange,
+    /// The exclusive start of the window.
+    start: i64,
+    /// The inclusive end of the window.
+    end: i64,
+    /// The last token that was read. With a paging state, its partition may have more rows.
+    token: i64,
+    paging_state: Option<Bytes>,
+}
+
+impl RangeCursor {
+    /// Returns a cursor at the start of a range.
+    pub const fn new(range: TokenRange) -> Self {
+        Self::resume(range, range.start(), None)
+    }
+
+    /// Returns a cursor at an earlier cursor's [`Self::token`] and [`Self::paging_state`].
+    pub const fn resume(range: TokenRange, token: i64, paging_state: Option<Bytes>) -> Self {
+        Self {
+            range,
+            start: if paging_state.is_some() {
+                range.start()
+            } else {
+                token
+            },
+            end: range.end().value(),
+            token,
+            paging_state,
+        }
+    }
+
+    /// Returns the whole range.
+    pub const fn range(&self) -> TokenRange {
+        self.range
+    }
+
+    /// Returns the exclusive start and the inclusive end for the next request.
+    pub const fn window(&self) -> [i64; 2] {
+        [self.start, self.end]
+    }
+
+    /// Returns the last token that was read.
+    pub const fn token(&self) -> i64 {
+        self.token
+    }
+
+    /// Returns the paging state for the next request.
+    pub const fn paging_state(&self) -> Option<&Bytes> {
+        self.paging_state.as_ref()
+    }
+
+    /// Returns whether the whole range has been read.
+    pub const fn is_finished(&self) -> bool {
+        self.paging_state.is_none() && self.token == self.range.end().value()
+    }
+
+    /// Moves past a page, whose last row has `last_token`.
+    pub fn advance(&mut self, last_token: Option<i64>, paging_state: Option<Bytes>) {
+        self.paging_state = paging_state;
+        if self.paging_state.is_some() {
+            self.token = last_token.unwrap_or(self.token);
+            return;
+        }
+        let width = self.end.abs_diff(self.start).saturating_mul(2);
+        self.token = self.end;
+        self.start = self.end;
+        self.end = self
+            .end
+            .saturating_add_unsigned(width)
+            .min(self.range.end().value());
+    }
+
+    /// Halves the unread part of the window. Returns `false` if that is a single token.
+    pub const fn narrow(&mut self) -> bool {
+        // The window must keep the paging state's partition, or Cassandra would wrap around the ring.
+        let middle = self
+            .token
+            .saturating_add_unsigned(self.end.abs_diff(self.token) / 2);
+        let is_narrower = self.start < middle && middle < self.end;
+        if is_narrower {
+            self.end = middle;
+        }
+        is_narrower
+    }
 }
 
 /// The page size and concurrency of a scan.
@@ -118,6 +212,30 @@ mod tests {
                 (range.start() == at).then_some(range.end().value())
             });
             assert_eq!(end, Some(i64::MAX));
+        }
+    }
+
+    #[test]
+    fn cursor_narrows_to_an_unreadable_token_and_widens_after_it() {
+        for bad in [i64::MIN + 1, -1, 0, 12_345, i64::MAX] {
+            let mut cursor = RangeCursor::new(TokenRange::FULL);
+            let mut stuck = Vec::new();
+            for _ in 0..400 {
+                let [start, end] = cursor.window();
+                if start < bad && bad <= end {
+                    if cursor.narrow() {
+                        continue;
+                    }
+                    stuck.push([start, end]);
+                }
+                cursor.advance(None, None);
+                assert_eq!(
+                    RangeCursor::resume(TokenRange::FULL, cursor.token(), None).window()[0],
+                    end
+                );
+            }
+            assert!(cursor.is_finished());
+            assert_eq!(stuck, [[bad - 1, bad]]);
         }
     }
 

@@ -7,6 +7,7 @@
 //! Every statement is first executed on a model of the target by the server's own planner, so problems are found
 //! before anything is created.
 
+mod access;
 mod catalog;
 mod ddl;
 mod existing;
@@ -15,10 +16,12 @@ mod model;
 mod planner;
 mod replication;
 mod roles;
+mod scylla;
 mod selection;
 #[cfg(test)]
 mod tests;
 
+pub use access::{Grants, RestrictedRoles, RoleOptions};
 pub use catalog::{Catalog, Row, TableShape};
 pub use findings::{Finding, Findings};
 pub use planner::{Target, plan};

@@ -138,6 +138,8 @@ pub struct Load {
     pub columns: Vec<String>,
     /// The rows.
     pub rows: Vec<LoadRow>,
+    /// Whether to check the rows without writing them.
+    pub is_dry_run: bool,
     /// Execution options. A load has no receipt, session or idempotency key.
     pub options: Options,
 }

@@ -21,6 +21,7 @@ pub(crate) fn request(
         keyspace: request.keyspace,
         table: request.table,
         columns: request.columns,
+        is_dry_run: request.dry_run,
         rows: request.rows.into_iter().map(row).collect(),
     })
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_migrate::Estimates;
+use quorate_migrate::scan::RangeCursor;
 use quorate_types::{Token, TokenRange};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -44,7 +45,7 @@ pub(crate) struct TableState {
 #[derive(Default, Serialize, Deserialize)]
 struct RangeState {
     end: i64,
-    /// The last token that was read. It is used only to display the progress.
+    /// The last token that was read. Without a paging state, the range continues after it.
     token: Option<i64>,
     paging_state: Option<Vec<u8>>,
     is_finished: bool,
@@ -99,31 +100,28 @@ impl TableState {
             .collect()
     }
 
-    /// Returns the paging state at which a range continues, and the number of rows before it.
-    pub(crate) fn cursor(&self, range: TokenRange) -> (Option<Bytes>, u64) {
-        let state = self.ranges.get(&range.start());
-        state.map_or((None, 0), |state| {
-            (
-                state.paging_state.clone().map(Bytes::from),
-                state.counts.rows,
-            )
-        })
+    /// Returns the position at which a range continues, and the number of rows before it.
+    pub(crate) fn cursor(&self, range: TokenRange) -> (RangeCursor, u64) {
+        let Some(state) = self.ranges.get(&range.start()) else {
+            return (RangeCursor::new(range), 0);
+        };
+        let token = state.token.unwrap_or(range.start());
+        let paging_state = state.paging_state.clone().map(Bytes::from);
+        (
+            RangeCursor::resume(range, token, paging_state),
+            state.counts.rows,
+        )
     }
 
-    /// Records a stored page. The last page of a range has no paging state.
-    pub(crate) fn advance(
-        &mut self,
-        range: TokenRange,
-        token: Option<i64>,
-        paging_state: Option<&[u8]>,
-        counts: Counts,
-    ) {
+    /// Records a stored page, and the position after it.
+    pub(crate) fn advance(&mut self, cursor: &RangeCursor, counts: Counts) {
+        let range = cursor.range();
         let Some(state) = self.ranges.get_mut(&range.start()) else {
             return;
         };
-        state.token = token.or(state.token);
-        state.paging_state = paging_state.map(<[u8]>::to_vec);
-        state.is_finished = paging_state.is_none();
+        state.token = Some(cursor.token());
+        state.paging_state = cursor.paging_state().map(|state| state.to_vec());
+        state.is_finished = cursor.is_finished();
         state.counts += counts;
         if state.is_finished && state.counts.rejected == 0 {
             self.completed += state.counts;
@@ -154,25 +152,24 @@ mod tests {
             ..Counts::default()
         };
         let all = split_ring(&[TokenRange::FULL], 3);
+        let end = |range: TokenRange| RangeCursor::resume(range, range.end().value(), None);
+        let middle = RangeCursor::resume(all[1], 7, Some(Bytes::from_static(b"next")));
         let mut table = TableState::new("a".to_owned(), false);
         assert_eq!(table.begin(&all).len(), 3);
-        table.advance(all[0], None, None, page(0));
-        table.advance(all[1], Some(7), Some(b"next"), page(0));
-        table.advance(all[2], None, None, page(1));
+        table.advance(&end(all[0]), page(0));
+        table.advance(&middle, page(0));
+        table.advance(&end(all[2]), page(1));
 
         let mut table: TableState =
             serde_json::from_str(&serde_json::to_string(&table).unwrap()).unwrap();
         assert!(table.belongs_to("a") && !table.belongs_to("b"));
         assert_eq!(table.begin(&[TokenRange::FULL]), [(all[1], 7)]);
-        assert_eq!(
-            table.cursor(all[1]),
-            (Some(Bytes::from_static(b"next")), 10)
-        );
-        table.advance(all[1], None, None, page(0));
+        assert_eq!(table.cursor(all[1]), (middle, 10));
+        table.advance(&end(all[1]), page(0));
         assert_eq!((table.counts().rows, table.counts().rejected), (40, 1));
 
         assert_eq!(table.begin(&all), [(all[2], all[2].start())]);
-        table.advance(all[2], None, None, page(0));
+        table.advance(&end(all[2]), page(0));
         assert_eq!((table.counts().rows, table.counts().rejected), (40, 0));
         assert_eq!(table.begin(&all), []);
     }

@@ -1,6 +1,6 @@
 //! The command line options that select and adapt the imported schema.
 
-use quorate_migrate::schema::{Replication, Selection};
+use quorate_migrate::schema::{Grants, Replication, RestrictedRoles, RoleOptions, Selection};
 use std::collections::BTreeMap;
 
 /// The objects to import, and their replication in the target.
@@ -23,6 +23,13 @@ pub(crate) struct SchemaArgs {
     /// Also import roles, with their password hashes, memberships and permissions.
     #[arg(long)]
     pub(crate) roles: bool,
+    /// The permissions of login roles if the source checks none: `full` access to the imported keyspaces, or only the
+    /// grants that are `stored` in the source.
+    #[arg(long, requires = "roles", value_name = "full|stored")]
+    grants: Option<Grants>,
+    /// How to import roles that the source restricts to datacenters or CIDR groups: with `no-login`, or `unrestricted`.
+    #[arg(long, requires = "roles", value_name = "no-login|unrestricted")]
+    restricted_roles: Option<RestrictedRoles>,
     /// The replication of new keyspaces: a factor for every datacenter, or a CQL map. The default is the source's.
     #[arg(long, value_name = "FACTOR|MAP", value_parser = Replication::parse)]
     pub(crate) replication: Option<BTreeMap<String, String>>,
@@ -42,6 +49,13 @@ impl SchemaArgs {
         Selection {
             tables: &self.tables,
             excluded: &self.exclude,
+        }
+    }
+
+    pub(super) const fn role_options(&self) -> RoleOptions {
+        RoleOptions {
+            grants: self.grants,
+            restricted: self.restricted_roles,
         }
     }
 

@@ -3,6 +3,7 @@
 use futures_util::TryStreamExt;
 use quorate_cassandra::{Error, ErrorKind, Page, Session};
 use quorate_client::{Client, ConsistencyLevel, Query};
+use quorate_cql::quote_string;
 use quorate_migrate::schema::{AuthCatalog, Catalog, Row};
 
 /// Reads tables of `system_schema` for a keyspace, or for one of its tables.
@@ -39,9 +40,15 @@ pub(super) async fn source_roles(source: &Session) -> Result<AuthCatalog, Error>
     } else {
         "system"
     };
+    let list = match source.username() {
+        Some(role) => format!("LIST ALL PERMISSIONS OF {}", quote_string(role)),
+        None => "LIST ALL PERMISSIONS".to_owned(),
+    };
     let mut catalog = AuthCatalog {
         roles: read(keyspace, "roles").await?,
-        permissions: read(keyspace, "role_permissions").await?,
+        // ScyllaDB creates this table only for an authorizer that uses it.
+        permissions: optional(read(keyspace, "role_permissions").await)?,
+        allows_all: list_permissions(source, &list).await?.is_none(),
         unsupported: Vec::new(),
     };
     for table in [
@@ -54,6 +61,27 @@ pub(super) async fn source_roles(source: &Session) -> Result<AuthCatalog, Error>
             .extend(optional(read(keyspace, table).await)?);
     }
     Ok(catalog)
+}
+
+/// Executes LIST PERMISSIONS. Returns `None` if the source checks no permissions.
+pub(crate) async fn list_permissions(source: &Session, cql: &str) -> Result<Option<Page>, Error> {
+    let interpret = |result: Result<Page, Error>| match result {
+        Err(error)
+            if ["not supported by AllowAllAuthorizer", "not anonymous"]
+                .iter()
+                .any(|text| error.message.contains(text)) =>
+        {
+            Ok(None)
+        }
+        result => result.map(Some),
+    };
+    // Without authorization, Cassandra answers with an internal error, which `Session::query` would keep retrying.
+    for node in 0..source.cluster().nodes.len() {
+        if let Ok(page) = interpret(source.query_node(node, cql).await) {
+            return Ok(page);
+        }
+    }
+    interpret(source.query(cql).await)
 }
 
 fn json_rows(result: Result<Page, Error>) -> Result<Vec<Row>, Error> {
@@ -91,7 +119,7 @@ pub(super) async fn target_roles(client: &Client) -> anyhow::Result<AuthCatalog>
     Ok(AuthCatalog {
         roles: target_rows(client, "SELECT JSON * FROM system_auth.roles").await?,
         permissions: target_rows(client, "SELECT JSON * FROM system_auth.role_permissions").await?,
-        unsupported: Vec::new(),
+        ..AuthCatalog::default()
     })
 }
 

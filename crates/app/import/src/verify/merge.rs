@@ -1,20 +1,20 @@
 //! Scans a token range in both clusters, and pairs the rows by key.
 
 use crate::scan::Scanner;
-use crate::target::{RawPage, TargetQuery};
+use crate::target::TargetQuery;
 use anyhow::Result;
 use bytes::Bytes;
+use quorate_migrate::scan::RangeCursor;
 use quorate_migrate::{Decoder, Layout};
 use quorate_query::LoadRow;
 use quorate_types::TokenRange;
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-/// The position of a scan in one cluster. It holds at most one page.
+/// The unmatched rows of a scan in one cluster. It holds at most one page.
 struct Cursor<'a> {
     decoder: Decoder<'a>,
     rows: VecDeque<LoadRow>,
-    paging_state: Option<Bytes>,
     has_more_pages: bool,
 }
 
@@ -23,7 +23,6 @@ impl<'a> Cursor<'a> {
         Self {
             decoder: Decoder::new(layout),
             rows: VecDeque::new(),
-            paging_state: None,
             has_more_pages: true,
         }
     }
@@ -32,10 +31,9 @@ impl<'a> Cursor<'a> {
         self.rows.is_empty() && self.has_more_pages
     }
 
-    fn set_page(&mut self, (rows, paging_state): RawPage) -> Result<()> {
-        self.rows = self.decoder.rows(&rows)?.into();
-        self.has_more_pages = paging_state.is_some();
-        self.paging_state = paging_state;
+    fn set_page(&mut self, rows: &[Vec<Option<Bytes>>], has_more_pages: bool) -> Result<()> {
+        self.rows = self.decoder.rows(rows)?.into();
+        self.has_more_pages = has_more_pages;
         Ok(())
     }
 }
@@ -44,9 +42,10 @@ impl<'a> Cursor<'a> {
 pub(super) struct MergedScan<'a> {
     scanner: &'a Scanner<'a>,
     query: &'a TargetQuery<'a>,
-    range: TokenRange,
+    position: RangeCursor,
     source: Cursor<'a>,
     target: Cursor<'a>,
+    target_paging_state: Option<Bytes>,
 }
 
 impl<'a> MergedScan<'a> {
@@ -59,9 +58,10 @@ impl<'a> MergedScan<'a> {
         Self {
             scanner,
             query,
-            range,
+            position: RangeCursor::new(range),
             source: Cursor::new(layout),
             target: Cursor::new(&query.layout),
+            target_paging_state: None,
         }
     }
 
@@ -70,20 +70,23 @@ impl<'a> MergedScan<'a> {
         let Self {
             scanner,
             query,
-            range,
+            position,
             source,
             target,
+            target_paging_state,
         } = self;
         while source.needs_page() {
-            let page = Box::pin(scanner.page(*range, source.paging_state.take())).await?;
-            source.set_page((page.rows, page.paging_state))?;
+            let page = Box::pin(scanner.page(position)).await?;
+            source.set_page(&page.rows, !position.is_finished())?;
         }
         while target.needs_page() {
+            let range = position.range();
             let bounds = vec![range.start().into(), range.end().value().into()];
-            let page = query
-                .page(bounds, scanner.page_rows(), target.paging_state.take())
+            let (rows, next) = query
+                .page(bounds, scanner.page_rows(), target_paging_state.take())
                 .await?;
-            target.set_page(page)?;
+            target.set_page(&rows, next.is_some())?;
+            *target_paging_state = next;
         }
         let both = source.rows.front().zip(target.rows.front());
         Ok(

@@ -18,6 +18,15 @@ impl Row {
         serde_json::from_slice(json).map(Self)
     }
 
+    /// Returns a row of `role_permissions`.
+    pub(super) fn grant(role: &str, resource: &str, permissions: &[&str]) -> Self {
+        Self(Map::from_iter([
+            ("role".to_owned(), role.into()),
+            ("resource".to_owned(), resource.into()),
+            ("permissions".to_owned(), permissions.into()),
+        ]))
+    }
+
     pub(super) fn value(&self, column: &str) -> &Value {
         self.0.get(column).unwrap_or(&Value::Null)
     }

@@ -99,13 +99,14 @@ pub(super) fn aggregate(keyspace: &str, row: &Row) -> String {
     )
 }
 
-pub(super) fn index(keyspace: &str, row: &Row) -> String {
+pub(super) fn index(catalog: &Catalog, row: &Row) -> String {
     let mut options = row.map("options");
-    let target = options.remove("target").unwrap_or_default();
+    options.remove("target");
+    let target = catalog.index_target(row);
     let index = format!(
         "INDEX IF NOT EXISTS {} ON {} ({target})",
         quote_identifier(row.text("index_name")),
-        qualified(keyspace, row.text("table_name"))
+        qualified(&catalog.keyspace, row.text("table_name"))
     );
     match options.remove("class_name").as_deref().map(quote_string) {
         None => format!("CREATE {index}"),

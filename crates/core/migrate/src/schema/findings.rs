@@ -48,6 +48,14 @@ impl Findings {
         self.write_pauses.push(finding(object, message.into()));
     }
 
+    /// Adds a table that needs a write pause because of lightweight transactions.
+    pub fn pause_conditional_writes(&mut self, object: &str) {
+        self.pause(
+            object,
+            "it receives conditional writes, which each cluster evaluates separately",
+        );
+    }
+
     /// Adds the findings that follow from the column types of a table.
     pub fn review_columns(&mut self, table: &SourceTable) {
         let schema = &table.schema;

@@ -88,7 +88,9 @@ fn translate(
             planner.add_table(row);
         }
         for row in planner.selected("views", "view_name") {
-            planner.add_view(row);
+            if !catalog.is_index_view(row) {
+                planner.add_view(row);
+            }
         }
     }
     plan
@@ -286,6 +288,19 @@ impl<'a> Planner<'a> {
         if !self.selection.includes_table(keyspace, name) {
             return;
         }
+        let object = format!("table {keyspace}.{name}");
+        if catalog.is_cdc_log(name) {
+            self.plan.findings.approximate(
+                &object,
+                "this change log of ScyllaDB is not imported, and Quorate will not write one",
+            );
+        }
+        if catalog.is_internal_table(name) {
+            return;
+        }
+        if catalog.has_paxos_table(name) {
+            self.plan.findings.pause_conditional_writes(&object);
+        }
         let mut losses = Vec::new();
         let cql = ddl::table(catalog, row, &self.plan.metadata, &mut losses);
         let Some(step) = self.create("table", name, row.id(), cql) else {
@@ -325,7 +340,7 @@ impl<'a> Planner<'a> {
                 "index",
                 name,
                 Uuid::nil(),
-                Ok(ddl::index(self.keyspace, row)),
+                Ok(ddl::index(self.catalog, row)),
             );
             self.plan.schema_steps.extend(step);
         }

@@ -3,7 +3,7 @@
 //! An import never alters or revokes anything. It adds missing grants to roles from an earlier import, so that
 //! an interrupted run can be completed, but grants nothing to or on an unrelated role of the same name.
 
-use super::{ImportPlan, Row, Step, ddl, model};
+use super::{ImportPlan, RoleOptions, Row, Step, ddl, model};
 use quorate_cluster::{Metadata, Resource, Role, SaltedHash};
 use quorate_cql::{quote_identifier, quote_string};
 use quorate_types::Permission;
@@ -21,6 +21,8 @@ pub struct AuthCatalog {
     pub permissions: Vec<Row>,
     /// The rows of `network_permissions`, `cidr_permissions` and `identity_to_role`.
     pub unsupported: Vec<Row>,
+    /// Whether the cluster checks no permissions, as with `AllowAllAuthorizer`.
+    pub allows_all: bool,
 }
 
 impl AuthCatalog {
@@ -91,10 +93,20 @@ fn is_copy(source: &Role, target: &Role, extended: &BTreeSet<String>) -> bool {
 
 impl ImportPlan {
     /// Adds the steps that create the source's roles, memberships and permissions.
-    pub fn add_roles(&mut self, source: &AuthCatalog, target: &AuthCatalog) {
-        let wanted = source.metadata();
-        let extended = extended_roles(source, target);
+    pub fn add_roles(&mut self, source: &AuthCatalog, target: &AuthCatalog, options: RoleOptions) {
+        let mut source = source.clone();
+        let mut wanted = source.metadata();
         self.metadata.roles = target.metadata().roles;
+        if source.allows_all {
+            source
+                .permissions
+                .extend(self.implicit_grants(&wanted, target, options.grants));
+        }
+        for role in wanted.roles.values_mut().filter(|role| role.can_login) {
+            Arc::make_mut(role).can_login =
+                self.review_restrictions(role, &source, options.restricted);
+        }
+        let extended = extended_roles(&source, target);
         let mut imported = BTreeSet::new();
         for (name, role) in &wanted.roles {
             match self.metadata.roles.get(name) {
@@ -111,15 +123,9 @@ impl ImportPlan {
             imported.insert(name.as_str());
         }
         self.add_memberships(&wanted, &target.memberships(), &imported);
-        self.add_permissions(source, &target.grants(), &imported);
+        self.add_permissions(&source, &target.grants(), &imported);
         for row in &source.unsupported {
             let role = row.text("role");
-            for (column, kind) in [("dcs", "datacenters"), ("cidr_groups", "CIDR groups")] {
-                let allowed = row.texts(column).join(", ");
-                if !allowed.is_empty() {
-                    self.note(role, &format!("its restriction to {kind} ({allowed}) is not supported; it can log in from anywhere"));
-                }
-            }
             if let Some(identity) = row.value("identity").as_str() {
                 self.note(
                     role,

@@ -209,20 +209,25 @@ fn role_details_that_are_not_imported_are_reported() {
             ),
             row(r#"{"role": "app", "resource": "mbean", "permissions": ["SELECT"]}"#),
         ],
+        allows_all: false,
         unsupported: vec![
             row(r#"{"role": "app", "dcs": ["east"]}"#),
             row(r#"{"role": "app", "dcs": []}"#),
         ],
     };
     let mut plan = planned(with_table(REGULAR, &[VALUE]));
-    plan.add_roles(&source, &AuthCatalog::default());
+    let options = RoleOptions {
+        restricted: Some(RestrictedRoles::Unrestricted),
+        grants: None,
+    };
+    plan.add_roles(&source, &AuthCatalog::default(), options);
     assert_findings(
         &plan.findings.approximations,
         &[
+            "datacenters (east)",
             "no password hash",
             "TRUNCATE",
             "mbean",
-            "datacenters (east)",
         ],
     );
     assert_eq!(

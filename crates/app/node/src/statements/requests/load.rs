@@ -85,6 +85,9 @@ impl<W: World> Executor<W> {
                 &mut held,
             )
         })?;
+        if load.is_dry_run {
+            return Ok(loaded);
+        }
         if self.live().has_guardrails() {
             self.guard_load(
                 &request,
