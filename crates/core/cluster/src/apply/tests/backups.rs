@@ -452,7 +452,7 @@ fn a_schedule_runs_once_per_slot_and_prunes_only_after_verification() {
 }
 
 #[test]
-fn restore_keeps_the_consistency_option_and_needs_replicas_for_it() {
+fn restore_keeps_the_consistency_option_if_it_has_the_replicas() {
     let mut cluster = Cluster::new();
     cluster.apply(&super::consistency::set("read_quorum", "3"));
     cluster.0 = super::consistency::finished(cluster.0);
@@ -461,11 +461,10 @@ fn restore_keeps_the_consistency_option_and_needs_replicas_for_it() {
         replication: Some(testing::texts(super::SIMPLE)),
         ..options("k.t", Some("small.t"))
     };
-    let refused = cluster.undrop(&smaller).unwrap_err().to_string();
-    assert!(
-        refused.contains("read_quorum 3 exceeds the replication factor 1"),
-        "{refused}"
-    );
+    cluster.undrop(&smaller).unwrap();
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    let small = cluster.0.table("small", "t").unwrap();
+    assert_eq!(small.options.consistency.read_quorum, None);
     cluster.undrop(&options("k.t", None)).unwrap();
     assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
     assert_eq!(
