@@ -15,7 +15,7 @@ pub(crate) const KEY: &str = "quorate.checksums";
 pub(crate) const CREATOR: &str = "quorate version";
 
 /// The maximum size of the list of checksums, enough for an export of 10 TiB.
-const JSON_BYTES_MAX: usize = 16 << 20;
+pub(crate) const JSON_BYTES_MAX: usize = 16 << 20;
 
 const BLOCK_BYTES: u64 = 256 << 10;
 

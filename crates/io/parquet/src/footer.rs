@@ -10,10 +10,10 @@ use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-const FOOTER_BYTES_MAX: usize = 128 << 20;
+pub(crate) const FOOTER_BYTES_MAX: usize = 128 << 20;
 
 /// The maximum number of row groups and column chunks together.
-const CHUNKS_MAX: usize = 2_000_000;
+pub(crate) const CHUNKS_MAX: usize = 2_000_000;
 
 /// The pages of one leaf in one row group.
 pub(crate) struct Chunk {

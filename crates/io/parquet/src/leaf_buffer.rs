@@ -107,6 +107,10 @@ fn push_levels(leaves: &mut [LeafBuffer], levels: Levels) {
 }
 
 impl LeafBuffer {
+    pub(crate) const fn entries(&self) -> usize {
+        self.definitions.len()
+    }
+
     fn push_value(&mut self, scalar: Scalar, wire: &[u8]) -> Result<(), Error> {
         match Value::decode(scalar, wire)? {
             Some(Value::Boolean(value)) => self.booleans.push(value),

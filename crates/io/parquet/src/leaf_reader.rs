@@ -16,7 +16,7 @@ const NANOS_PER_MILLI: i64 = 1_000_000;
 const NANOS_PER_DAY: i64 = 86_400_000 * NANOS_PER_MILLI;
 
 /// The maximum size of a row's values. Dictionaries let a small file describe a huge row.
-const ROW_BYTES_MAX: usize = 64 << 20;
+pub(crate) const ROW_BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of values in a row, including lists and structs. That many integers fill a request.
 pub(crate) const ROW_VALUES_MAX: usize = 1 << 21;

@@ -38,4 +38,4 @@ pub use datum::{Datum, Unit};
 pub use error::Error;
 pub use pandas::RangeIndex;
 pub use reader::{Reader, is_parquet};
-pub use writer::Writer;
+pub use writer::{Ending, Writer};

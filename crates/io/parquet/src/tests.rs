@@ -24,7 +24,7 @@ fn write(type_name: &str, literals: &[&str]) -> Result<Vec<u8>, Error> {
         }
         bytes.extend(writer.end_row_group()?);
     }
-    bytes.extend(writer.finish()?);
+    bytes.extend(writer.finish()?.bytes);
     Ok(bytes)
 }
 
@@ -92,7 +92,7 @@ fn empty_values_are_counted_or_refused() {
     writer.write(&[None]).unwrap();
     assert_eq!(writer.empty_values().collect::<Vec<_>>(), [("v", 1)]);
     assert_eq!(
-        read(&writer.finish().unwrap(), 0).unwrap(),
+        read(&writer.finish().unwrap().bytes, 0).unwrap(),
         ["null", "null"]
     );
     let error = write("map<int, int>", &["{'': 1}"]).unwrap_err();
@@ -178,4 +178,16 @@ fn corrupt_row_group_can_be_skipped() {
         "{error}"
     );
     assert_eq!(read(&file, 2).unwrap(), ["3"]);
+}
+
+#[test]
+fn the_writer_reports_a_row_that_the_reader_refuses() {
+    for (bytes, expected) in [
+        (1, None),
+        (crate::leaf_reader::ROW_BYTES_MAX + 1, Some("a row")),
+    ] {
+        let mut writer = Writer::new(vec![("v".to_owned(), Scalar::Blob.into())]).unwrap();
+        writer.write(&[Some(vec![0; bytes].into())]).unwrap();
+        assert_eq!(writer.finish().unwrap().oversized, expected);
+    }
 }

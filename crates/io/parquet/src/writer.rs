@@ -1,8 +1,10 @@
 //! Encodes rows as a Parquet file. The caller writes the returned bytes to a file or a pipe.
 
 use crate::Error;
-use crate::checksum::{CREATOR, Checksum, to_metadata};
+use crate::checksum::{CREATOR, Checksum, JSON_BYTES_MAX, to_metadata};
+use crate::footer::{CHUNKS_MAX, FOOTER_BYTES_MAX};
 use crate::leaf_buffer::{LeafBuffer, Levels, append};
+use crate::leaf_reader::{ROW_BYTES_MAX, ROW_VALUES_MAX};
 use crate::schema::{file_schema, leaf_count};
 use bytes::Bytes;
 use parquet::basic::Compression;
@@ -32,6 +34,15 @@ pub struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
     columns: Vec<Column>,
     checksums: Vec<Checksum>,
+    has_large_row: bool,
+}
+
+/// The end of a file.
+pub struct Ending {
+    /// The last bytes.
+    pub bytes: Vec<u8>,
+    /// The part of the file that is near or above a limit of [`Reader`](crate::Reader). Other programs may read it.
+    pub oversized: Option<&'static str>,
 }
 
 impl Writer {
@@ -67,18 +78,25 @@ impl Writer {
             file,
             columns: columns.collect(),
             checksums: Vec::new(),
+            has_large_row: false,
         })
     }
 
     /// Adds a row, given as the wire bytes of each column. Returns the next bytes of the file, which
     /// are empty unless the row completes a row group.
     pub fn write(&mut self, row: &[Option<Bytes>]) -> Result<Vec<u8>, Error> {
+        let bytes_before = self.buffered_bytes();
+        let entries_before = self.buffered_entries();
         for (column, wire) in self.columns.iter_mut().zip(row) {
             let value = (&column.cql_type, wire.as_deref());
             let appended = append(&mut column.leaves, value, Levels::default());
             column.empty_values += appended.map_err(|error| error.in_column(&column.name))?;
         }
-        if self.buffered_bytes() < ROW_GROUP_BYTES {
+        let bytes = self.buffered_bytes();
+        // The reader also counts the collections and tuples around the entries.
+        self.has_large_row |= bytes - bytes_before > ROW_BYTES_MAX
+            || self.buffered_entries() - entries_before > ROW_VALUES_MAX / 2;
+        if bytes < ROW_GROUP_BYTES {
             return Ok(Vec::new());
         }
         self.end_row_group()
@@ -92,16 +110,35 @@ impl Writer {
     }
 
     /// Returns the last bytes of the file.
-    pub fn finish(mut self) -> Result<Vec<u8>, Error> {
+    pub fn finish(mut self) -> Result<Ending, Error> {
         let mut bytes = if self.buffered_bytes() > 0 {
             self.end_row_group()?
         } else {
             Vec::new()
         };
-        self.file
-            .append_key_value_metadata(to_metadata(&self.checksums));
-        bytes.extend(self.file.into_inner()?);
-        Ok(bytes)
+        let checksums = to_metadata(&self.checksums);
+        let checksum_bytes = checksums.value.as_ref().map_or(0, String::len);
+        let chunks = self.checksums.len() * (self.file.schema_descr().num_columns() + 1);
+        self.file.append_key_value_metadata(checksums);
+        let footer = self.file.into_inner()?;
+        let oversized = if footer.len() > FOOTER_BYTES_MAX
+            || chunks > CHUNKS_MAX
+            || checksum_bytes > JSON_BYTES_MAX
+        {
+            Some("its footer")
+        } else {
+            self.has_large_row.then_some("a row")
+        };
+        bytes.extend(footer);
+        Ok(Ending { bytes, oversized })
+    }
+
+    fn buffered_entries(&self) -> usize {
+        self.columns
+            .iter()
+            .flat_map(|column| &column.leaves)
+            .map(LeafBuffer::entries)
+            .sum()
     }
 
     fn buffered_bytes(&self) -> usize {

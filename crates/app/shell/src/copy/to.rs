@@ -176,10 +176,16 @@ impl Session {
         // A failed export gets no footer, so no reader can mistake it for a complete one.
         if let Some(parquet) = parquet {
             self.warn_of_empty_values(&parquet)?;
-            let bytes = parquet
+            let ending = parquet
                 .finish()
                 .map_err(|error| failed(error.to_string()))?;
-            write(writer(&mut self.output, &mut file), &bytes)?;
+            write(writer(&mut self.output, &mut file), &ending.bytes)?;
+            if let Some(part) = ending.oversized {
+                let text = format!(
+                    "COPY FROM may refuse this file, because {part} is too large. Export fewer rows or columns at a time."
+                );
+                self.output.note(&warning(&text))?;
+            }
         }
         writer(&mut self.output, &mut file).flush()?;
         let text = format!(
