@@ -29,6 +29,8 @@ use bytes::Bytes;
 use quorate_types::{Ballot, Epoch};
 use std::collections::BTreeMap;
 
+/// The size after which a reply gets no more entries, so that it fits in a message.
+const REPLY_BYTES: usize = 16 << 20;
 /// The highest valid slot. The limit ensures that computing the next slot cannot overflow.
 const SLOT_MAX: Epoch = Epoch(1 << 62);
 
@@ -208,7 +210,16 @@ impl SlotLog {
         }
         let after = (std::ops::Bound::Excluded(epoch), std::ops::Bound::Unbounded);
         let count_max = usize::try_from(count_max).unwrap_or(usize::MAX);
-        let entries = self.entries.range(after).take(count_max);
+        let mut bytes = 0;
+        let entries = self
+            .entries
+            .range(after)
+            .take(count_max)
+            .take_while(|(_, value)| {
+                let has_room = bytes < REPLY_BYTES;
+                bytes += value.len();
+                has_room
+            });
         Reply::Entries {
             entries: entries
                 .map(|(slot, value)| (*slot, value.clone()))
@@ -338,6 +349,19 @@ mod tests {
 
     fn bytes(text: &str) -> Bytes {
         Bytes::copy_from_slice(text.as_bytes())
+    }
+
+    #[test]
+    fn large_entries_are_fetched_in_several_replies() {
+        let value = Bytes::from(vec![0; REPLY_BYTES + 1]);
+        let records = [1, 2].map(|slot| Record::Entry {
+            slot: Epoch(slot),
+            value: value.clone(),
+        });
+        let reply = SlotLog::recover(records)
+            .unwrap()
+            .entries_after(Epoch(0), 9);
+        assert!(matches!(reply, Reply::Entries { entries, next: Epoch(3) } if entries.len() == 1));
     }
 
     /// Plays words to a new log and shows each answer, with its record in brackets:
