@@ -1,6 +1,7 @@
 //! Implements [`Store`] with an `ObjectStore`: adds timeouts and classifies errors.
 
 use crate::error::{SettingsError, describe, invalid};
+use crate::shared_directory;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
@@ -8,8 +9,10 @@ use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode};
 use quorate_repository::{Runtime, Store, StoreError, StoreResult};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// The timeout of a request, to which the time for its bytes at the slowest accepted rate is added.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,12 +22,15 @@ const BLOCKING_THREADS_MAX: usize = 16;
 /// The nice value of those threads, relative to the node's. It equals that of compactions.
 const NICENESS: i32 = 5;
 
+/// Limits the threads that compress, encrypt or decode, however many requests are in flight.
+static CPU_PERMITS: Semaphore = Semaphore::const_new(4);
+
 /// The maximum length of a store's error text.
 const MESSAGE_CHARS_MAX: usize = 600;
 
 /// The threads of all stores, which start when the first repository is opened.
 #[derive(Clone, Copy)]
-pub(crate) struct Threads(&'static tokio::runtime::Runtime);
+pub(crate) struct Threads(pub(crate) &'static tokio::runtime::Runtime);
 
 impl Threads {
     pub(crate) fn get() -> Result<Self, SettingsError> {
@@ -59,7 +65,11 @@ impl Runtime for Threads {
     }
 
     fn offload(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
-        self.0.spawn_blocking(work).map(drop).boxed()
+        let task = self.0.spawn(async {
+            let _permit = CPU_PERMITS.acquire().await;
+            tokio::task::spawn_blocking(work).await
+        });
+        task.map(drop).boxed()
     }
 }
 
@@ -70,18 +80,19 @@ type Opener = Arc<dyn Fn() -> Result<Arc<dyn ObjectStore>, Error> + Send + Sync>
 pub(crate) struct Adapter {
     threads: Threads,
     open: Opener,
-    is_remote: bool,
+    /// The directory, unless the store is remote.
+    root: Option<PathBuf>,
 }
 
 /// The failure of a request: the store's error, or `None` for a timeout.
 type Failure = Option<Error>;
 
 impl Adapter {
-    pub(crate) fn local(threads: Threads, open: Opener) -> Self {
+    pub(crate) fn local(threads: Threads, root: PathBuf, open: Opener) -> Self {
         Self {
             threads,
             open,
-            is_remote: false,
+            root: Some(root),
         }
     }
 
@@ -90,7 +101,7 @@ impl Adapter {
         Self {
             threads,
             open: Arc::new(move || Ok(store.clone())),
-            is_remote: true,
+            root: None,
         }
     }
 
@@ -126,7 +137,8 @@ impl Adapter {
             .split_once("status code: ")
             .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
         let is_refusal = matches!(status, Some(300..=407 | 410..=428 | 501 | 507))
-            && !text.contains("RequestTimeout")
+// The job waits for the token to be renewed.
+&& !text.contains("ExpiredToken") && !text.contains("TokenRefreshRequired")
             || text.contains("peer certificate")
             || text.contains("Received redirect");
         if text.contains("InvalidObjectState")
@@ -153,7 +165,14 @@ impl Adapter {
             _ if matches!(status, Some(401 | 403)) => {
                 StoreError::Refused(format!("access was denied; check the credentials: {text}"))
             }
-            Error::Generic { .. } if self.is_remote && !is_refusal => StoreError::Unavailable(text),
+            Error::Generic { .. } if self.root.is_none() && !is_refusal => {
+                StoreError::Unavailable(text)
+            }
+            _ if self.root.is_some() && text.contains("Permission denied") => {
+                StoreError::Refused(format!(
+                    "{text}; nodes with different user IDs need a common group, and a directory with mode 2770"
+                ))
+            }
             _ => StoreError::Refused(text),
         }
     }
@@ -178,16 +197,51 @@ async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Fa
         .map_err(|_| None)
 }
 
+/// Writes an object if the store is a directory that is shared with its group. Returns whether it is.
+async fn put_shared(
+    root: Option<PathBuf>,
+    path: &Path,
+    bytes: Bytes,
+    replaces: bool,
+) -> Result<bool, Failure> {
+    let Some(root) = root else {
+        return Ok(false);
+    };
+    let name = path.to_string();
+    let size = bytes.len() as u64;
+    let write = tokio::task::spawn_blocking(move || {
+        if !shared_directory::is_shared(&root) {
+            return Ok(false);
+        }
+        shared_directory::write(&root, &name, &bytes, replaces).map(|()| true)
+    });
+    let result = within(size, write).await?.map_err(Error::from)?;
+    result.map_err(|error| {
+        Some(Error::Generic {
+            store: "directory",
+            source: error.into(),
+        })
+    })
+}
+
 impl Store for Adapter {
     fn put(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
+        let root = self.root.clone();
         self.request(name, |store, path| async move {
+            if put_shared(root, &path, bytes.clone(), true).await? {
+                return Ok(());
+            }
             within(bytes.len() as u64, store.put(&path, bytes.into())).await??;
             Ok(())
         })
     }
 
     fn put_if_absent(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
+        let root = self.root.clone();
         self.request(name, |store, path| async move {
+            if put_shared(root, &path, bytes.clone(), false).await? {
+                return Ok(());
+            }
             match within(
                 bytes.len() as u64,
                 store.put_opts(&path, bytes.into(), PutMode::Create.into()),

@@ -8,7 +8,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientOptions, RetryConfig};
-use reqwest::Url;
+use reqwest::{Method, StatusCode, Url};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -21,6 +21,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRIES_MAX: usize = 6;
 /// The time after which a request is no longer repeated. SeaweedFS can take 14 s to report a transient error.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Parts of the error codes that AWS sends with status 400, although repeating the request may succeed.
+const TRANSIENT_CODES: [&str; 7] = [
+    "Throttl",
+    "SlowDown",
+    "TooManyRequests",
+    "LimitExceeded",
+    "RequestTimeout",
+    "IDPCommunicationError",
+    "KMSInternal",
+];
 
 pub(crate) fn retries() -> RetryConfig {
     RetryConfig {
@@ -83,13 +94,22 @@ impl HttpService for Connector {
                 invalid(problem),
             ));
         }
+        let is_head = request.method() == Method::HEAD;
         let response = self.transport.execute(request).await?;
         if response.status().is_success() {
             return Ok(response);
         }
-        let (head, body) = response.into_parts();
+        let (mut head, body) = response.into_parts();
         let body = body.bytes().await.unwrap_or_default();
-        let summary = summarize(&String::from_utf8_lossy(&body));
+        let mut summary = summarize(&String::from_utf8_lossy(&body));
+        // The response to HEAD has no error code that could tell throttling from a refusal.
+        if head.status == StatusCode::BAD_REQUEST
+            && (is_head || TRANSIENT_CODES.iter().any(|code| summary.contains(code)))
+        {
+            // `object_store` decides by the status whether to repeat a request.
+            head.status = StatusCode::SERVICE_UNAVAILABLE;
+            summary.push_str(" (sent with status 400)");
+        }
         Ok(HttpResponse::from_parts(head, summary.into()))
     }
 }

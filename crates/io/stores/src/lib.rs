@@ -7,8 +7,10 @@ mod azure;
 mod credentials;
 mod error;
 mod http;
+mod renewal;
 mod s3;
 mod settings;
+mod shared_directory;
 #[cfg(test)]
 mod tests;
 

@@ -8,7 +8,7 @@ use crate::error::{SettingsError, describe, invalid, read};
 use crate::http::{Connector, Endpoint, retries};
 use object_store::CredentialProvider;
 use object_store::aws::{
-    AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider,
+    AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, Checksum,
 };
 use object_store::client::HttpClient;
 use std::path::Path;
@@ -79,6 +79,8 @@ impl Bucket<'_> {
             }
         };
         client_of(&self.endpoint)
+            // A bucket with Object Lock refuses uploads without a checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
             .with_credentials(provider)
             .build()
             .map_err(invalid)

@@ -5,10 +5,11 @@ use crate::azure::Container;
 use crate::credentials::Environment;
 use crate::error::{SettingsError, invalid, read};
 use crate::http::{self, Endpoint};
+use crate::renewal::RenewingStore;
 use crate::s3::{Bucket, Credentials};
 use object_store::client::HttpClient;
 use object_store::local::LocalFileSystem;
-use quorate_repository::{Key, RepositoryAccess, RepositoryError};
+use quorate_repository::{Key, RepositoryAccess, RepositoryError, Store};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -76,23 +77,18 @@ impl RepositorySettings {
         environment: Environment,
     ) -> Result<RepositoryAccess, SettingsError> {
         let threads = Threads::get()?;
-        let store = match self.location()? {
-            Location::Bucket { bucket, prefix } => {
-                Adapter::remote(threads, bucket.connect(transport, environment)?, prefix)
-            }
-            Location::Container { container, prefix } => {
-                Adapter::remote(threads, container.connect(transport, environment)?, prefix)
-            }
-            Location::Directory(path) => {
-                let path = path.to_owned();
-                // Resolving the path can block on a network file system, so it is left to the store's threads.
-                let open = move || {
-                    let directory = LocalFileSystem::new_with_prefix(&path)?;
-                    // Empty directories are kept, because removing one fails a concurrent write to it.
-                    Ok(Arc::new(directory.with_fsync(true)) as _)
-                };
-                Adapter::local(threads, Arc::new(open))
-            }
+        let store: Arc<dyn Store> = if let Some(file) = &self.credentials_file {
+            self.validate()?;
+            let settings = self.clone();
+            let transport = transport.clone();
+            let connect = move || settings.connect(threads, &transport, &|_| None);
+            Arc::new(RenewingStore::new(
+                threads,
+                file.clone(),
+                Box::new(connect),
+            )?)
+        } else {
+            self.connect(threads, transport, environment)?
         };
         let keys = self.key_files.iter().map(|path| {
             Key::new(&read(path)?).ok_or_else(|| {
@@ -105,10 +101,37 @@ impl RepositorySettings {
         });
         Ok(RepositoryAccess {
             name: name.to_owned(),
-            store: Arc::new(store),
+            store,
             runtime: Arc::new(threads),
             keys: keys.collect::<Result<_, _>>()?,
         })
+    }
+
+    fn connect(
+        &self,
+        threads: Threads,
+        transport: &HttpClient,
+        environment: Environment,
+    ) -> Result<Arc<dyn Store>, SettingsError> {
+        let store = match self.location()? {
+            Location::Bucket { bucket, prefix } => {
+                Adapter::remote(threads, bucket.connect(transport, environment)?, prefix)
+            }
+            Location::Container { container, prefix } => {
+                Adapter::remote(threads, container.connect(transport, environment)?, prefix)
+            }
+            Location::Directory(root) => {
+                let path = root.to_owned();
+                // Resolving the path can block on a network file system, so it is left to the store's threads.
+                let open = move || {
+                    let directory = LocalFileSystem::new_with_prefix(&path)?;
+                    // Empty directories are kept, because removing one fails a concurrent write to it.
+                    Ok(Arc::new(directory.with_fsync(true)) as _)
+                };
+                Adapter::local(threads, root.to_owned(), Arc::new(open))
+            }
+        };
+        Ok(Arc::new(store))
     }
 
     fn location(&self) -> Result<Location<'_>, SettingsError> {

@@ -47,6 +47,21 @@ async fn lasting_throttling_makes_the_store_unavailable() {
 }
 
 #[tokio::test]
+async fn throttling_and_expired_tokens_with_status_400_are_temporary() {
+    let store = mock(&[
+        (400, "KMS.ThrottlingException"),
+        OK,
+        (400, ""),
+        (404, ""),
+        (400, "ExpiredToken"),
+    ])
+    .await;
+    store.put("a", Bytes::new()).await.unwrap();
+    assert_fails(store.size("a").await, "NotFound", "");
+    assert_fails(store.get("a").await, "Unavailable", "ExpiredToken");
+}
+
+#[tokio::test]
 async fn a_stopped_server_makes_the_store_unavailable() {
     let store = mock(&[OK]).await;
     store.put("a", Bytes::new()).await.unwrap();
@@ -64,14 +79,14 @@ async fn an_archived_object_fails_the_check_of_its_size() {
 async fn refusals_and_redirects_are_final() {
     let store = mock(&[
         (403, "InvalidAccessKeyId"),
-        (400, "ExpiredToken"),
+        (400, "InvalidToken"),
         (404, "NoSuchBucket"),
         (307, "TemporaryRedirect"),
     ])
     .await;
     for cause in [
         "InvalidAccessKeyId",
-        "ExpiredToken",
+        "InvalidToken",
         "bucket does not exist",
         "307 Temporary Redirect",
     ] {
