@@ -1,5 +1,6 @@
 //! Benchmarks snapshots, backups and restores on three nodes at replication factor 3, with an encrypted repository on the
-//! same disk. The sections are `undrop`, `jobs`, `clients` and `archive`. `QUORATE_MOVED_MB` sets the size of the table.
+//! same disk. The sections are `undrop`, `jobs`, `latency`, `clients` and `archive`.
+//! `QUORATE_MOVED_MB` sets the size of the table.
 
 use anyhow::{Context, anyhow};
 use quorate_benches::bulk::{
@@ -8,6 +9,7 @@ use quorate_benches::bulk::{
 use quorate_benches::native::{Connection, up_to};
 use quorate_benches::nodes::Cluster;
 use quorate_benches::{Run, Table};
+use quorate_harness::bucket::Bucket;
 use quorate_random::Random;
 use quorate_types::{ConsistencyLevel, Token};
 use rustix::fs::{Advice, fadvise};
@@ -18,6 +20,8 @@ use tokio::runtime::Runtime;
 
 /// The length of one sample of client latencies.
 const ROUND: Duration = Duration::from_secs(10);
+/// The time that the section `latency` adds to each request to its bucket.
+const STORE_DELAY: Duration = Duration::from_millis(20);
 const CLIENT_ROUNDS: u32 = 7;
 const CACHE_METRIC: &str = r#"quorate_memory_bytes{use="cache"}"#;
 
@@ -31,9 +35,11 @@ fn main() -> anyhow::Result<()> {
         directory.path().join("key"),
         "a key that protects nothing of value",
     )?;
+    let bucket = Bucket::start()?;
     let setting = format!(
-        "repositories={{ main = {{ url = 'file://{0}', key_files = ['{0}/key'] }} }}",
-        directory.path().display()
+        "repositories={{ main = {{ url = 'file://{0}', key_files = ['{0}/key'] }}, s3 = {{ {1}, key_files = ['{0}/key'] }} }}",
+        directory.path().display(),
+        bucket.keys()
     );
     // Loading in token order saves most of the compaction.
     let mut keys: Vec<usize> = (0..rows_in(megabytes)).collect();
@@ -66,6 +72,9 @@ fn main() -> anyhow::Result<()> {
     if run.wants("jobs") {
         jobs(&cluster, &data, rows_in(megabytes), &mut note)?;
     }
+    if run.wants("latency") {
+        latency(&cluster, &bucket, &mut note)?;
+    }
     if run.wants("clients") {
         note(
             "backup beside clients",
@@ -83,26 +92,94 @@ fn connect(cluster: &Cluster) -> anyhow::Result<Connection> {
     Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)
 }
 
-/// Runs an admin command. Describes its duration, the CPU time of all nodes, and the largest growth of a node's memory.
+/// The cost of an admin command.
+struct Cost {
+    elapsed: Duration,
+    /// The CPU time of all nodes.
+    cpu: Duration,
+    /// The largest growth of a node's memory, and the most memory that a node had.
+    growth_mib: u64,
+    peak_mib: u64,
+}
+
+/// Runs an admin command, and describes its cost.
 fn measure(cluster: &Cluster, command: &str) -> anyhow::Result<String> {
+    let cost = cost_of(cluster, command)?;
+    Ok(format!(
+        "{:.1?}; {:.1?} of CPU; {} MiB more memory",
+        cost.elapsed, cost.cpu, cost.growth_mib
+    ))
+}
+
+fn cost_of(cluster: &Cluster, command: &str) -> anyhow::Result<Cost> {
     wait_until_idle(cluster)?;
     let (cpu, before, begun, mut growth) =
         (cluster.cpu()?, cluster.resident_mib()?, Instant::now(), 0);
+    let mut peak_mib = 0;
     thread::scope(|scope| {
         let running = scope.spawn(|| cluster.admin(1, command));
         while !running.is_finished() {
             for (now, before) in cluster.resident_mib()?.into_iter().zip(&before) {
                 growth = now.saturating_sub(*before).max(growth);
+                peak_mib = now.max(peak_mib);
             }
             thread::sleep(Duration::from_millis(20));
         }
         running.join().map_err(|_| anyhow!("a thread panicked"))?
     })?;
-    Ok(format!(
-        "{:.1?}; {:.1?} of CPU; {growth} MiB more memory",
-        begun.elapsed(),
-        cluster.cpu()?.saturating_sub(cpu)
-    ))
+    Ok(Cost {
+        elapsed: begun.elapsed(),
+        cpu: cluster.cpu()?.saturating_sub(cpu),
+        growth_mib: growth,
+        peak_mib,
+    })
+}
+
+/// Runs each job against a bucket in memory, without and with a delay on every request.
+fn latency(
+    cluster: &Cluster,
+    bucket: &Bucket,
+    note: &mut impl FnMut(&str, String),
+) -> anyhow::Result<()> {
+    const JOBS: [(&str, &str); 5] = [
+        ("first backup", "backup run s3"),
+        ("unchanged backup", "backup run s3"),
+        ("verification", "backup verify s3"),
+        ("deep verification", "backup verify s3 --deep"),
+        ("restore", "restore s3"),
+    ];
+    connect(cluster)?.query("ALTER TABLE elastic.kv WITH allow_auto_snapshot = false")?;
+    let round = |delay| {
+        bucket.state().objects.clear();
+        bucket.state().delay = delay;
+        cluster.admin(1, "backup init s3")?;
+        let mut costs = Vec::new();
+        for (job, command) in JOBS {
+            if job == "restore" {
+                connect(cluster)?.query("DROP TABLE elastic.kv")?;
+            }
+            bucket.state().requests.clear();
+            let cost = cost_of(cluster, command)?;
+            costs.push((job, cost, bucket.state().requests.len()));
+        }
+        anyhow::Ok(costs)
+    };
+    for ((job, fast, _), (_, slow, requests)) in
+        round(Duration::ZERO)?.into_iter().zip(round(STORE_DELAY)?)
+    {
+        note(
+            &format!("{job}, {STORE_DELAY:?} per request"),
+            format!(
+                "{:.2} times as long ({:.2?} / {:.2?}); {requests} requests; {} MiB more memory, peak {} MiB",
+                slow.elapsed.div_duration_f64(fast.elapsed),
+                slow.elapsed,
+                fast.elapsed,
+                slow.growth_mib.max(fast.growth_mib),
+                slow.peak_mib.max(fast.peak_mib)
+            ),
+        );
+    }
+    Ok(())
 }
 
 fn stored_bytes(data: &Path) -> anyhow::Result<f64> {

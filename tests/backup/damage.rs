@@ -88,23 +88,30 @@ fn salvage_restores_all_rows_outside_the_listed_ranges() -> anyhow::Result<()> {
         admin(cluster, "backup run main k.t").await?;
         flip(&repository.largest()?.0)?;
         let restore = admin(cluster, "restore main k.t --as saved --allow-partial").await?;
-        let bound = |name| {
-            restore
-                .pointer(&format!("/lost/0/{name}"))
-                .and_then(|token| token.as_str())
-                .context("no range is listed")
-        };
-        let range = format!(
-            "WHERE token(k) > {} AND token(k) <= {}",
-            bound("start")?,
-            bound("end")?
-        );
-        let lost = number(cluster, &format!("SELECT count(*) FROM k.t {range}")).await?;
+        let mut lost = 0;
+        for range in restore
+            .get("lost")
+            .and_then(|lost| lost.as_array())
+            .context("no range is listed")?
+        {
+            let bound = |name| {
+                range
+                    .get(name)
+                    .and_then(|token| token.as_str())
+                    .context("a bound is missing")
+            };
+            let range = format!(
+                "WHERE token(k) > {} AND token(k) <= {}",
+                bound("start")?,
+                bound("end")?
+            );
+            lost += number(cluster, &format!("SELECT count(*) FROM k.t {range}")).await?;
+            assert_eq!(
+                number(cluster, &format!("SELECT count(*) FROM k.saved {range}")).await?,
+                0
+            );
+        }
         ensure!((1..60).contains(&lost), "{lost} rows were lost");
-        assert_eq!(
-            number(cluster, &format!("SELECT count(*) FROM k.saved {range}")).await?,
-            0
-        );
         assert_eq!(
             number(cluster, "SELECT count(*) FROM k.saved").await?,
             60 - lost

@@ -39,7 +39,7 @@
 //! | `snapshot list` | `snapshots`: as for `snapshot create` |
 //! | `snapshot drop` | `dropped`: the name |
 //! | `backup init` | `repository`, `keys` |
-//! | `backup list` | `backups`: `id`, `state` (`restorable`, `incomplete`, `damaged` or `unreadable`), `damaged`, `error` (null if the manifest and the archive are readable), `started_millis`, `ended_millis`, `restorable_until_millis` (null without an archive), `bytes`, `tables`, `all_replicas_answered`, `omitted` |
+//! | `backup list` | `backups`: `id`, `state` (`restorable`, `incomplete`, `damaged` or `unreadable`), `damaged`, `error` (null if the manifest and the archive are readable), `started_millis`, `ended_millis`, `restorable_until_millis` (null without an archive), `bytes`, `tables`, `all_replicas_answered`, `datacenters` (empty for all), `omitted` |
 //! | `backup archive` | `is_on`, `keep_secs`, `nodes`: `node`, `archived_millis`, `error` |
 //! | `backup schedule` | `repository`, `last_backup_millis`, `failed`: job kinds, `schedule` (null without one): `every_secs`, `keyspace`, `table`, `keep`, `deep` |
 //! | `backup verify`, `backup prune`, `job wait`, `job pause`, `job resume`, `job cancel` | `job`, `state` (`running`, `paused`, `succeeded`, `failed` or `cancelled`), `message` |

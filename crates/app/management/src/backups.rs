@@ -29,7 +29,9 @@ impl<W: World> AdminApi<W> {
         request: proto::StartBackupRequest,
     ) -> Result<proto::StartBackupResponse, AdminError> {
         let (service, selection) = (self.node.backups(), selection_of(request.selection)?);
-        let (job, backup) = service.start_backup(&request.repository, selection).await?;
+        let (job, backup) = service
+            .start_backup_from(&request.repository, selection, request.datacenters)
+            .await?;
         Ok(proto::StartBackupResponse { job: job.0, backup })
     }
 
@@ -254,6 +256,7 @@ fn summarize(
         restorable_until_millis: restorable_until_secs.map(millis),
         bytes: manifest.stored_bytes(),
         tables: names.filter(|name| !omitted.contains(name)).collect(),
+        datacenters: manifest.header.datacenters.clone(),
         all_replicas_answered: manifest.all_replicas_answered(),
         omitted: omitted.clone(),
     }

@@ -33,7 +33,7 @@ impl Coverage {
 
     /// Returns parts that cover the ring exactly once, or `None` if there are gaps.
     pub fn cover(&self, table: TableVersion) -> Option<Vec<Part>> {
-        let (mut cover, mut covered) = (Vec::new(), i64::MIN);
+        let (mut cover, mut covered) = (Vec::<Part>::new(), i64::MIN);
         for part in self.0.get(&table)? {
             if part.start <= covered && covered < part.end {
                 let mut clipped = Part {
@@ -41,7 +41,14 @@ impl Coverage {
                     ..part.clone()
                 };
                 clipped.chunks.retain(|chunk| chunk.last > covered);
-                cover.push(clipped);
+                match cover.last_mut() {
+                    // An empty table takes one part, however many ranges the ring has.
+                    Some(last) if last.chunks.is_empty() && clipped.chunks.is_empty() => {
+                        last.end = clipped.end;
+                        last.all_replicas &= clipped.all_replicas;
+                    }
+                    _ => cover.push(clipped),
+                }
                 covered = part.end;
             }
         }

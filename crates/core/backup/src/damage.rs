@@ -99,6 +99,7 @@ mod tests {
     fn chunk(id: u128, first: i64, last: i64) -> Chunk {
         let object = |id| ObjectRef {
             id: Uuid::from_u128(id),
+            slice: None,
             bytes: 1,
         };
         Chunk {

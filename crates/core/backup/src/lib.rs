@@ -14,6 +14,7 @@ mod expiry;
 mod log_index;
 mod log_object;
 mod manifest;
+mod pack;
 mod retention;
 mod summary;
 
@@ -25,6 +26,7 @@ pub use expiry::shift_expiry;
 pub use log_index::{LogIndex, Period, REPLAY_MARGIN_SECS, restored_without_backup};
 pub use log_object::{LogBuilder, LogContents, LogName, LogOrigin, LogPoint};
 pub use manifest::{Chunk, Header, Manifest, ObjectRef, Part, TableBackup, TableVersion};
+pub use pack::{PACK_BYTES, PACKED_CHUNK_BYTES_MAX, PackSlice};
 pub use quorate_cluster::{Lineage, Selection, TimelineId};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
 pub use summary::{Summary, import_cluster_id};

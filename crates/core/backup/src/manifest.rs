@@ -1,6 +1,6 @@
 //! Manifests and parts, which are stored as JSON. A field may be added with a default, but never renamed.
 
-use crate::base64_field;
+use crate::{PackSlice, base64_field};
 use bytes::Bytes;
 use quorate_types::{Epoch, TableId, Token, TokenRange};
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,9 @@ pub struct Header {
     pub ended_secs: u32,
     /// The tables whose rows are missing because they were dropped or truncated meanwhile.
     pub omitted: Vec<String>,
+    /// The only datacenters that were read, or empty for all. Writes that had not reached them are missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub datacenters: Vec<String>,
     /// The schema and roles, as encoded cluster metadata.
     #[serde(with = "base64_field")]
     pub catalog: Bytes,
@@ -84,7 +87,7 @@ pub struct Chunk {
     pub digest: Bytes,
     /// The object with the blocks of this or an earlier backup.
     pub base: ObjectRef,
-    /// The object with the hashes of those blocks.
+    /// The object with the hashes of those blocks. A packed chunk has none, and repeats its base here.
     pub index: ObjectRef,
     /// The object with the differences from the base.
     pub delta: Option<ObjectRef>,
@@ -101,6 +104,9 @@ pub struct ObjectRef {
     pub id: Uuid,
     /// Its stored size.
     pub bytes: u64,
+    /// The place of the chunk, if the object is a pack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slice: Option<PackSlice>,
 }
 
 impl Header {
@@ -178,7 +184,7 @@ impl TableBackup {
         let chunks = self.parts.iter().flat_map(|part| &part.chunks);
         chunks
             .flat_map(Chunk::objects)
-            .map(|object| object.bytes)
+            .map(ObjectRef::share_bytes)
             .fold(0, u64::saturating_add)
     }
 
@@ -193,7 +199,13 @@ impl TableBackup {
 impl Chunk {
     /// Returns the objects that the chunk refers to.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
-        [&self.base, &self.index].into_iter().chain(&self.delta)
+        let index = (!self.is_packed()).then_some(&self.index);
+        iter::once(&self.base).chain(index).chain(&self.delta)
+    }
+
+    /// Returns whether the chunk is stored in a pack.
+    pub const fn is_packed(&self) -> bool {
+        self.base.slice.is_some()
     }
 
     /// Returns whether a delta of this size is better than a new base of `bytes`. Deltas are cumulative, so a new base
@@ -204,6 +216,15 @@ impl Chunk {
 }
 
 impl ObjectRef {
+    /// Returns the stored size, or the chunk's share of it in a pack.
+    fn share_bytes(&self) -> u64 {
+        self.slice.map_or(self.bytes, |slice| {
+            self.bytes
+                .saturating_mul(slice.bytes.into())
+                .div_ceil(slice.pack_bytes.max(1).into())
+        })
+    }
+
     /// Returns the object's name in the store.
     pub fn name(&self) -> String {
         format!("data/{}", self.id)

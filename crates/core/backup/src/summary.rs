@@ -19,6 +19,8 @@ pub struct Summary {
     pub ended_secs: u32,
     /// Whether the importer wrote the backup. An import can leave out any table or role, so its absence proves nothing.
     pub is_import: bool,
+    /// Whether the backup was limited to some datacenters.
+    pub skips_datacenters: bool,
     /// The keyspaces, including those without tables.
     pub keyspaces: BTreeSet<String>,
     /// The tables whose rows were stored.
@@ -52,6 +54,7 @@ impl Summary {
             is_import: catalog.as_ref().is_some_and(|catalog| {
                 catalog.cluster_id == import_cluster_id(&header.cluster_name)
             }),
+            skips_datacenters: !header.datacenters.is_empty(),
             keyspaces: catalog
                 .iter()
                 .flat_map(|catalog| catalog.keyspaces.keys().cloned())
@@ -84,7 +87,7 @@ impl Summary {
     }
 
     pub(crate) fn is_flawless(&self) -> bool {
-        self.omitted.is_empty() && self.damaged.is_empty()
+        self.omitted.is_empty() && self.damaged.is_empty() && !self.skips_datacenters
     }
 
     /// Returns whether the backup cannot take the place of an earlier backup of a table.

@@ -37,7 +37,8 @@ mod types;
 mod views;
 
 use crate::{
-    Change, Metadata, NodeChange, Refused, Routine, SchemaChange, TableSchema, Transformation,
+    BackupChange, Change, Level, Metadata, NodeChange, Refused, Routine, SchemaChange, TableSchema,
+    Transformation,
 };
 use nodes::NodeUpdate;
 use std::sync::Arc;
@@ -50,9 +51,18 @@ const STATE_BYTES_MAX: usize = 16 << 20;
 impl Metadata {
     /// Returns the state after `transformation` and a summary of the change, or the reason for refusing it.
     pub fn apply(&self, transformation: &Transformation) -> Result<(Self, Change), Refused> {
-        if transformation.encode().len() > ENTRY_BYTES_MAX {
+        let bytes_max = match transformation {
+            // A restore carries the schema and roles of its backup, which may be all that a cluster can hold.
+            Transformation::Backup(BackupChange::StartJob { .. })
+                if self.level >= Level::LARGE_RESTORES =>
+            {
+                STATE_BYTES_MAX + ENTRY_BYTES_MAX
+            }
+            _ => ENTRY_BYTES_MAX,
+        };
+        if transformation.encode().len() > bytes_max {
             return invalid(format!(
-                "One statement may change at most {ENTRY_BYTES_MAX} bytes of schema or roles"
+                "One statement may change at most {bytes_max} bytes of schema or roles"
             ));
         }
         let mut next = self.clone();

@@ -143,6 +143,8 @@ pub enum Task {
         selection: Selection,
         /// The selected tables, which the entry that starts the job fills in.
         tables: Vec<SavedTable>,
+        /// The only datacenters whose replicas are read, or empty for all.
+        datacenters: Vec<String>,
     },
     /// Checks a backup.
     Verify {

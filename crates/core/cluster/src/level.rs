@@ -10,7 +10,7 @@
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
-//! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the clocks of earlier runs |
+//! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the clocks of earlier runs |
 //!
 //! # Invariants
 //!
@@ -51,6 +51,10 @@ impl Level {
     pub const PREPARED_TRUNCATE: Self = Self(4);
     /// The first level with snapshots, backups and restores.
     pub const BACKUPS: Self = Self(4);
+    /// The first level at which backups have packs, and can be limited to some datacenters.
+    pub const PACKED_BACKUPS: Self = Self(5);
+    /// The first level at which a restore can have more than 1 MiB of schema and roles.
+    pub(crate) const LARGE_RESTORES: Self = Self(5);
     /// The first level at which Paxos state is purged.
     pub const PAXOS_PURGE: Self = Self(4);
     /// The first level with restores from several or damaged backups, and with the alerts `deep_verify` and `coverage`.

@@ -17,6 +17,13 @@ pub struct Replica {
     pub address: Endpoint,
 }
 
+impl Replica {
+    /// Returns whether the replica is in one of these datacenters. An empty list stands for all.
+    pub fn is_in(&self, datacenters: &[String]) -> bool {
+        datacenters.is_empty() || datacenters.iter().any(|name| **name == *self.datacenter)
+    }
+}
+
 impl From<&Node> for Replica {
     fn from(node: &Node) -> Self {
         Self {

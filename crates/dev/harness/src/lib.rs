@@ -4,8 +4,9 @@
 //! [`until`] polls a condition, such as readiness. The tests and the benchmarks each build a cluster from these
 //! parts, with their own settings and their own definition of readiness. A [`DelayProxy`] makes one node slow.
 //!
-//! [`cassandra`] runs Apache Cassandra, and [`tools`] installs other third-party programs.
+//! [`cassandra`] runs Apache Cassandra, and [`tools`] installs other third-party programs. [`bucket`] imitates S3.
 
+pub mod bucket;
 pub mod cassandra;
 mod network;
 mod process;

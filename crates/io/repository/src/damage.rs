@@ -7,6 +7,7 @@ use crate::{Repository, RepositoryError};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate_backup::{Chunk, Damage, Manifest};
+use std::collections::BTreeSet;
 use uuid::Uuid;
 
 const DAMAGED: &str = "damaged/";
@@ -133,10 +134,13 @@ impl Repository {
 
     async fn examine(
         &self,
-        chunks: Vec<&Chunk>,
+        mut chunks: Vec<&Chunk>,
         depth: Depth,
         marked: &Damage,
     ) -> Result<Findings, RepositoryError> {
+        // A pack is authenticated as a whole, so one of its chunks stands for all.
+        let mut packs = BTreeSet::new();
+        chunks.retain(|chunk| !chunk.is_packed() || packs.insert(chunk.base.id));
         let mut findings = Findings::default();
         let mut chunks = chunks.into_iter();
         let mut running = stream::FuturesOrdered::new();
@@ -171,7 +175,7 @@ impl Repository {
             if let Some(delta) = &chunk.delta {
                 self.unmark(delta.id, marked).await;
             }
-            if depth == Depth::RowsAndIndex {
+            if depth == Depth::RowsAndIndex && !chunk.is_packed() {
                 self.read(&chunk.index.name()).await?;
                 self.unmark(chunk.index.id, marked).await;
             }

@@ -8,10 +8,14 @@
 //! * **BR1** An object is stored before any part that refers to it, and a manifest only when its parts cover the ring.
 //! * **BR2** A data object is deleted only if every manifest is readable and none has referred to it for a day.
 
+mod chunk_upload;
 mod damage;
 mod error;
 mod keys;
 mod log;
+mod pack_cache;
+mod parts;
+mod pipeline;
 mod prune;
 mod reader;
 mod repository;
@@ -25,12 +29,14 @@ pub use damage::Findings;
 pub use error::{RepositoryError, StoreError};
 pub use keys::Key;
 pub use log::{LOG_READS_AT_ONCE, LogListing};
+pub use parts::{PartGroup, Parts};
+pub use pipeline::Pipeline;
 pub use prune::PruneReport;
-pub use repository::{Parts, Repository, RepositoryAccess};
+pub use repository::{Repository, RepositoryAccess};
 pub use search::VerifyTarget;
 pub use store::{InlineRuntime, MemoryStore, Runtime, Store, StoreResult};
 pub use timelines::OtherBranch;
-pub use writer::RangeWriter;
+pub use writer::{BackupWriter, OpenRange, RangeWriter};
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use crate::damage::mark_name;
 use crate::error::failed_to;
-use crate::repository::{DATA, MANIFESTS, PARTS, UNREFERENCED, is_prunable, to_json};
+use crate::repository::{DATA, MANIFESTS, PARTS, UNREFERENCED, is_prunable};
 use crate::{Repository, RepositoryError};
 use quorate_backup::{Chunk, Retention, Summary};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +109,7 @@ impl Repository {
             }
         }
         unreferenced.extend(marked.into_iter().map(mark_name));
+        let mut expired = Vec::new();
         let mut pending = BTreeMap::new();
         for name in unreferenced {
             let since = first_seen
@@ -125,14 +126,15 @@ impl Repository {
                     .chain(&report.removed)
                     .any(|id| Some(&**id) == backup)
             {
-                self.delete(&name).await?;
+                expired.push(name);
                 report.objects_deleted += 1;
             } else {
                 pending.insert(name, since);
             }
         }
+        self.delete_each(expired).await?;
         report.objects_pending = pending.len();
-        self.write(UNREFERENCED, to_json(&pending)).await.map(drop)
+        self.write_json(UNREFERENCED, pending).await
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), RepositoryError> {

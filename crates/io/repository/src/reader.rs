@@ -2,10 +2,11 @@
 
 use crate::error::failed_to;
 use crate::sealing::hash_blocks;
-use crate::{Repository, RepositoryError};
+use crate::{Pipeline, Repository, RepositoryError};
 use bytes::Bytes;
+use futures_util::future::{OptionFuture, join, join3};
 use quorate_backup::blocks::CorruptChunk;
-use quorate_backup::{Chunk, Manifest, blocks};
+use quorate_backup::{Chunk, Manifest, ObjectRef, blocks};
 use quorate_data::PartitionData;
 use quorate_types::Token;
 
@@ -19,14 +20,24 @@ impl Repository {
         chunk: &Chunk,
         checks_digest: bool,
     ) -> Result<Vec<(Token, PartitionData)>, RepositoryError> {
-        let base = self.read(&chunk.base.name()).await?;
-        let delta = match &chunk.delta {
-            Some(delta) => Some(self.read(&delta.name()).await?),
-            None => None,
-        };
+        self.decode_chunk(chunk, checks_digest, |partitions| partitions)
+            .await
+    }
+
+    /// Reads a chunk, and applies `consume` to it on the thread that has decoded it.
+    async fn decode_chunk<T: Send + 'static>(
+        &self,
+        chunk: &Chunk,
+        checks_digest: bool,
+        consume: fn(Vec<(Token, PartitionData)>) -> T,
+    ) -> Result<T, RepositoryError> {
+        let delta = OptionFuture::from(chunk.delta.as_ref().map(|delta| self.read_object(delta)));
+        let (base, delta) = join(self.read_object(&chunk.base), delta).await;
+        let base = base?;
+        let delta = delta.transpose()?;
         let expected = chunk.clone();
         let decoded = self
-            .offload(move || decode(&expected, base, delta, checks_digest))
+            .offload(move || decode(&expected, base, delta, checks_digest).map(consume))
             .await;
         decoded.map_err(|reason| {
             RepositoryError::corrupt(&chunk.delta.as_ref().unwrap_or(&chunk.base).name(), reason)
@@ -41,9 +52,35 @@ impl Repository {
         is_deep: bool,
         on_chunk: impl Fn(u64),
     ) -> Result<(), RepositoryError> {
-        for chunk in manifest.chunks().collect::<Vec<_>>() {
-            self.verify_chunk(chunk, is_deep).await?;
-            on_chunk(chunk.bytes);
+        let mut chunks: Vec<&Chunk> = manifest.chunks().collect();
+        chunks.sort_by_key(|chunk| chunk.is_packed().then_some(chunk.base.id));
+        let groups: Vec<_> = chunks
+            .chunk_by(|left, right| left.is_packed() && left.base.id == right.base.id)
+            .collect();
+        let mut groups = groups.into_iter();
+        let mut checks = Pipeline::default();
+        loop {
+            checks.fill(&mut groups, |group| {
+                let bytes = group
+                    .iter()
+                    .map(|chunk| chunk.bytes)
+                    .fold(0, u64::saturating_add);
+                let check = async move { (bytes, self.verify_group(group, is_deep).await) };
+                (if is_deep { bytes } else { 0 }, check)
+            });
+            let Some((bytes, result)) = checks.pop().await else {
+                return Ok(());
+            };
+            result?;
+            on_chunk(bytes);
+        }
+    }
+
+    /// Checks one chunk, or the chunks of one pack.
+    async fn verify_group(&self, chunks: &[&Chunk], is_deep: bool) -> Result<(), RepositoryError> {
+        let repository = self.with_pack_cache();
+        for chunk in chunks.iter().take(if is_deep { chunks.len() } else { 1 }) {
+            repository.verify_chunk(chunk, is_deep).await?;
         }
         Ok(())
     }
@@ -53,24 +90,38 @@ impl Repository {
         chunk: &Chunk,
         is_deep: bool,
     ) -> Result<(), RepositoryError> {
-        for object in chunk.objects().collect::<Vec<_>>() {
-            let name = object.name();
-            let bytes = self
-                .access
-                .store
-                .size(&name)
-                .await
-                .map_err(failed_to("read", &name))?;
-            if bytes != object.bytes {
-                return Err(RepositoryError::corrupt(
-                    &name,
-                    format!("it has {bytes} bytes instead of {}", object.bytes),
-                ));
-            }
-        }
+        let index = (!chunk.is_packed()).then_some(&chunk.index);
         if is_deep {
-            self.read(&chunk.index.name()).await?;
-            self.read_chunk(chunk, true).await?;
+            // An object of the wrong size fails its checksum.
+            let index = OptionFuture::from(index.map(|index| self.read_object(index)));
+            let (rows, index) = join(self.decode_chunk(chunk, true, drop), index).await;
+            return rows.and(index.transpose().map(drop));
+        }
+        let (base, index, delta) = join3(
+            self.check_size(Some(&chunk.base)),
+            self.check_size(index),
+            self.check_size(chunk.delta.as_ref()),
+        )
+        .await;
+        base.and(index).and(delta)
+    }
+
+    async fn check_size(&self, object: Option<&ObjectRef>) -> Result<(), RepositoryError> {
+        let Some(object) = object else {
+            return Ok(());
+        };
+        let name = object.name();
+        let bytes = self
+            .access
+            .store
+            .size(&name)
+            .await
+            .map_err(failed_to("read", &name))?;
+        if bytes != object.bytes {
+            return Err(RepositoryError::corrupt(
+                &name,
+                format!("it has {bytes} bytes instead of {}", object.bytes),
+            ));
         }
         Ok(())
     }

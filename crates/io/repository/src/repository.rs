@@ -1,15 +1,15 @@
-//! Creates and opens a repository, and stores its objects, parts and manifests.
+//! Creates and opens a repository, and stores its objects and manifests.
 
 use crate::error::failed_to;
-use crate::sealing::{seal, unseal};
+use crate::pack_cache::PackCache;
+use crate::sealing::{CONTENT_BYTES_MAX, seal, seal_json, unseal, unseal_json};
 use crate::timelines::Viewpoint;
 use crate::{Key, RepositoryError, Runtime, Store, StoreError};
 use bytes::Bytes;
-use quorate_backup::{Coverage, Manifest, Part, TableVersion, base64_field};
+use quorate_backup::{Manifest, base64_field};
 use quorate_types::ClusterId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::sync::{Arc, mpsc};
 use uuid::Uuid;
 
@@ -38,6 +38,7 @@ pub struct RepositoryAccess {
 #[derive(Clone)]
 pub struct Repository {
     pub(crate) access: RepositoryAccess,
+    pub(crate) packs: Option<Arc<PackCache>>,
     master: Option<Key>,
     owner: ClusterId,
     pub(crate) viewpoint: Viewpoint,
@@ -54,14 +55,6 @@ struct Descriptor {
 
 #[derive(Serialize, Deserialize)]
 struct WrappedKey(#[serde(with = "base64_field")] Bytes);
-
-/// The parts of a running backup that a node has fetched.
-#[derive(Debug, Default)]
-pub struct Parts {
-    names: BTreeSet<String>,
-    /// Their ranges and chunks.
-    pub coverage: Coverage,
-}
 
 impl RepositoryAccess {
     pub(crate) fn unusable<T>(&self, problem: &str) -> Result<T, RepositoryError> {
@@ -190,6 +183,7 @@ impl Repository {
         }
         Ok(Self {
             access,
+            packs: None,
             master,
             owner: ClusterId(descriptor.owner),
             viewpoint: Viewpoint::default(),
@@ -219,41 +213,11 @@ impl Repository {
         self.access.exists(&marker(backup)).await
     }
 
-    pub(crate) async fn add_part(
-        &self,
-        backup: &str,
-        table: TableVersion,
-        part: &Part,
-    ) -> Result<(), RepositoryError> {
-        let name = format!("{PARTS}{backup}/{}", Uuid::from_bytes(self.access.random()));
-        self.write(&name, to_json(&(table, part))).await.map(drop)
-    }
-
-    /// Fetches the parts that nodes have finished since the last call.
-    pub async fn refresh_parts(
-        &self,
-        backup: &str,
-        parts: &mut Parts,
-    ) -> Result<(), RepositoryError> {
-        for name in self.access.list(&format!("{PARTS}{backup}/")).await? {
-            let is_part = name
-                .rsplit('/')
-                .next()
-                .is_some_and(|id| Uuid::try_parse(id).is_ok());
-            if is_part && !parts.names.contains(&name) {
-                let (table, part) = self.read_json(&name).await?;
-                parts.coverage.add(table, part);
-                parts.names.insert(name);
-            }
-        }
-        Ok(())
-    }
-
     /// Completes a backup, unless another node has done so (**BR1**).
     pub async fn commit(&self, backup: &str, manifest: &Manifest) -> Result<(), RepositoryError> {
         let name = format!("{MANIFESTS}{backup}");
         check_coverage(&name, manifest)?;
-        let sealed = self.seal(&name, to_json(manifest)).await;
+        let sealed = self.seal_json(&name, manifest.clone()).await;
         self.access
             .store
             .put_if_absent(&name, sealed)
@@ -302,8 +266,36 @@ impl Repository {
             .await
     }
 
+    async fn seal_json(&self, name: &str, value: impl Serialize + Send + 'static) -> Bytes {
+        let key = self.master.clone();
+        let name = name.to_owned();
+        let salt = self.access.random();
+        self.offload(move || seal_json(key.as_ref(), &name, salt, &value))
+            .await
+    }
+
+    /// Stores a value of any size as JSON.
+    pub(crate) async fn write_json(
+        &self,
+        name: &str,
+        value: impl Serialize + Send + 'static,
+    ) -> Result<(), RepositoryError> {
+        let sealed = self.seal_json(name, value).await;
+        self.access
+            .store
+            .put(name, sealed)
+            .await
+            .map_err(failed_to("write", name))
+    }
+
     /// Stores an object, and returns its stored size.
     pub(crate) async fn write(&self, name: &str, content: Bytes) -> Result<u64, RepositoryError> {
+        if content.len() as u64 > CONTENT_BYTES_MAX {
+            return self.access.unusable(&format!(
+                "cannot hold {name}: it has {} bytes, and the limit is {CONTENT_BYTES_MAX}",
+                content.len()
+            ));
+        }
         let sealed = self.seal(name, content).await;
         let bytes = sealed.len() as u64;
         self.access
@@ -330,8 +322,16 @@ impl Repository {
         &self,
         name: &str,
     ) -> Result<T, RepositoryError> {
-        let (content, name) = (self.read(name).await?, name.to_owned());
-        self.offload(move || from_json(&name, &content)).await
+        let stored = self
+            .access
+            .store
+            .get(name)
+            .await
+            .map_err(failed_to("read", name))?;
+        let key = self.master.clone();
+        let name = name.to_owned();
+        self.offload(move || unseal_json(key.as_ref(), &name, stored))
+            .await
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of a repository in memory.
 
+mod scale;
+
 use crate::*;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -20,7 +22,11 @@ const DAY: u32 = 86_400;
 type Rows = BTreeMap<(Token, Bytes, Bytes), Bytes>;
 
 fn now<T>(future: impl Future<Output = T>) -> T {
-    future.now_or_never().unwrap()
+    // Nothing waits for I/O, but a pipeline may yield.
+    let mut future = std::pin::pin!(future);
+    (0..10_000)
+        .find_map(|_| future.as_mut().now_or_never())
+        .unwrap()
 }
 
 fn access(store: &Arc<MemoryStore>, keys: &[u8]) -> RepositoryAccess {

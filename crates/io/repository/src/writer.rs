@@ -1,33 +1,278 @@
-//! Writes the pages of one token range as chunks and parts, reusing the objects of the previous backup.
+//! Cuts the pages of token ranges into chunks, uploads them, and then records them in parts.
 
-use crate::sealing::hash_blocks;
-use crate::{Repository, RepositoryError};
-use bytes::Bytes;
-use quorate_backup::blocks::{BlockHash, ChunkBuilder, RawChunk};
-use quorate_backup::{Chunk, Manifest, ObjectRef, Part, TableVersion, blocks};
+use crate::chunk_upload::{NewChunk, Uploaded};
+use crate::{PartGroup, Parts, Pipeline, Repository, RepositoryError};
+use quorate_backup::blocks::{ChunkBuilder, RawChunk};
+use quorate_backup::{
+    Chunk, Manifest, PACK_BYTES, PACKED_CHUNK_BYTES_MAX, Part, TableBackup, TableVersion,
+};
 use quorate_data::{Entry, EntryKind, PartitionData};
 use quorate_types::{Token, TokenRange};
-use uuid::Uuid;
+use std::collections::BTreeMap;
+use std::mem::take;
 
-/// The size at which a part ends with its current partition. A crash loses at most the unfinished part.
+/// The size at which a part ends with its current partition. A crash loses the work since the last stored part.
 const PART_BYTES: u64 = if cfg!(test) { 4 << 20 } else { 256 << 20 };
-/// Of 256 reused chunks, this many are downloaded and checked.
-const READ_BACK_OF_256: u8 = 5;
+/// The size and the number of finished parts at which they are stored together.
+const BATCH_BYTES: u64 = PART_BYTES / 4;
+const BATCH_PARTS: usize = 2_048;
 
-/// The writer of one token range. After an error, it must be dropped.
-pub struct RangeWriter<'a> {
+/// The writer of a series of token ranges, with several uploads in flight. After an error, it must be dropped.
+pub struct BackupWriter<'a> {
     repository: &'a Repository,
     backup: &'a str,
+    /// Without a group, the writer uses the format of level 4: no packs, and an object for each part.
+    group: Option<PartGroup>,
+    uploads: Pipeline<'a, Result<Uploaded, RepositoryError>>,
+    next_number: usize,
+    /// The chunks of the next pack.
+    pack: Vec<(usize, NewChunk)>,
+    pack_bytes: usize,
+    /// The uploaded chunks that no stored part lists yet, by number.
+    stored: BTreeMap<usize, Chunk>,
+    finished: Vec<PendingPart>,
+    /// The size of the chunks since parts were last stored.
+    batch_bytes: u64,
+}
+
+/// A part whose chunks may still be in flight.
+struct PendingPart {
     table: TableVersion,
+    part: Part,
+    chunk_numbers: Vec<usize>,
+}
+
+/// The range that a [`BackupWriter`] is writing. Dropping it gives up its unfinished part.
+pub struct OpenRange<'a> {
+    pending: PendingPart,
     /// The chunks of the previous backup that overlap the range, in token order.
     previous: Vec<&'a Chunk>,
     /// The index after the last of them that was matched.
     next_previous: usize,
-    part: Part,
     part_bytes: u64,
     builder: ChunkBuilder,
     /// The last partition, with only its entries other than rows. The next page may repeat those.
     last: Option<(Token, PartitionData)>,
+}
+
+impl<'a> OpenRange<'a> {
+    /// Starts a range, which reuses the objects of the `previous` backup.
+    pub fn new(table: TableVersion, range: TokenRange, previous: Option<&'a Manifest>) -> Self {
+        let previous =
+            previous.and_then(|manifest| manifest.tables.iter().find(|old| old.version == table));
+        let chunks = previous.into_iter().flat_map(TableBackup::chunks);
+        let part = Part {
+            start: range.start(),
+            end: range.end().value(),
+            all_replicas: true,
+            chunks: Vec::new(),
+        };
+        Self {
+            pending: PendingPart {
+                table,
+                part,
+                chunk_numbers: Vec::new(),
+            },
+            previous: chunks
+                .filter_map(|(tokens, chunk)| tokens.intersection(range).map(|_| chunk))
+                .collect(),
+            next_previous: 0,
+            part_bytes: 0,
+            builder: ChunkBuilder::default(),
+            last: None,
+        }
+    }
+
+    /// Returns the most similar chunk of the previous backup.
+    fn match_previous(&mut self, raw: &RawChunk) -> Option<&'a Chunk> {
+        let (first, last) = (raw.first.value(), raw.last.value());
+        let candidates = self
+            .previous
+            .iter()
+            .copied()
+            .enumerate()
+            .skip(self.previous.partition_point(|old| old.last < first));
+        // Within a large partition, a chunk that was cut at the maximum size can be recognized only by its place.
+        let similarity = |(index, old): &(usize, &Chunk)| {
+            (
+                old.anchor == raw.anchor,
+                old.last.min(last).abs_diff(old.first.max(first)),
+                *index == self.next_previous,
+            )
+        };
+        let (matched, old) = candidates
+            .take_while(|(_, old)| old.first <= last)
+            .max_by_key(similarity)?;
+        self.next_previous = matched + 1;
+        Some(old)
+    }
+}
+
+impl<'a> BackupWriter<'a> {
+    /// Starts to write ranges of one group. A group requires format level 5.
+    pub fn new(repository: &'a Repository, backup: &'a str, group: Option<PartGroup>) -> Self {
+        Self {
+            repository,
+            backup,
+            group,
+            uploads: Pipeline::default(),
+            next_number: 0,
+            pack: Vec::new(),
+            pack_bytes: 0,
+            stored: BTreeMap::new(),
+            finished: Vec::new(),
+            batch_bytes: 0,
+        }
+    }
+
+    /// Runs other work, such as reading the next page, while the uploads continue.
+    pub async fn alongside<F: Future>(&mut self, work: F) -> F::Output {
+        self.uploads.alongside(work).await
+    }
+
+    /// Adds the next page of a range read.
+    pub async fn push(
+        &mut self,
+        range: &mut OpenRange<'a>,
+        page: Vec<PartitionData>,
+        all_replicas: bool,
+    ) -> Result<(), RepositoryError> {
+        range.pending.part.all_replicas &= all_replicas;
+        for mut partition in page {
+            let token = Token::of_key(&partition.key);
+            let mut repeated = Vec::new();
+            match range.last.take() {
+                Some((_, last)) if last.key == partition.key => repeated = last.entries,
+                Some((last, _)) if last < token && range.part_bytes >= PART_BYTES => {
+                    self.end_part(range, last.value()).await?;
+                }
+                _ => {}
+            }
+            for entry in &partition.entries {
+                if !contains(&repeated, entry) && range.builder.push(token, &partition.key, entry) {
+                    self.end_chunk(range).await?;
+                }
+            }
+            partition
+                .entries
+                .retain(|entry| EntryKind::of_suffix(&entry.suffix) != Some(EntryKind::Row));
+            range.last = Some((token, partition));
+        }
+        Ok(())
+    }
+
+    /// Ends a range. It counts as written after the next [`Self::flush`].
+    pub async fn end_range(&mut self, mut range: OpenRange<'a>) -> Result<(), RepositoryError> {
+        let end = range.pending.part.end;
+        self.end_part(&mut range, end).await
+    }
+
+    /// Returns whether enough work is finished to call [`Self::flush`].
+    pub const fn needs_flush(&self) -> bool {
+        !self.finished.is_empty()
+            && (self.group.is_none()
+                || self.batch_bytes >= BATCH_BYTES
+                || self.finished.len() >= BATCH_PARTS)
+    }
+
+    /// Waits for all uploads, then stores the finished parts (**BR1**) and adds them to `parts`.
+    pub async fn flush(&mut self, parts: &mut Parts) -> Result<(), RepositoryError> {
+        while self.collect_upload().await? {}
+        self.end_pack();
+        while self.collect_upload().await? {}
+        let mut batch = Vec::new();
+        for mut pending in take(&mut self.finished) {
+            for number in pending.chunk_numbers {
+                pending.part.chunks.push(
+                    self.stored
+                        .remove(&number)
+                        .expect("BR1: every upload has succeeded"),
+                );
+            }
+            batch.push((pending.table, pending.part));
+        }
+        self.batch_bytes = 0;
+        for object in batch.chunks(if self.group.is_some() { BATCH_PARTS } else { 1 }) {
+            parts.add(
+                self.repository
+                    .add_parts(self.backup, self.group, object.to_vec())
+                    .await?,
+            );
+        }
+        Ok(())
+    }
+
+    async fn end_part(
+        &mut self,
+        range: &mut OpenRange<'a>,
+        end: i64,
+    ) -> Result<(), RepositoryError> {
+        self.end_chunk(range).await?;
+        let pending = &mut range.pending;
+        self.finished.push(PendingPart {
+            table: pending.table,
+            part: Part {
+                end,
+                ..pending.part.clone()
+            },
+            chunk_numbers: take(&mut pending.chunk_numbers),
+        });
+        pending.part.start = end;
+        range.part_bytes = 0;
+        Ok(())
+    }
+
+    async fn end_chunk(&mut self, range: &mut OpenRange<'a>) -> Result<(), RepositoryError> {
+        let Some(raw) = range.builder.finish() else {
+            return Ok(());
+        };
+        let bytes = raw.bytes.len() as u64;
+        let is_packed = self.group.is_some() && raw.bytes.len() <= PACKED_CHUNK_BYTES_MAX;
+        let old = range.match_previous(&raw);
+        self.uploads.push(
+            bytes,
+            self.repository
+                .upload_chunk(self.next_number, raw, old, is_packed),
+        );
+        range.pending.chunk_numbers.push(self.next_number);
+        range.part_bytes += bytes;
+        self.next_number += 1;
+        self.batch_bytes += bytes;
+        while self.uploads.is_full() {
+            self.collect_upload().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the oldest upload. Returns whether there was one.
+    async fn collect_upload(&mut self) -> Result<bool, RepositoryError> {
+        match self.uploads.pop().await.transpose()? {
+            None => return Ok(false),
+            Some(Uploaded::Stored(chunks)) => self.stored.extend(chunks),
+            Some(Uploaded::NeedsPack(number, new)) => {
+                self.pack_bytes += new.raw.bytes.len();
+                self.pack.push((number, new));
+                if self.pack_bytes >= PACK_BYTES {
+                    self.end_pack();
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn end_pack(&mut self) {
+        if !self.pack.is_empty() {
+            let upload = self.repository.upload_pack(take(&mut self.pack));
+            self.uploads.push(take(&mut self.pack_bytes) as u64, upload);
+        }
+    }
+}
+
+/// The writer of one token range, in the format of level 4. It has no uploads in flight between calls, so many can be
+/// open at once. After an error, it must be dropped.
+pub struct RangeWriter<'a> {
+    writer: BackupWriter<'a>,
+    range: OpenRange<'a>,
 }
 
 impl<'a> RangeWriter<'a> {
@@ -39,159 +284,28 @@ impl<'a> RangeWriter<'a> {
         range: TokenRange,
         previous: Option<&'a Manifest>,
     ) -> Self {
-        let previous =
-            previous.and_then(|manifest| manifest.tables.iter().find(|old| old.version == table));
-        let chunks = previous
-            .into_iter()
-            .flat_map(quorate_backup::TableBackup::chunks);
         Self {
-            repository,
-            backup,
-            table,
-            previous: chunks
-                .filter_map(|(tokens, chunk)| tokens.intersection(range).map(|_| chunk))
-                .collect(),
-            part: Part {
-                start: range.start(),
-                end: range.end().value(),
-                all_replicas: true,
-                chunks: Vec::new(),
-            },
-            part_bytes: 0,
-            next_previous: 0,
-            builder: ChunkBuilder::default(),
-            last: None,
+            writer: BackupWriter::new(repository, backup, None),
+            range: OpenRange::new(table, range, previous),
         }
     }
 
-    /// Adds the next page of a range read. Returns whether a part was finished.
+    /// Adds the next page of a range read.
     pub async fn push(
         &mut self,
         page: Vec<PartitionData>,
         all_replicas: bool,
-    ) -> Result<bool, RepositoryError> {
-        self.part.all_replicas &= all_replicas;
-        let start = self.part.start;
-        for mut partition in page {
-            let token = Token::of_key(&partition.key);
-            let mut repeated = Vec::new();
-            match self.last.take() {
-                Some((_, last)) if last.key == partition.key => repeated = last.entries,
-                Some((last, _)) if last < token && self.part_bytes >= PART_BYTES => {
-                    self.end_part(last.value()).await?;
-                }
-                _ => {}
-            }
-            for entry in &partition.entries {
-                if !contains(&repeated, entry) && self.builder.push(token, &partition.key, entry) {
-                    self.end_chunk().await?;
-                }
-            }
-            partition
-                .entries
-                .retain(|entry| EntryKind::of_suffix(&entry.suffix) != Some(EntryKind::Row));
-            self.last = Some((token, partition));
-        }
-        Ok(self.part.start != start)
+    ) -> Result<(), RepositoryError> {
+        self.writer
+            .push(&mut self.range, page, all_replicas)
+            .await?;
+        self.writer.flush(&mut Parts::default()).await
     }
 
     /// Stores the rest of the range.
     pub async fn finish(mut self) -> Result<(), RepositoryError> {
-        self.end_part(self.part.end).await
-    }
-
-    async fn end_part(&mut self, end: i64) -> Result<(), RepositoryError> {
-        self.end_chunk().await?;
-        let part = Part {
-            end,
-            chunks: std::mem::take(&mut self.part.chunks),
-            ..self.part
-        };
-        (self.part.start, self.part_bytes) = (end, 0);
-        self.repository
-            .add_part(self.backup, self.table, &part)
-            .await // BR1
-    }
-
-    async fn end_chunk(&mut self) -> Result<(), RepositoryError> {
-        let Some(raw) = self.builder.finish() else {
-            return Ok(());
-        };
-        let new = self.repository.offload(move || NewChunk::of(raw)).await;
-        let chunk = match self.reuse(&new).await {
-            Ok(Some(chunk)) => chunk,
-            Ok(None) => self.write_base(new).await?,
-            Err(error) if error.is_bad_object() => {
-                self.repository.record_damage(&error).await;
-                tracing::warn!(%error, "an earlier backup is damaged; uploading these rows again");
-                self.write_base(new).await?
-            }
-            Err(error) => return Err(error),
-        };
-        self.part_bytes += chunk.bytes;
-        self.part.chunks.push(chunk);
-        Ok(())
-    }
-
-    /// Stores a chunk as a reference to the most similar previous one, or as a delta, if that pays.
-    async fn reuse(&mut self, new: &NewChunk) -> Result<Option<Chunk>, RepositoryError> {
-        let (first, last, anchor) = (new.raw.first.value(), new.raw.last.value(), new.raw.anchor);
-        let candidates = self
-            .previous
-            .iter()
-            .copied()
-            .enumerate()
-            .skip(self.previous.partition_point(|old| old.last < first));
-        // Within a large partition, a chunk that was cut at the maximum size can be recognized only by its place.
-        let similarity = |(index, old): &(usize, &Chunk)| {
-            (
-                old.anchor == anchor,
-                old.last.min(last).abs_diff(old.first.max(first)),
-                *index == self.next_previous,
-            )
-        };
-        let Some((matched, old)) = candidates
-            .take_while(|(_, old)| old.first <= last)
-            .max_by_key(similarity)
-        else {
-            return Ok(None);
-        };
-        self.next_previous = matched + 1;
-        let [draw] = self.repository.access.random();
-        self.repository
-            .verify_chunk(old, draw < READ_BACK_OF_256)
-            .await?;
-        if old.digest == new.digest {
-            return Ok(Some(old.clone()));
-        }
-        let index = self.repository.read(&old.index.name()).await?;
-        let delta = blocks::delta(&new.blocks, &new.hashes, index.as_chunks().0);
-        let (delta_bytes, bytes) = (delta.len() as u64, new.raw.bytes.len() as u64);
-        if !old.prefers_delta(delta_bytes, bytes) {
-            return Ok(None);
-        }
-        Ok(Some(Chunk {
-            delta: Some(self.write_object(delta).await?),
-            uploads: old.uploads + 1,
-            uploaded_bytes: old.uploaded_bytes + delta_bytes,
-            ..new.described(old.base.clone(), old.index.clone())
-        }))
-    }
-
-    async fn write_base(&self, new: NewChunk) -> Result<Chunk, RepositoryError> {
-        let index = self.write_object(new.hashes.concat().into());
-        let (base, index) =
-            futures_util::future::try_join(self.write_object(new.raw.bytes.clone()), index).await?;
-        Ok(new.described(base, index))
-    }
-
-    async fn write_object(&self, content: Bytes) -> Result<ObjectRef, RepositoryError> {
-        let mut object = ObjectRef {
-            id: Uuid::from_bytes(self.repository.access.random()),
-            bytes: 0,
-        };
-        object.bytes = self.repository.write(&object.name(), content).await?;
-        Ok(object)
+        self.writer.end_range(self.range).await?;
+        self.writer.flush(&mut Parts::default()).await
     }
 }
 
@@ -199,42 +313,4 @@ impl<'a> RangeWriter<'a> {
 fn contains(sorted: &[Entry], entry: &Entry) -> bool {
     let found = sorted.binary_search_by(|other| other.suffix.cmp(&entry.suffix));
     found.is_ok_and(|index| sorted.get(index) == Some(entry))
-}
-
-/// A chunk that has been hashed but not stored.
-struct NewChunk {
-    raw: RawChunk,
-    blocks: Vec<Bytes>,
-    hashes: Vec<BlockHash>,
-    digest: Bytes,
-}
-
-impl NewChunk {
-    fn of(raw: RawChunk) -> Self {
-        let blocks =
-            blocks::split(raw.bytes.clone(), &[]).expect("the builder writes whole blocks");
-        let (hashes, digest) = hash_blocks(&blocks);
-        Self {
-            raw,
-            blocks,
-            hashes,
-            digest,
-        }
-    }
-
-    fn described(&self, base: ObjectRef, index: ObjectRef) -> Chunk {
-        let bytes = self.raw.bytes.len() as u64;
-        Chunk {
-            first: self.raw.first.value(),
-            last: self.raw.last.value(),
-            anchor: self.raw.anchor,
-            bytes,
-            digest: self.digest.clone(),
-            base,
-            index,
-            delta: None,
-            uploads: 1,
-            uploaded_bytes: bytes,
-        }
-    }
 }

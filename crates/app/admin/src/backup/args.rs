@@ -70,6 +70,9 @@ pub enum BackupCommand {
         repository: String,
         /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
+        /// Read only the replicas in this datacenter (repeatable); writes that have not reached it are missing
+        #[arg(long = "datacenter", value_name = "NAME")]
+        datacenters: Vec<String>,
         #[command(flatten)]
         job: JobOptions,
     },

@@ -87,6 +87,7 @@ fn backup(backup: &proto::list_backups_response::Backup) -> Value {
         "restorable_until_millis": manifest.and_then(|manifest| manifest.restorable_until_millis),
         "bytes": manifest.map(|manifest| manifest.bytes),
         "tables": manifest.map(|manifest| &manifest.tables),
+        "datacenters": manifest.map(|manifest| &manifest.datacenters),
         "all_replicas_answered": manifest.map(|manifest| manifest.all_replicas_answered),
         "omitted": manifest.map(|manifest| &manifest.omitted),
     })

@@ -91,10 +91,12 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
         BackupCommand::Run {
             repository,
             tables,
+            datacenters,
             job,
         } => {
             let request = proto::StartBackupRequest {
                 repository,
+                datacenters,
                 selection: tables.map(selection),
             };
             let answer = started(true, service.start_backup(request).await)?;

@@ -195,16 +195,18 @@ fn backups(all: &[proto::list_backups_response::Backup], now_millis: u64) -> Str
             tables = format!("{tables}; damaged: {}", names(&backup.damaged));
         }
         let replicas = if manifest.all_replicas_answered {
-            "all"
+            "all".to_owned()
+        } else if manifest.datacenters.is_empty() {
+            "majority".to_owned()
         } else {
-            "majority"
+            format!("only in {}", manifest.datacenters.join(", "))
         };
         [
             backup.id.clone(),
             backup.state.clone(),
             age(manifest.started_millis, now_millis),
             Size(manifest.bytes).to_string(),
-            replicas.to_owned(),
+            replicas,
             tables,
         ]
     });

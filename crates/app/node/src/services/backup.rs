@@ -264,12 +264,14 @@ impl<W: World> Worker<W> {
                 backup,
                 selection,
                 tables,
+                datacenters,
             } => {
                 let task = upload::BackupTask {
                     repository,
                     backup,
                     selection,
                     tables,
+                    datacenters,
                     started_secs: job.started_secs,
                 };
                 self.interruptible(None, self.back_up(&task, upload))

@@ -3,9 +3,10 @@
 use super::invalid;
 use crate::{
     BackupChange, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused, RepositoryState,
-    Schedule, Task,
+    SavedTable, Schedule, Task,
 };
 use quorate_types::Epoch;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The number of finished jobs that are remembered.
@@ -90,6 +91,7 @@ impl Metadata {
                 repository,
                 selection,
                 tables,
+                datacenters,
                 ..
             } => {
                 let checked = self.check_selection(selection, "the cluster");
@@ -105,6 +107,7 @@ impl Metadata {
                     checked?;
                 }
                 *tables = self.saved_tables(selection);
+                self.check_backup_datacenters(tables, datacenters)?;
             }
             Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
             Task::Verify { .. } | Task::Prune { .. } => {}
@@ -116,6 +119,44 @@ impl Metadata {
             self.finish_job(self.epoch, JobOutcome::Failed, &failure, now_secs);
         }
         Ok(Change::JobStarted(self.epoch))
+    }
+
+    /// Checks that the datacenters to which a backup is limited have a replica of every row.
+    fn check_backup_datacenters(
+        &self,
+        tables: &[SavedTable],
+        datacenters: &[String],
+    ) -> Result<(), Refused> {
+        if datacenters.is_empty() {
+            return Ok(());
+        }
+        self.require_level(Level::PACKED_BACKUPS, "A backup from some datacenters")?;
+        for name in datacenters {
+            if !self.present_nodes().any(|node| *node.datacenter == **name) {
+                return invalid(format!("the cluster has no datacenter '{name}'"));
+            }
+        }
+        let mut keyspaces = BTreeSet::new();
+        for table in tables
+            .iter()
+            .filter(|table| keyspaces.insert(&table.keyspace))
+        {
+            for (_, replicas) in self.ranges_by_id(table.id) {
+                if !replicas.natural.is_empty()
+                    && !replicas
+                        .natural
+                        .iter()
+                        .any(|replica| replica.is_in(datacenters))
+                {
+                    return invalid(format!(
+                        "keyspace {} has token ranges without a replica in {}; back up the other keyspaces by name",
+                        table.keyspace,
+                        datacenters.join(", ")
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn finish_job(

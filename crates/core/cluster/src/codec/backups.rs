@@ -147,7 +147,7 @@ coded_enum!(RestoreSource, "restore source" {
 });
 
 coded_enum!(Task, "task" {
-    1 => Backup { repository, backup, selection, tables },
+    1 => Backup { repository, backup, selection, tables } + 5 => datacenters,
     2 => Verify { repository, backup, is_deep },
     3 => Prune { repository, keep },
     4 => Restore { plan, state },

@@ -107,19 +107,24 @@ macro_rules! coded_struct {
 
 /// An enum as a code byte, then the fields of the variant in the order given. Variants that wrap
 /// another such enum are written as that one, whose codes are a range of their own.
+/// `+ code => field` appends a collection to a variant, which has that code unless the collection is empty.
 macro_rules! coded_enum {
     (
         $name:ident, $what:literal {
-            $($code:literal => $variant:ident { $($field:ident),* }),* $(,)?
+            $($code:literal => $variant:ident { $($field:ident),* } $(+ $extended:literal => $extension:ident)?),* $(,)?
         } $($codes:pat => $wrapper:ident),*
     ) => {
         impl Coded for $name {
             fn write(&self, out: &mut Vec<u8>) {
                 match self {
-                    $(Self::$variant { $($field),* } => {
+                    $(Self::$variant { $($field,)* $($extension)? } => {
                         let code: u8 = $code;
+                        $(let code = if $extension.is_empty() { code } else { $extended };)?
                         code.write(out);
                         $($field.write(out);)*
+                        $(if code == $extended {
+                            $extension.write(out);
+                        })?
                     })*
                     $(Self::$wrapper(wrapped) => wrapped.write(out),)*
                 }
@@ -129,8 +134,12 @@ macro_rules! coded_enum {
                 $(if let Some($codes) = reader.peek() {
                     return Coded::read(reader).map(Self::$wrapper);
                 })*
-                match u8::read(reader)? {
-                    $($code => Ok(Self::$variant { $($field: Coded::read(reader)?),* }),)*
+                let code = u8::read(reader)?;
+                match code {
+                    $($code $(| $extended)? => Ok(Self::$variant {
+                        $($field: Coded::read(reader)?,)*
+                        $($extension: if code == $extended { Coded::read(reader)? } else { Vec::new() },)?
+                    }),)*
                     code => corrupt(format!("unknown {} {code}", $what)),
                 }
             }

@@ -51,7 +51,7 @@ async fn throttling_and_expired_tokens_with_status_400_are_temporary() {
     let store = mock(&[
         (400, "KMS.ThrottlingException"),
         OK,
-        (400, ""),
+        (400, "SlowDown"),
         (404, ""),
         (400, "ExpiredToken"),
     ])

@@ -118,7 +118,23 @@ impl<W: World> BackupService<W> {
         repository: &str,
         selection: Selection,
     ) -> Result<(Epoch, String), BackupError> {
-        let (backup, task) = self.new_backup(repository, selection);
+        self.start_backup_from(repository, selection, Vec::new())
+            .await
+    }
+
+    /// Starts a backup that reads only the replicas in the datacenters with these names, or all if there are none.
+    pub async fn start_backup_from(
+        &self,
+        repository: &str,
+        selection: Selection,
+        mut names: Vec<String>,
+    ) -> Result<(Epoch, String), BackupError> {
+        let (backup, mut task) = self.new_backup(repository, selection);
+        if let Task::Backup { datacenters, .. } = &mut task {
+            names.sort();
+            names.dedup();
+            *datacenters = names;
+        }
         let change = self.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
         self.latest_metadata()
@@ -404,6 +420,7 @@ impl<W: World> BackupService<W> {
                 backup,
                 selection,
                 tables: Vec::new(),
+                datacenters: Vec::new(),
             },
         )
     }

@@ -274,6 +274,9 @@ impl<W: World> Planner<'_, W> {
         replay: Option<LogReplay>,
     ) -> Result<(), BackupError> {
         let backup = &layer.backup;
+        if backup.skips_datacenters {
+            draft.warnings.push(format!("backup {} was read only in {}; it lacks the writes that only other datacenters had", backup.id, manifest.header.datacenters.join(", ")));
+        }
         self.repository
             .check_unambiguous(catalog.cluster_id)
             .await?;

@@ -4,11 +4,12 @@ use super::{BackupError, RETRY_PAUSE, Worker};
 use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
-use quorate_cluster::{Metadata, ReplicaSet, SavedTable, Selection};
+use quorate_cluster::{Level, Metadata, ReplicaSet, SavedTable, Selection};
 use quorate_data::{DataReply, Position, ReadTarget, Slice};
 use quorate_engine::Engine;
-use quorate_repository::{Parts, RangeWriter, Repository};
+use quorate_repository::{BackupWriter, OpenRange, PartGroup, Parts, Repository};
 use quorate_types::{HostId, TokenRange};
+use std::collections::BTreeMap;
 
 /// The number of recent backups that are searched for one with the same scope, to upload deltas against.
 const PREVIOUS_SEARCHED_MAX: usize = 32;
@@ -17,12 +18,19 @@ const PAGE_ATTEMPTS: u32 = 3;
 /// The work of an empty table, in bytes.
 const TABLE_WORK_MIN: u64 = 1 << 20;
 
+/// The number of packs of less than full size that a backup may reuse, for each node.
+const SMALL_PACKS_PER_NODE: usize = 3;
+
+/// The ranges that a node must still upload.
+type Work<'t> = BTreeMap<PartGroup, Vec<(&'t SavedTable, TokenRange)>>;
+
 /// The parameters of a backup job.
 pub(super) struct BackupTask<'a> {
     pub(super) repository: &'a str,
     pub(super) backup: &'a str,
     pub(super) selection: &'a Selection,
     pub(super) tables: &'a [SavedTable],
+    pub(super) datacenters: &'a [String],
     pub(super) started_secs: u32,
 }
 
@@ -44,21 +52,37 @@ impl<W: World> Worker<W> {
             Some(upload) => upload,
             None => upload.insert(self.open_upload(task).await?),
         };
-        upload
-            .repository
-            .refresh_parts(task.backup, &mut upload.parts)
-            .await?;
+        self.refresh_parts(task, upload).await?;
         let metadata = self.context().current_metadata();
         let (work, mut obstacle) = self.assigned_ranges(&metadata, task, &upload.parts);
-        for (table, range) in work {
-            match self.upload_range(upload, task.backup, table, range).await {
-                // Other ranges may have enough replicas.
-                Err(error @ BackupError::Unavailable(_)) => obstacle = Some(error),
-                uploaded => uploaded?,
+        let has_work = !work.is_empty();
+        let repository = upload.repository.with_pack_cache();
+        for (group, ranges) in work {
+            let group = (metadata.level >= Level::PACKED_BACKUPS).then_some(group);
+            let mut writer = BackupWriter::new(&repository, task.backup, group);
+            for (table, range) in ranges {
+                let open = OpenRange::new(version(table), range, upload.previous.as_ref());
+                match self
+                    .upload_range(task, &mut writer, &mut upload.parts, table, range, open)
+                    .await
+                {
+                    // Other ranges may have enough replicas, and the finished ones must still be stored.
+                    Err(error @ BackupError::Unavailable(_)) => obstacle = Some(error),
+                    Err(BackupError::Interrupted) => {
+                        writer.flush(&mut upload.parts).await?;
+                        return Err(BackupError::Interrupted);
+                    }
+                    uploaded => uploaded?,
+                }
             }
+            writer.flush(&mut upload.parts).await?;
         }
         if let Some(obstacle) = obstacle {
             return Err(obstacle);
+        }
+        if has_work {
+            // The manifest needs the schema as of the end, which the next pass has.
+            return Ok(None);
         }
         let Some(manifest) = self
             .service
@@ -78,6 +102,28 @@ impl<W: World> Worker<W> {
             [] => String::new(),
             omitted => format!("dropped or truncated meanwhile: {}", omitted.join(", ")),
         }))
+    }
+
+    /// Fetches the parts that this node needs. Only the leader needs all. Missing a part only repeats its work.
+    async fn refresh_parts(
+        &self,
+        task: &BackupTask<'_>,
+        upload: &mut Upload,
+    ) -> Result<(), BackupError> {
+        let metadata = self.context().current_metadata();
+        let Upload {
+            repository, parts, ..
+        } = upload;
+        if self.service.is_leader() || metadata.level < Level::PACKED_BACKUPS {
+            return Ok(repository.refresh_parts(task.backup, parts).await?);
+        }
+        let (work, _) = self.assigned_ranges(&metadata, task, parts);
+        if !work.is_empty() {
+            repository
+                .refresh_groups(task.backup, parts, |group| work.contains_key(&group))
+                .await?;
+        }
+        Ok(())
     }
 
     async fn open_upload(&self, task: &BackupTask<'_>) -> Result<Upload, BackupError> {
@@ -109,8 +155,9 @@ impl<W: World> Worker<W> {
             .take(PREVIOUS_SEARCHED_MAX)
         {
             match upload.repository.manifest(&id).await {
-                Ok(manifest) if manifest.header.scope == task.selection.to_string() => {
+                Ok(mut manifest) if manifest.header.scope == task.selection.to_string() => {
                     if upload.repository.is_reusable(&manifest).await? {
+                        manifest.retain_reusable_packs(SMALL_PACKS_PER_NODE * metadata.nodes.len());
                         upload.previous = Some(manifest);
                     }
                     break;
@@ -128,8 +175,8 @@ impl<W: World> Worker<W> {
         metadata: &Metadata,
         task: &BackupTask<'t>,
         parts: &Parts,
-    ) -> (Vec<(&'t SavedTable, TokenRange)>, Option<BackupError>) {
-        let (mut work, mut obstacle, mut total, mut left) = (Vec::new(), None, 0, 0);
+    ) -> (Work<'t>, Option<BackupError>) {
+        let (mut work, mut obstacle, mut total, mut left) = (Work::new(), None, 0, 0);
         for table in task
             .tables
             .iter()
@@ -141,14 +188,23 @@ impl<W: World> Worker<W> {
                     .iter()
                     .filter_map(|gap| gap.intersection(range))
                     .collect();
-                match self.sources(table, &replicas) {
+                match self.sources(task, table, &replicas) {
                     Ok(hosts) if hosts.first() == Some(&self.context().me()) => {
                         total += share(weight, range);
                         left += missing
                             .iter()
                             .map(|range| share(weight, *range))
                             .sum::<u64>();
-                        work.extend(missing.into_iter().map(|range| (table, range)));
+                        let primary = replicas
+                            .natural
+                            .iter()
+                            .find(|replica| replica.is_in(task.datacenters));
+                        let group = PartGroup::of(
+                            primary.map_or(self.context().me(), |replica| replica.host_id),
+                        );
+                        for range in missing {
+                            work.entry(group).or_default().push((table, range));
+                        }
                     }
                     Err(error) if !missing.is_empty() && self.service.is_leader() => {
                         obstacle = Some(error);
@@ -171,12 +227,23 @@ impl<W: World> Worker<W> {
     /// Returns the replicas to read. Those with a corrupt file are left out if the others suffice.
     fn sources(
         &self,
+        task: &BackupTask<'_>,
         table: &SavedTable,
         replicas: &ReplicaSet,
     ) -> Result<Vec<HostId>, BackupError> {
         let (context, is_up) = (self.context(), self.context().liveness_for(table.id));
-        let (live, down): (Vec<_>, Vec<_>) = replicas
+        let (included, excluded): (Vec<_>, Vec<_>) = replicas
             .natural
+            .iter()
+            .partition(|replica| replica.is_in(task.datacenters));
+        if included.is_empty() && !excluded.is_empty() {
+            return Err(BackupError::invalid(format!(
+                "{} no longer has replicas in {}",
+                table.full_name(),
+                task.datacenters.join(", ")
+            )));
+        }
+        let (live, down): (Vec<_>, Vec<_>) = included
             .iter()
             .map(|replica| replica.host_id)
             .partition(|host| is_up(*host));
@@ -185,37 +252,46 @@ impl<W: World> Worker<W> {
             .copied()
             .filter(|host| !context.is_corrupt(*host, table.id))
             .collect();
-        let sufficient = [intact, live]
-            .into_iter()
-            .find(|hosts| replicas.intersects_every_quorum(|host| hosts.contains(&host)));
+        let sufficient = [intact, live].into_iter().find(|hosts| {
+            replicas.intersects_local_quorums(task.datacenters, |host| hosts.contains(&host))
+        });
         sufficient.ok_or_else(|| {
             let down: Vec<String> = down.into_iter().map(|host| context.named(host)).collect();
+            let advice = if included
+                .iter()
+                .zip(included.iter().skip(1))
+                .any(|(left, right)| left.datacenter != right.datacenter)
+            {
+                "; to leave out a datacenter, cancel the job and use `backup run --datacenter`"
+            } else {
+                ""
+            };
             BackupError::Unavailable(format!(
-                "too few replicas of {} are up; waiting for {}",
+                "too few replicas of {} are up; waiting for {}{advice}",
                 table.full_name(),
                 down.join(", ")
             ))
         })
     }
 
-    async fn upload_range(
+    async fn upload_range<'a>(
         &self,
-        upload: &Upload,
-        backup: &str,
+        task: &BackupTask<'_>,
+        writer: &mut BackupWriter<'a>,
+        parts: &mut Parts,
         table: &SavedTable,
         range: TokenRange,
+        mut open: OpenRange<'a>,
     ) -> Result<(), BackupError> {
-        let mut writer = RangeWriter::new(
-            &upload.repository,
-            backup,
-            version(table),
-            range,
-            upload.previous.as_ref(),
-        );
         let (context, weight) = (self.context(), self.weight(table));
         let (mut after, mut failures) = (None::<Position>, 0);
         loop {
-            let (page, all_replicas) = match self.read_page(table, range, after.clone()).await {
+            if writer.needs_flush() {
+                writer.flush(parts).await?;
+                self.progress.clear_obstacle();
+            }
+            let read = Box::pin(self.read_page(task, table, range, after.clone()));
+            let (page, all_replicas) = match writer.alongside(read).await {
                 Err(BackupError::Unavailable(_)) if failures + 1 < PAGE_ATTEMPTS => {
                     failures += 1;
                     context.world().sleep(RETRY_PAUSE).await;
@@ -224,9 +300,9 @@ impl<W: World> Worker<W> {
                 read => read?,
             };
             let bytes = page.bytes();
-            if writer.push(page.partitions, all_replicas).await? {
-                self.progress.clear_obstacle();
-            }
+            writer
+                .push(&mut open, page.partitions, all_replicas)
+                .await?;
             let start = after.map_or(range.start(), |after| after.token.value());
             let covered = TokenRange::new(
                 start,
@@ -240,13 +316,11 @@ impl<W: World> Worker<W> {
             );
             (after, failures) = (page.stopped_at, 0);
             if after.is_none() {
-                writer.finish().await?;
-                self.progress.clear_obstacle();
-                return Ok(());
+                return Ok(writer.end_range(open).await?);
             }
             let pause = context.latencies().pace(context.now(), bytes);
             if !pause.is_zero() {
-                context.world().sleep(pause).await;
+                writer.alongside(context.world().sleep(pause)).await;
             }
         }
     }
@@ -254,6 +328,7 @@ impl<W: World> Worker<W> {
     /// Reads the next page from the current replicas. Also returns whether all of them were read.
     async fn read_page(
         &self,
+        task: &BackupTask<'_>,
         table: &SavedTable,
         range: TokenRange,
         after: Option<Position>,
@@ -267,7 +342,7 @@ impl<W: World> Worker<W> {
             .replicas_in(table.id, range.end())
             .filter(|_| is_undivided && is_current(&metadata, table));
         let replicas = replicas.ok_or(BackupError::Interrupted)?;
-        let hosts = self.sources(table, &replicas)?;
+        let hosts = self.sources(task, table, &replicas)?;
         if !hosts.contains(&self.context().me()) || self.context().fence().covers(table.id) {
             return Err(BackupError::Interrupted);
         }
@@ -333,6 +408,7 @@ impl<W: World> Worker<W> {
             started_secs: task.started_secs,
             ended_secs: self.service.now_secs(),
             omitted,
+            datacenters: task.datacenters.to_vec(),
             catalog: catalog.encode(),
         };
         Some(Manifest { header, tables })

@@ -340,6 +340,7 @@ fn tombstones_are_kept_during_a_backup_that_the_archive_will_extend() {
             backup: "b".to_owned(),
             selection: Selection::default(),
             tables: Vec::new(),
+            datacenters: Vec::new(),
         };
         metadata.backups.jobs.insert(
             since,

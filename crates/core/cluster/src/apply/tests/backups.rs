@@ -430,6 +430,7 @@ fn a_schedule_runs_once_per_slot_and_prunes_only_after_verification() {
         backup: "b".to_owned(),
         selection,
         tables: Vec::new(),
+        datacenters: Vec::new(),
     };
     let next = Epoch(cluster.0.epoch.0 + 1);
     assert_eq!(

@@ -9,7 +9,7 @@ use quorate_backup::{Chunk, Manifest, shift_expiry};
 use quorate_cluster::{LogReplay, LostRange};
 use quorate_data::{CorruptFragment, PartitionData};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
-use quorate_repository::Repository;
+use quorate_repository::{Pipeline, Repository};
 use quorate_types::{TableId, TokenRange};
 use std::collections::BTreeMap;
 
@@ -38,7 +38,12 @@ impl<W: World> Step<'_, W> {
         replay: Option<&LogReplay>,
         lost: &BTreeMap<TableId, Vec<LostRange>>,
     ) -> Result<(), BackupError> {
-        let repository = self.worker.service.open(repository).await?;
+        let repository = self
+            .worker
+            .service
+            .open(repository)
+            .await?
+            .with_pack_cache();
         let mut manifest = repository.manifest(backup).await?;
         for table in &mut manifest.tables {
             if let Some(ranges) = lost.get(&table.version.id) {
@@ -82,6 +87,9 @@ impl<W: World> Step<'_, W> {
         );
         // Each file is synced and added to its table while the next one is written.
         let (mut filled, mut checkpoint) = (None, self.checkpoint.clone());
+        let step = &*self;
+        let mut upcoming = downloads.iter().skip(checkpoint.items_done);
+        let mut prefetched = Pipeline::default();
         while filled.is_some() || checkpoint.items_done < downloads.len() {
             let (done, rest) = downloads.split_at(checkpoint.items_done);
             // Two ingestions must not write the same partition at once.
@@ -109,10 +117,17 @@ impl<W: World> Step<'_, W> {
                     && download.table == first.table
                     && bytes < INGESTION_BYTES
                 {
-                    let (partitions, expired) = worker
-                        .interruptible(Some(attempt), self.download(source, download))
-                        .await?;
-                    ingestion.add(partitions).await?;
+                    prefetched.fill(&mut upcoming, |next| {
+                        (next.chunk.bytes, step.download(source, next))
+                    });
+                    let next = async {
+                        prefetched
+                            .pop()
+                            .await
+                            .expect("every download is started in order")
+                    };
+                    let (partitions, expired) = worker.interruptible(Some(attempt), next).await?;
+                    prefetched.alongside(ingestion.add(partitions)).await?;
                     bytes += download.chunk.bytes;
                     checkpoint.items_done += 1;
                     checkpoint.expired_cells += expired;
@@ -125,6 +140,7 @@ impl<W: World> Step<'_, W> {
             let (finished, next) = join(finish, fill).await;
             filled = finished.and(next)?;
         }
+        drop(prefetched);
         self.checkpoint = checkpoint;
         Ok(())
     }

@@ -1,0 +1,216 @@
+//! An S3 bucket in memory, on the loopback interface. It counts requests, and can delay or refuse them. It checks no
+//! signatures.
+
+use anyhow::Context;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+use tempfile::NamedTempFile;
+
+/// Returns the error code with which a request is refused. The status is 400.
+pub type Refusal = Box<dyn FnMut(&Request) -> Option<&'static str> + Send>;
+
+/// The server, which runs until the process ends.
+pub struct Bucket {
+    address: SocketAddr,
+    credentials: NamedTempFile,
+    state: Arc<Mutex<State>>,
+}
+
+/// The contents, behavior and counters of a bucket.
+#[derive(Default)]
+pub struct State {
+    /// The objects, by key.
+    pub objects: BTreeMap<String, Arc<[u8]>>,
+    /// The time that each request waits.
+    pub delay: Duration,
+    /// The check of each request.
+    pub refusal: Option<Refusal>,
+    /// The method and key of each request.
+    pub requests: Vec<String>,
+    /// The largest number of requests that have waited at once.
+    pub in_flight_max: usize,
+    in_flight: usize,
+}
+
+/// An HTTP request.
+pub struct Request {
+    /// The method.
+    pub method: String,
+    /// The object's key, or the query of a listing.
+    pub key: String,
+    /// The headers, with names in lower case.
+    pub headers: BTreeMap<String, String>,
+    body: Arc<[u8]>,
+}
+
+/// Writes a credentials file with a session token.
+pub fn write_credentials(path: &Path, token: &str) -> std::io::Result<()> {
+    std::fs::write(
+        path,
+        format!("aws_access_key_id=a\naws_secret_access_key=b\naws_session_token={token}\n"),
+    )
+}
+
+impl Bucket {
+    /// Starts an empty bucket. Its credentials file has the session token `first`.
+    pub fn start() -> anyhow::Result<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let bucket = Self {
+            address: listener.local_addr()?,
+            credentials: NamedTempFile::new()?,
+            state: Arc::default(),
+        };
+        write_credentials(bucket.credentials(), "first")?;
+        let state = bucket.state.clone();
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let state = state.clone();
+                thread::spawn(move || serve(&stream, &state));
+            }
+        });
+        Ok(bucket)
+    }
+
+    /// Returns the keys of a repository in this bucket, for an inline TOML table.
+    pub fn keys(&self) -> String {
+        format!(
+            "url = 's3://b', endpoint = 'http://{}', credentials = 'file', credentials_file = '{}'",
+            self.address,
+            self.credentials().display()
+        )
+    }
+
+    /// Returns the path of the credentials file.
+    pub fn credentials(&self) -> &Path {
+        self.credentials.path()
+    }
+
+    /// Locks the state.
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> anyhow::Result<()> {
+    stream.set_nodelay(true)?;
+    let mut input = BufReader::new(stream);
+    loop {
+        let request = read_request(&mut input)?;
+        let delay = lock(state).admit(&request);
+        thread::sleep(delay);
+        let (mut status, body) = lock(state).answer(&request)?;
+        let mut body = &*body;
+        let mut headers =
+            "ETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n".to_owned();
+        // Nodes ask for no other range than the first byte.
+        if status == 200 && request.headers.contains_key("range") {
+            write!(headers, "Content-Range: bytes 0-0/{}\r\n", body.len())?;
+            (status, body) = body.get(..1).map_or((416, body), |first| (206, first));
+        }
+        let head = format!(
+            "HTTP/1.1 {status} X\r\n{headers}Content-Length: {}\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(head.as_bytes())?;
+        if request.method != "HEAD" {
+            stream.write_all(body)?;
+        }
+    }
+}
+
+fn read_request(input: &mut BufReader<&TcpStream>) -> anyhow::Result<Request> {
+    let mut lines = input.by_ref().lines();
+    let first = lines.next().context("the connection is closed")??;
+    let (method, target) = first.split_once(" /b").context("unknown bucket")?;
+    let headers: BTreeMap<_, _> = lines
+        .map_while(|line| {
+            line.ok()?
+                .split_once(": ")
+                .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
+        })
+        .collect();
+    let mut body = vec![
+        0;
+        headers
+            .get("content-length")
+            .map_or(Ok(0), |length| length.parse())?
+    ];
+    input.read_exact(&mut body)?;
+    Ok(Request {
+        method: method.to_owned(),
+        key: target
+            .trim_start_matches('/')
+            .trim_end_matches(" HTTP/1.1")
+            .replace("%2F", "/"),
+        headers,
+        body: body.into(),
+    })
+}
+
+impl State {
+    fn admit(&mut self, request: &Request) -> Duration {
+        self.requests
+            .push(format!("{} {}", request.method, request.key));
+        self.in_flight += 1;
+        self.in_flight_max = self.in_flight_max.max(self.in_flight);
+        self.delay
+    }
+
+    fn answer(&mut self, request: &Request) -> anyhow::Result<(u16, Arc<[u8]>)> {
+        self.in_flight -= 1;
+        let error = |status, code| {
+            (
+                status,
+                format!("<Error><Code>{code}</Code></Error>")
+                    .into_bytes()
+                    .into(),
+            )
+        };
+        if let Some(code) = self.refusal.as_mut().and_then(|refusal| refusal(request)) {
+            return Ok(error(400, code));
+        }
+        if let Some((_, prefix)) = request.key.split_once("prefix=") {
+            let mut listing = "<ListBucketResult>".to_owned();
+            for (key, object) in self
+                .objects
+                .iter()
+                .filter(|(key, _)| key.starts_with(prefix))
+            {
+                write!(
+                    listing,
+                    "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
+                    object.len()
+                )?;
+            }
+            return Ok((200, (listing + "</ListBucketResult>").into_bytes().into()));
+        }
+        Ok(
+            match (request.method.as_str(), self.objects.get(&request.key)) {
+                ("PUT", Some(_)) if request.headers.contains_key("if-none-match") => {
+                    error(412, "PreconditionFailed")
+                }
+                ("PUT", _) => {
+                    self.objects
+                        .insert(request.key.clone(), request.body.clone());
+                    (200, Arc::default())
+                }
+                ("DELETE", _) => {
+                    self.objects.remove(&request.key);
+                    (204, Arc::default())
+                }
+                (_, Some(object)) => (200, object.clone()),
+                (_, None) => error(404, "NoSuchKey"),
+            },
+        )
+    }
+}
