@@ -260,7 +260,6 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
         InjectedBug::KeepShardId => 1,
         InjectedBug::TakeOldPlans => 2,
-        InjectedBug::ManifestWithoutData => 3,
         InjectedBug::SkipIndexCandidates => 4,
         InjectedBug::KeepRanges => 5,
         InjectedBug::DeleteViewEntriesNow
@@ -271,6 +270,7 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
         InjectedBug::CountAllDatacenters => 10,
+        InjectedBug::ManifestWithoutData => 12,
         InjectedBug::SkipReadRepair => 18,
         InjectedBug::OverlookWrites => 24,
         InjectedBug::DropHints | InjectedBug::LosePromises => 28,
