@@ -5,6 +5,7 @@
 #   scripts/driver-api.sh api [COMMIT]  compares the API with the latest release, or with COMMIT
 #   scripts/driver-api.sh examples      builds released examples, unchanged, against this checkout
 #   scripts/driver-api.sh git           builds a crate that depends on HEAD by git URL
+#   scripts/driver-api.sh features      tests the driver's optional features
 #
 # Needs the repository's history. Tools and build products go to $QUORATE_CACHE. The rules that the
 # API check enforces are in docs/decisions/0032-how-the-driver-grows.md.
@@ -214,6 +215,10 @@ check_git() {
     echo "driver-api: a crate that depends on the driver by git URL builds without RocksDB"
 }
 
+check_features() {
+    cargo test --quiet -p quorate-client --all-features --lib tests::types || fail "the optional features do not work"
+}
+
 mkdir -p "$work"
 # Checkouts share the work directory.
 exec {lock}>"$work/lock"
@@ -224,9 +229,11 @@ all)
     check_api
     check_examples
     check_git
+    check_features
     ;;
 api) check_api "${2:-}" ;;
 examples) check_examples ;;
 git) check_git ;;
-*) fail "usage: scripts/driver-api.sh [api [COMMIT] | examples | git]" ;;
+features) check_features ;;
+*) fail "usage: scripts/driver-api.sh [api [COMMIT] | examples | git | features]" ;;
 esac

@@ -1,14 +1,16 @@
 //! Demonstrates the driver against a running cluster: `cluster_tour [CONTACT_POINT]`.
 //!
-//! Creates a keyspace, prepares a statement, writes, reads page by page, runs a batch and requests a
+//! Creates a keyspace, writes, reads page by page, runs a batch and requests a
 //! receipt. With `QUORATE_TOUR_SECS=30` it then writes and reads at QUORUM for that long and prints how
 //! many requests failed. Restart nodes during that time to observe failover.
 
-use futures_util::TryStreamExt;
-use quorate_client::{Batch, Client, ClientError, ConsistencyLevel, Query, RequestOptions};
+use quorate_client::{Client, ConsistencyLevel};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
+
+const INSERT: &str = "INSERT INTO steps (walk, step, word) VALUES (?, ?, ?)";
+const SELECT: &str = "SELECT word FROM steps WHERE walk = ? AND step = ?";
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -28,35 +30,32 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "CREATE KEYSPACE IF NOT EXISTS tour WITH replication = \
          {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
     );
-    client.execute(&create, ()).await?;
+    client.cql(&create).execute().await?;
     client.use_keyspace("tour").await?;
     let create = "CREATE TABLE IF NOT EXISTS steps (walk int, step int, word text, \
                   PRIMARY KEY (walk, step))";
-    client.execute(create, ()).await?;
-    let cql = "INSERT INTO steps (walk, step, word) VALUES (?, ?, ?)";
-    let insert = client.prepare(cql).await?;
-    for step in 0..1_000_i32 {
+    client.cql(create).execute().await?;
+    for step in 0..1_000 {
         client
-            .execute_prepared(&insert, (1, step, format!("word {step}")), defaults())
+            .cql(INSERT)
+            .bind((1, step, format!("word {step}")))
+            .execute()
             .await?;
     }
-    let query = Query::new("SELECT step, word FROM steps WHERE walk = ?").bind((1,));
-    let rows: Vec<_> = client.rows(query.clone()).try_collect().await?;
+    let walk = client
+        .cql("SELECT step, word FROM steps WHERE walk = ?")
+        .bind((1,));
+    let rows: Vec<(i32, String)> = walk.fetch_all().await?;
     writeln!(out, "{} rows read in pages of 100", rows.len())?;
-    let mut batch = Batch::logged();
+    let mut batch = client.cql_batch();
     for step in 0..10 {
-        batch.push_prepared(&insert, (2, step, "batched"));
+        batch = batch.statement(INSERT, (2, step, "batched"));
     }
-    client.batch(batch).await?;
-    let options = RequestOptions {
-        receipt: true,
-        ..defaults()
-    };
-    if let Some(receipt) = client.query(query.options(options)).await?.receipt {
-        writeln!(out, "{receipt}")?;
+    if let Some(receipt) = batch.with_receipt().execute().await?.receipt() {
+        writeln!(out, "{}", receipt.summary())?;
     }
     if let Ok(secs) = std::env::var("QUORATE_TOUR_SECS") {
-        let (done, failures) = load(&client, Duration::from_secs(secs.parse()?)).await?;
+        let (done, failures) = load(&client, Duration::from_secs(secs.parse()?)).await;
         let failed: u64 = failures.values().sum();
         writeln!(out, "{done} requests, {failed} failed")?;
         for (error, count) in failures {
@@ -66,38 +65,27 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-fn defaults() -> RequestOptions {
-    RequestOptions::default()
-}
-
 /// Writes and reads from 32 tasks. Returns the number of requests and a count for each error.
-async fn load(
-    client: &Client,
-    time: Duration,
-) -> Result<(u64, BTreeMap<String, u64>), ClientError> {
-    let insert = client
-        .prepare("INSERT INTO tour.steps (walk, step, word) VALUES (?, ?, ?)")
-        .await?;
-    let select = client
-        .prepare("SELECT word FROM tour.steps WHERE walk = ? AND step = ?")
-        .await?;
+async fn load(client: &Client, time: Duration) -> (u64, BTreeMap<String, u64>) {
     let end = Instant::now() + time;
     let tasks: Vec<_> = (0..32_i32)
         .map(|task| {
-            let (client, insert, select) = (client.clone(), insert.clone(), select.clone());
+            let client = client.clone();
             tokio::spawn(async move {
                 let (mut done, mut step) = (0_u64, 0_i32);
                 let mut failures: BTreeMap<String, u64> = BTreeMap::new();
                 while Instant::now() < end {
                     let key = (100 + task, step % 1_000);
                     let written = client
-                        .execute_prepared(&insert, (key.0, key.1, "load"), defaults())
+                        .cql(INSERT)
+                        .bind((key.0, key.1, "load"))
+                        .execute()
                         .await;
-                    let read = client.execute_prepared(&select, key, defaults()).await;
+                    let read = client.cql(SELECT).bind(key).execute().await;
                     for outcome in [written, read] {
                         done += 1;
                         if let Err(error) = outcome {
-                            let shown = format!("{}: {error}", error.name());
+                            let shown = format!("{}: {error}", error.error().name());
                             *failures.entry(shown).or_default() += 1;
                         }
                     }
@@ -115,5 +103,5 @@ async fn load(
             *total.1.entry(error).or_default() += count;
         }
     }
-    Ok(total)
+    total
 }

@@ -13,6 +13,9 @@ use tonic::{Request, Status};
 /// The user agent under which nodes list this client.
 const USER_AGENT: &str = concat!("quorate-client/", env!("CARGO_PKG_VERSION"));
 
+/// Part of the error for a certificate that has another name.
+const NAME_MISMATCH: &str = "not valid for name";
+
 /// The credentials and TLS configuration of a client. The default has no credentials and no TLS.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
@@ -69,6 +72,14 @@ impl Tls {
             has_identity: true,
         }
     }
+
+    /// Expects certificates for this DNS name or IP address instead of the host being connected to, which may be a
+    /// forwarded port. A node that the driver has discovered may also have a certificate for its advertised address.
+    #[must_use]
+    pub fn server_name(mut self, name: impl Into<String>) -> Self {
+        self.config = self.config.domain_name(name);
+        self
+    }
 }
 
 impl Access {
@@ -110,8 +121,23 @@ impl Access {
             Some(tls) if is_cut && !tls.has_identity => {
                 format!("{failure}; the node may require a client certificate")
             }
+            Some(_) if failure.contains(NAME_MISMATCH) => {
+                format!(
+                    "{failure}; for a forwarded port, set the TLS server name (--tls-server-name)"
+                )
+            }
             _ => failure,
         }
+    }
+
+    /// If `failure` is about the certificate's name, returns a copy that expects the host of `advertised`.
+    #[doc(hidden)]
+    pub fn for_advertised_name(&self, failure: &str, advertised: &str) -> Option<Self> {
+        if !failure.contains(NAME_MISMATCH) {
+            return None;
+        }
+        let host = advertised.parse::<quorate_types::Endpoint>().ok()?.host;
+        Some(self.clone().tls(self.tls.clone()?.server_name(host)))
     }
 
     /// Returns a readable description of a failed call.

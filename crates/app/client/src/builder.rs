@@ -1,9 +1,9 @@
 //! `ClientBuilder`: configures a client and makes the first connection to the cluster.
 
-use crate::connection::CallError;
-use crate::settings::Settings;
+use crate::connector::Connector;
+use crate::settings::{Callback, Settings};
 use crate::watch::Subscription;
-use crate::{Access, Client, ClientError, Tls};
+use crate::{Access, Client, ClientError, RetryPolicy, Speculation, Tls};
 use quorate_types::{ConsistencyLevel, Endpoint};
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +136,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the maximum number of in-flight requests per node. Further requests wait in the driver. The
+    /// Sets the maximum number of in-flight requests per connection. Further requests wait in the driver. The
     /// default is 1,024.
     #[must_use]
     pub fn in_flight_max(mut self, requests: usize) -> Self {
@@ -149,6 +149,77 @@ impl ClientBuilder {
     #[must_use]
     pub const fn client_timestamps(mut self, enabled: bool) -> Self {
         self.settings.client_timestamps = enabled;
+        self
+    }
+
+    /// Prefers the replicas in this rack of the local datacenter, except for lightweight transactions.
+    #[must_use]
+    pub fn rack(mut self, rack: impl Into<String>) -> Self {
+        self.settings.rack = Some(rack.into());
+        self
+    }
+
+    /// Sets when an idempotent request also goes to another node. By default, it does once its node has been silent
+    /// for 200 ms.
+    #[must_use]
+    pub const fn speculation(mut self, speculation: Speculation) -> Self {
+        self.settings.speculation = speculation;
+        self
+    }
+
+    /// Replaces the rules for retrying after an error from a node.
+    #[must_use]
+    pub fn retry_policy(mut self, policy: impl RetryPolicy + 'static) -> Self {
+        self.settings.retry_policy = Some(Callback(Arc::new(policy)));
+        self
+    }
+
+    /// Maps the `host:port` that a node advertises to the address at which this client reaches it. `None` keeps the
+    /// advertised address. Contact points are not translated.
+    #[must_use]
+    pub fn translate_addresses(
+        mut self,
+        translate: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.translator = Some(Callback(Arc::new(translate)));
+        self
+    }
+
+    /// Sets whether to connect only to the contact points, and never to the addresses that nodes advertise.
+    #[must_use]
+    pub const fn contact_points_only(mut self, enabled: bool) -> Self {
+        self.settings.contact_points_only = enabled;
+        self
+    }
+
+    /// Sets the number of connections to each node, from 1 (the default) to 256. A node serves each connection with
+    /// one thread, so a single busy client needs several.
+    #[must_use]
+    pub fn connections_per_node(mut self, count: usize) -> Self {
+        self.settings.connections_per_node = count.clamp(1, 256);
+        self
+    }
+
+    /// Sets whether to compress requests and responses with LZ4, if the node supports it. This is off by default.
+    #[must_use]
+    pub const fn compression(mut self, enabled: bool) -> Self {
+        self.settings.compression = enabled;
+        self
+    }
+
+    /// Sets the interval between keep-alive pings, which is also the time after which an unanswered ping closes the
+    /// connection. The default is 5 s, and the minimum 100 ms.
+    #[must_use]
+    pub fn keep_alive(mut self, interval: Duration) -> Self {
+        self.settings.keep_alive =
+            interval.clamp(Duration::from_millis(100), Duration::from_hours(24));
+        self
+    }
+
+    /// Sets how many prepared statements [`Client::cql`] keeps. The default is 4,096.
+    #[must_use]
+    pub const fn cached_statements_max(mut self, count: usize) -> Self {
+        self.settings.cached_statements_max = count;
         self
     }
 
@@ -169,20 +240,18 @@ impl ClientBuilder {
             ));
         }
         let settings = Arc::new(self.settings);
-        let mut tried = Vec::new();
-        for address in &settings.contact_points {
-            match Subscription::open(address, &settings).await {
-                Ok((subscription, view)) => {
-                    check_datacenter(&settings, &view)?;
-                    return Ok(Client::start(Arc::clone(&settings), subscription, view));
-                }
-                Err(CallError::Refused(error, _)) => return Err(error.into()),
-                Err(CallError::NotSent(error) | CallError::Lost(error)) => {
-                    tried.push((address.clone(), error));
-                }
-            }
+        let connector = Arc::new(Connector::new(Arc::clone(&settings)));
+        let (subscription, view) = Box::pin(Subscription::open_first(&connector)).await?;
+        check_datacenter(&settings, &view)?;
+        if let Some(rack) = &settings.rack
+            && !view.nodes.iter().any(|node| node.rack == *rack)
+        {
+            tracing::warn!(
+                rack,
+                "no node is in the preferred rack; requests go to all racks"
+            );
         }
-        Err(ClientError::NoHostAvailable { tried })
+        Ok(Client::start(connector, subscription, view))
     }
 }
 
@@ -204,7 +273,7 @@ fn check_datacenter(settings: &Settings, view: &crate::ClusterView) -> Result<()
 }
 
 /// Normalizes a contact point to `host:port`.
-fn address(point: &str) -> Result<String, ClientError> {
+pub(crate) fn address(point: &str) -> Result<String, ClientError> {
     let bare_host = || {
         let host = point.trim_start_matches('[').trim_end_matches(']');
         let is_one = !host.is_empty() && !host.contains(['/', ' ', '[', ']']);

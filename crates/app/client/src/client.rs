@@ -3,22 +3,23 @@
 
 use crate::attempts::Attempts;
 use crate::batch::EntryStatement;
+use crate::connector::Connector;
 use crate::executor::{Inner, Job};
 use crate::pages::{pages_from, rows_of};
 use crate::query::is_select;
 use crate::routing::Routing;
-use crate::session::SharedSession;
-use crate::settings::Settings;
+use crate::session::{SessionPosition, SharedSession};
 use crate::statement::{Form, Overrides};
 use crate::watch::Subscription;
 use crate::{
-    Batch, BoundStatement, ClientError, ClusterView, ColumnKind, Failure, Operation, Outcome,
+    Batch, BoundStatement, ClientError, ClusterView, ColumnKind, Failure, Operation,
     PreparedStatement, Query, QueryResult, RequestOptions, Response, Row, Statement, Values,
     convert, proto, watch,
 };
 use bytes::Bytes;
 use futures_util::Stream;
 use proto::execute_request::Statement as StatementKind;
+use proto::execute_response::Result as ResultKind;
 use proto::session_request::Request;
 use proto::session_response::Response as Reply;
 use quorate_types::{ConsistencyLevel, RequestError, Token};
@@ -40,26 +41,26 @@ const VIEW_WAIT_MAX: Duration = Duration::from_secs(1);
 ///
 /// let client = Client::connect("127.0.0.1:9160").await?;
 /// client.use_keyspace("shop").await?;
-/// let count: i64 = client.execute("SELECT count(*) FROM carts", ()).await?.single()?;
+/// let (count,): (i64,) = client.cql("SELECT count(*) FROM carts").fetch_one().await?;
 /// # let _ = count;
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug, Clone)]
 pub struct Client {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     /// The session in which requests run, if this client belongs to one.
     session: Option<Arc<SharedSession>>,
 }
 
 impl Client {
     pub(crate) fn start(
-        settings: Arc<Settings>,
+        connector: Arc<Connector>,
         subscription: Subscription,
         view: ClusterView,
     ) -> Self {
-        let inner = Arc::new(Inner::new(settings, &view));
-        inner.install_view(view);
+        let inner = Arc::new(Inner::new(connector, &view));
+        subscription.install(&inner, view);
         let watch_future = watch::follow(Arc::downgrade(&inner), subscription);
         let _ = inner.watch_task.set(tokio::spawn(watch_future));
         Self {
@@ -75,8 +76,8 @@ impl Client {
         }
     }
 
-    /// Executes a [`Query`], a [`BoundStatement`] or a [`Batch`]. Unlike the other methods, it returns
-    /// the typed guarantees of a receipt, and the outcome and receipt of an error.
+    /// Executes a [`Query`], a [`BoundStatement`] or a [`Batch`]. Returns only the first page, so
+    /// prefer [`Self::cql`].
     ///
     /// ```no_run
     /// # async fn run(client: quorate_client::Client) {
@@ -95,20 +96,23 @@ impl Client {
     /// [`Failure`].
     pub async fn send(&self, statement: impl Into<Statement>) -> Result<Response, Failure> {
         let mut statement = statement.into();
-        let mut job = match &mut statement.form {
-            Form::Query(query) => self.query_job(query),
-            Form::Bound(bound) => self.bound_job(bound),
+        let mut job = self.job(&mut statement)?;
+        self.respond(&mut job).await
+    }
+
+    /// Moves the statement's text and values into a job.
+    pub(crate) fn job<'a>(&self, statement: &'a mut Statement) -> Result<Job<'a>, Failure> {
+        match &mut statement.form {
+            Form::Query(query) => Ok(self.query_job(query)),
+            Form::Bound(bound) => Ok(self.bound_job(bound)),
             Form::Batch(batch) => self
                 .batch_job(batch)
-                .map_err(|error| Failure::new(error, Outcome::Failed, None))?,
-        };
-        let mut attempts = Attempts::new(job.reads, job.keyed_options().as_deref());
-        let result = self.run_execute(&mut job, &mut attempts).await;
-        result.map_err(|error| attempts.into_failure(error))
+                .map_err(|error| Failure::unsent(error, &batch.options)),
+        }
     }
 
     /// Executes a statement with the client's default options. For a SELECT, returns only the first
-    /// page.
+    /// page, so prefer [`Self::cql`].
     ///
     /// # Errors
     /// [`ClientError`].
@@ -120,7 +124,7 @@ impl Client {
         self.query(Query::new(cql).bind(values)).await
     }
 
-    /// Executes a statement with its own options.
+    /// Executes a statement with its own options. Returns only the first page, so prefer [`Self::cql`].
     ///
     /// # Errors
     /// [`ClientError`].
@@ -160,7 +164,21 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn prepare(&self, cql: &str) -> Result<PreparedStatement, ClientError> {
-        let keyspace = self.keyspace().unwrap_or_default();
+        self.prepare_in(
+            self.keyspace().unwrap_or_default(),
+            cql,
+            &RequestOptions::default(),
+        )
+        .await
+    }
+
+    pub(crate) async fn prepare_in(
+        &self,
+        keyspace: String,
+        cql: &str,
+        options: &RequestOptions,
+    ) -> Result<PreparedStatement, ClientError> {
+        self.inner.connector.counters.prepares.increment();
         let request = proto::PrepareRequest {
             cql: cql.to_owned(),
             keyspace: keyspace.clone(),
@@ -169,20 +187,21 @@ impl Client {
             request: Request::Prepare(request),
             partition: None,
             prefers_leader: false,
-            level: None,
+            level: options.consistency,
             idempotent: true,
             reads: true,
             prepared: Vec::new(),
-            coordinator: None,
-            timeout: self.inner.settings.request_timeout,
+            coordinator: options.coordinator,
+            timeout: self.timeout(options),
         };
-        match self.inner.run(&mut job, &mut Attempts::default()).await? {
+        match *self.inner.run(&mut job, &mut Attempts::default()).await? {
             Reply::Prepare(response) => Ok(convert::prepared(cql.to_owned(), keyspace, response)?),
             Reply::Execute(_) | Reply::Load(_) | Reply::Error(_) => Err(unexpected_response()),
         }
     }
 
     /// Executes a prepared statement. If the partition key is bound, the request goes to a replica.
+    /// Returns only the first page, so prefer [`Self::cql`].
     ///
     /// # Errors
     /// [`ClientError`].
@@ -304,7 +323,7 @@ impl Client {
             coordinator: None,
             timeout: self.inner.settings.request_timeout,
         };
-        match self.inner.run(&mut job, &mut Attempts::default()).await? {
+        match *self.inner.run(&mut job, &mut Attempts::default()).await? {
             Reply::Load(response) => Ok(response),
             Reply::Execute(_) | Reply::Prepare(_) | Reply::Error(_) => Err(unexpected_response()),
         }
@@ -400,12 +419,24 @@ impl Client {
         if let Some(watch_task) = self.inner.watch_task.get() {
             watch_task.abort();
         }
+        self.inner.connector.subscribed.store(None);
         let view = self.cluster();
         let nodes = Vec::new();
         self.inner.routing.store(Arc::new(Routing { view, nodes }));
     }
 
-    fn timeout(&self, options: &RequestOptions) -> Duration {
+    /// Returns the address through which the client receives its view of the cluster, unless it is reconnecting.
+    pub fn contact_address(&self) -> Option<String> {
+        Some(self.inner.connector.subscribed.load_full()?.address.clone())
+    }
+
+    /// Returns the channel to the node that supplies the cluster view. It is not part of the driver's stable API.
+    #[doc(hidden)]
+    pub fn channel(&self) -> Option<tonic::transport::Channel> {
+        Some(self.inner.connector.subscribed.load_full()?.channel.clone())
+    }
+
+    pub(crate) fn timeout(&self, options: &RequestOptions) -> Duration {
         options
             .timeout
             .unwrap_or(self.inner.settings.request_timeout)
@@ -445,6 +476,7 @@ impl Client {
                 .unwrap_or_default(),
             operation_repeated: operation.is_some_and(|(_, was_sent)| was_sent),
             typed_values: false,
+            packed_rows: false,
             max_staleness_micros: overrides
                 .max_staleness
                 .map(|bound| u64::try_from(bound.as_micros()).unwrap_or(u64::MAX)),
@@ -472,30 +504,54 @@ impl Client {
         Ok(())
     }
 
-    async fn run_execute(
+    /// Runs a job, and returns one page.
+    pub(crate) async fn respond(&self, job: &mut Job<'_>) -> Result<Response, Failure> {
+        self.exchange(job, Response::from_proto).await
+    }
+
+    /// Runs a job, and converts its response with `decode`.
+    pub(crate) async fn exchange<T>(
         &self,
         job: &mut Job<'_>,
-        attempts: &mut Attempts,
-    ) -> Result<Response, ClientError> {
-        self.check_node_versions(job)?;
-        let (reply, position) = match &self.session {
-            Some(state) => self.inner.run_in_session(state, job, attempts).await?,
-            None => (self.inner.run(job, attempts).await?, None),
-        };
-        let result = match reply {
-            Reply::Execute(response) => {
-                Response::from_proto(response, position).map_err(ClientError::from)
+        decode: impl FnOnce(proto::ExecuteResponse, Option<SessionPosition>) -> Result<T, RequestError>,
+    ) -> Result<T, Failure> {
+        let mut attempts = Attempts::new(job.reads, job.keyed_options().as_deref());
+        if let Err(error) = self.check_node_versions(job) {
+            return Err(attempts.into_failure(error));
+        }
+        let mut schema_epoch = None;
+        let result = {
+            let reply = match &self.session {
+                Some(state) => self.inner.run_in_session(state, job, &mut attempts).await,
+                None => self
+                    .inner
+                    .run(job, &mut attempts)
+                    .await
+                    .map(|reply| (*reply, None)),
+            };
+            match reply {
+                Ok((Reply::Execute(response), position)) => {
+                    match &response.result {
+                        Some(ResultKind::Keyspace(name)) => {
+                            self.inner.keyspace.store(Some(Arc::new(name.clone())));
+                        }
+                        Some(ResultKind::SchemaChange(change)) => schema_epoch = Some(change.epoch),
+                        _ => {}
+                    }
+                    decode(response, position).map_err(ClientError::from)
+                }
+                Ok(_) => Err(unexpected_response()),
+                Err(error) => return Err(attempts.into_failure(error)),
             }
-            Reply::Prepare(_) | Reply::Load(_) | Reply::Error(_) => Err(unexpected_response()),
+        };
+        if let Some(epoch) = schema_epoch {
+            self.wait_for_epoch(epoch).await;
+            self.inner.statements.clear();
         }
-        .inspect_err(|_| attempts.record_lost_response())?;
-        if let Some(keyspace) = &result.keyspace_changed {
-            self.inner.keyspace.store(Some(Arc::new(keyspace.clone())));
-        }
-        if let Some(change) = &result.schema_change {
-            self.wait_for_epoch(change.epoch).await;
-        }
-        Ok(result)
+        result.map_err(|error| {
+            attempts.record_lost_response();
+            attempts.into_failure(error)
+        })
     }
 
     /// Waits until the cluster view includes this client's schema change. A timeout is harmless.

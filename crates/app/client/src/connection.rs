@@ -9,30 +9,36 @@
 //! * **SN2** No call is left waiting after the connection breaks.
 //! * **SN3** At most `in_flight_max` requests are queued or in flight.
 
-use crate::error::{of_status, with_causes};
-use crate::settings::Settings;
-use crate::{Access, proto};
-use futures_util::Stream;
-use proto::quorate_client::QuorateClient;
+use crate::connector::Connector;
+use crate::error::of_status;
+use crate::{convert, framing, proto, watch};
+use bytes::{Bytes, BytesMut};
+use http_body::{Body as _, Frame};
+use prost::Message;
 use proto::session_request::Request;
 use proto::session_response::Response;
-use quorate_types::RequestError;
+use quorate_proto::{HOST_ID_HEADER, SESSION_PATH, compression};
 use quorate_types::sync::lock;
-use std::collections::HashMap;
+use quorate_types::{HostId, RequestError};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tonic::Streaming;
-use tonic::service::interceptor::InterceptedService;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::{self, HeaderValue};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
+use uuid::Uuid;
 
-/// The maximum size of a sent or received message, the same as on the server.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// The interval between keep-alive pings, and the timeout for each ping.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// The ID of a probe: an empty request, which a node of any release rejects at once.
+const PROBE_ID: u64 = 0;
+/// Queued requests are written together until they reach this size.
+const WRITE_BYTES: usize = 64 << 10;
 
 /// The reason that a call failed.
 #[derive(Debug)]
@@ -50,125 +56,204 @@ pub(crate) enum CallError {
 pub(crate) struct Connection {
     queue: mpsc::UnboundedSender<Queued>,
     slots: Arc<Semaphore>,
-    broken: Arc<AtomicBool>,
+    shared: Arc<Shared>,
+    /// The node's flag, which any response clears.
+    is_silent: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
-struct Queued {
-    request: Request,
-    pending: PendingCall,
+enum Queued {
+    Call(Vec<u8>, PendingCall),
+    Probe,
 }
 
 #[derive(Debug)]
 struct PendingCall {
-    reply: oneshot::Sender<Result<Response, String>>,
+    reply: oneshot::Sender<Result<Bytes, String>>,
     _slot: OwnedSemaphorePermit,
 }
 
-/// The requests that were sent and await a response.
 #[derive(Debug, Default)]
-struct InFlight {
-    last_id: u64,
-    pending: HashMap<u64, PendingCall>,
+struct Shared {
+    /// The requests that were sent and await a response.
+    pending: Mutex<BTreeMap<u64, PendingCall>>,
     /// Set permanently when the connection breaks.
-    closed: bool,
+    is_broken: AtomicBool,
+    is_compressed: AtomicBool,
+    is_probing: AtomicBool,
+    received_frames: AtomicU64,
 }
 
-type Shared = Arc<Mutex<InFlight>>;
+/// A stream that has carried no request yet.
+pub(crate) struct OpenedSession {
+    /// The node that answered.
+    pub(crate) host_id: HostId,
+    queue: mpsc::UnboundedSender<Queued>,
+    shared: Arc<Shared>,
+    responses: Body,
+}
 
-/// Opens a gRPC channel to `address`, or returns a description of the failure.
-pub(crate) async fn connect(address: &str, settings: &Settings) -> Result<Channel, String> {
-    let endpoint = settings
-        .access
-        .endpoint(address)
-        .map_err(|error| with_causes(&error))?
-        .connect_timeout(settings.connect_timeout)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(Some(4 << 20))
-        .initial_connection_window_size(Some(8 << 20));
-    let connecting = tokio::time::timeout(settings.connect_timeout, endpoint.connect());
-    match connecting.await {
-        Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(settings.access.explain(with_causes(&error))),
-        Err(_) => Err("timed out while connecting".to_owned()),
+impl OpenedSession {
+    pub(crate) async fn open(channel: Channel, connector: &Connector) -> Result<Self, String> {
+        let opening = Box::pin(Self::handshake(channel, connector));
+        match tokio::time::timeout(connector.settings.connect_timeout, opening).await {
+            Ok(session) => session.map_err(|status| of_status(&status)),
+            Err(_) => Err("timed out while opening a session".to_owned()),
+        }
     }
-}
 
-/// The gRPC client for one connection.
-pub(crate) type Service = QuorateClient<InterceptedService<Channel, Access>>;
-
-/// Creates a gRPC client that sends the configured credentials with each call.
-pub(crate) fn service(channel: Channel, settings: &Settings) -> Service {
-    QuorateClient::with_interceptor(channel, settings.access.clone())
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-impl Connection {
-    /// Connects and opens the stream. `on_break` runs once, when the connection has broken.
-    pub(crate) async fn open(
-        address: &str,
-        settings: &Settings,
-        on_break: impl FnOnce() + Send + 'static,
-    ) -> Result<Self, String> {
-        let channel = connect(address, settings).await?;
+    async fn handshake(mut channel: Channel, connector: &Connector) -> Result<Self, Status> {
         let (queue, queued) = mpsc::unbounded_channel();
-        let shared = Shared::default();
+        let shared = Arc::<Shared>::default();
         let outgoing = Outgoing {
             queued,
             shared: Arc::clone(&shared),
+            last_id: PROBE_ID,
+            buffer: BytesMut::new(),
+            has_yielded: false,
         };
-        let mut service = service(channel, settings);
-        let opening = tokio::time::timeout(settings.connect_timeout, service.session(outgoing));
-        let responses = match opening.await {
-            Ok(Ok(responses)) => responses.into_inner(),
-            Ok(Err(status)) => return Err(of_status(&status)),
-            Err(_) => return Err("timed out while opening a session".to_owned()),
+        let mut call = http::Request::new(Body::new(outgoing));
+        *call.method_mut() = http::Method::POST;
+        *call.version_mut() = http::Version::HTTP_2;
+        *call.uri_mut() = http::Uri::from_static(SESSION_PATH);
+        let headers = call.headers_mut();
+        *headers = connector.call(())?.into_parts().0.into_headers();
+        headers.insert("content-type", HeaderValue::from_static("application/grpc"));
+        headers.insert("te", HeaderValue::from_static("trailers"));
+        if connector.settings.compression {
+            headers.insert(
+                compression::HEADER,
+                HeaderValue::from_static(compression::LZ4),
+            );
+        }
+        let to_status = |error| Status::from_error(Box::new(error));
+        poll_fn(|context| channel.poll_ready(context))
+            .await
+            .map_err(to_status)?;
+        let (head, mut responses) = channel.call(call).await.map_err(to_status)?.into_parts();
+        if let Some(status) = Status::from_header_map(&head.headers) {
+            return Err(status);
+        }
+        if !head.status.is_success() {
+            return Err(Status::unavailable(format!("HTTP status {}", head.status)));
+        }
+        if head.headers.contains_key(compression::HEADER) {
+            shared.is_compressed.store(true, Ordering::Release);
+            responses = compression::decompress(responses);
+        }
+        let host_id = match head.headers.get(HOST_ID_HEADER) {
+            Some(id) => HostId(Uuid::try_parse_ascii(id.as_bytes()).unwrap_or_default()),
+            // Up to release 0.4.0, only a snapshot identifies the node.
+            None => convert::host_id(
+                &watch::next_snapshot(watch::snapshots(channel, connector).await?.get_mut())
+                    .await?
+                    .host_id,
+            ),
         };
-        let broken = Arc::new(AtomicBool::new(false));
-        let connection = Self {
+        Ok(Self {
+            host_id,
             queue,
-            slots: Arc::new(Semaphore::new(settings.in_flight_max)),
-            broken: Arc::clone(&broken),
+            shared,
+            responses,
+        })
+    }
+
+    /// Starts to serve calls. `on_break` runs once, when the connection has broken.
+    pub(crate) fn start(
+        self,
+        in_flight_max: usize,
+        is_silent: Arc<AtomicBool>,
+        on_break: impl FnOnce() + Send + 'static,
+    ) -> Connection {
+        let Self {
+            queue,
+            shared,
+            responses,
+            ..
+        } = self;
+        let connection = Connection {
+            queue,
+            slots: Arc::new(Semaphore::new(in_flight_max)),
+            shared: Arc::clone(&shared),
+            is_silent: Arc::clone(&is_silent),
         };
         tokio::spawn(async move {
-            let message = deliver(responses, &shared).await;
-            broken.store(true, Ordering::Release);
-            fail_all(&shared, &message);
+            let message = deliver(responses, &shared, &is_silent)
+                .await
+                .err()
+                .unwrap_or_else(|| "the node closed the session".to_owned());
+            shared.is_broken.store(true, Ordering::Release);
+            let pending = std::mem::take(&mut *lock(&shared.pending));
+            for call in pending.into_values() {
+                let _ = call.reply.send(Err(message.clone()));
+            }
             on_break();
         });
-        Ok(connection)
+        connection
     }
+}
 
+impl Connection {
     /// Returns whether the connection accepts requests.
     pub(crate) fn is_open(&self) -> bool {
-        !self.broken.load(Ordering::Acquire) && !self.queue.is_closed()
+        !self.shared.is_broken.load(Ordering::Acquire) && !self.queue.is_closed()
     }
 
-    /// Sends a request and waits for its answer.
-    pub(crate) async fn call(&self, request: Request) -> Result<Response, CallError> {
-        let slots = Arc::clone(&self.slots);
-        let slot = slots
+    /// Sends a request of about `bytes` bytes, and waits for its answer.
+    pub(crate) async fn call(
+        &self,
+        request: &Request,
+        bytes: usize,
+    ) -> Result<Box<Response>, CallError> {
+        let not_sent = || CallError::NotSent("the connection broke".to_owned());
+        let slot = Arc::clone(&self.slots)
             .acquire_owned()
             .await
-            .map_err(|_| CallError::NotSent("the session is closed".to_owned()))?;
+            .map_err(|_| not_sent())?;
+        let mut fields = Vec::with_capacity(bytes);
+        request.encode(&mut fields);
         let (reply, answer) = oneshot::channel();
-        let pending = PendingCall { reply, _slot: slot };
         self.queue
-            .send(Queued { request, pending })
-            .map_err(|_| CallError::NotSent("the connection broke".to_owned()))?;
-        match answer.await {
-            Ok(Ok(Response::Error(mut detail))) => {
+            .send(Queued::Call(fields, PendingCall { reply, _slot: slot }))
+            .map_err(|_| not_sent())?;
+        // A call is dropped without an answer only while it is queued.
+        let message = answer
+            .await
+            .map_err(|_| not_sent())?
+            .map_err(CallError::Lost)?;
+        let decoded = proto::SessionResponse::decode(message)
+            .map_err(|error| CallError::Lost(error.to_string()))?;
+        match decoded.response {
+            Some(Response::Error(mut detail)) => {
                 let receipt = detail.receipt.take();
                 Err(CallError::Refused(detail.into(), receipt))
             }
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(message)) => Err(CallError::Lost(message)),
-            // Dropped while it was queued.
-            Err(_) => Err(CallError::NotSent("the connection broke".to_owned())),
+            // The message is large, and would be copied by each future that returns it.
+            Some(response) => Ok(Box::new(response)),
+            None => Err(CallError::Lost(
+                "the node sent an empty response".to_owned(),
+            )),
+        }
+    }
+
+    /// Probes the node, and marks it as silent if nothing at all arrives within `wait`.
+    pub(crate) async fn check_silence(&self, wait: Duration) -> bool {
+        let received_frames = self.shared.received_frames.load(Ordering::SeqCst);
+        self.probe();
+        tokio::time::sleep(wait).await;
+        if self.shared.received_frames.load(Ordering::SeqCst) != received_frames || !self.is_open()
+        {
+            return false;
+        }
+        self.is_silent.store(true, Ordering::SeqCst);
+        // If the first probe was answered just now, no response would be left to clear the flag.
+        self.probe();
+        true
+    }
+
+    fn probe(&self) {
+        if !self.shared.is_probing.swap(true, Ordering::SeqCst) {
+            let _ = self.queue.send(Queued::Probe);
         }
     }
 }
@@ -176,63 +261,89 @@ impl Connection {
 /// The outgoing request stream. It takes requests from the queue and assigns each a new ID.
 struct Outgoing {
     queued: mpsc::UnboundedReceiver<Queued>,
-    shared: Shared,
+    shared: Arc<Shared>,
+    last_id: u64,
+    buffer: BytesMut,
+    has_yielded: bool,
 }
 
-impl Stream for Outgoing {
-    type Item = proto::SessionRequest;
+impl http_body::Body for Outgoing {
+    type Data = Bytes;
+    type Error = Status;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            let Some(Queued { request, pending }) =
-                std::task::ready!(self.queued.poll_recv(context))
-            else {
-                return Poll::Ready(None);
-            };
-            if pending.reply.is_closed() {
-                // The caller has cancelled the request, so skip it.
-                continue;
-            }
-            let mut in_flight = lock(&self.shared);
-            if in_flight.closed {
-                // The rest of the queue is dropped with this stream, unsent.
-                return Poll::Ready(None);
-            }
-            in_flight.last_id += 1;
-            let id = in_flight.last_id;
-            in_flight.pending.insert(id, pending);
-            return Poll::Ready(Some(proto::SessionRequest {
-                id,
-                request: Some(request),
-            }));
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let this = self.get_mut();
+        // Let the other runnable callers queue their requests first, which saves a system call for each.
+        if !this.has_yielded && !this.queued.is_empty() {
+            this.has_yielded = true;
+            context.waker().wake_by_ref();
+            return Poll::Pending;
         }
-    }
-}
-
-/// Dispatches responses to their callers until the stream ends. Returns the reason that it ended.
-async fn deliver(mut responses: Streaming<proto::SessionResponse>, shared: &Shared) -> String {
-    loop {
-        match responses.message().await {
-            Ok(Some(answer)) => {
-                let pending = lock(shared).pending.remove(&answer.id);
-                if let Some((pending, response)) = pending.zip(answer.response) {
-                    // Sending fails only if the caller has cancelled the request.
-                    let _ = pending.reply.send(Ok(response));
+        this.has_yielded = false;
+        while this.buffer.len() < WRITE_BYTES {
+            match this.queued.poll_recv(context) {
+                Poll::Ready(Some(Queued::Probe)) => {
+                    framing::put_request(PROBE_ID, &[], &mut this.buffer);
                 }
+                // The caller has cancelled the request.
+                Poll::Ready(Some(Queued::Call(_, call))) if call.reply.is_closed() => {}
+                Poll::Ready(Some(Queued::Call(fields, call))) => {
+                    let mut pending = lock(&this.shared.pending);
+                    // SN2: checked under the lock. The rest of the queue is dropped with this stream, unsent.
+                    if this.shared.is_broken.load(Ordering::Acquire) {
+                        return Poll::Ready(None);
+                    }
+                    this.last_id += 1;
+                    pending.insert(this.last_id, call);
+                    drop(pending);
+                    framing::put_request(this.last_id, &fields, &mut this.buffer);
+                }
+                _ if !this.buffer.is_empty() => break,
+                Poll::Ready(None) => return Poll::Ready(None),
+                Poll::Pending => return Poll::Pending,
             }
-            Ok(None) => return "the node closed the session".to_owned(),
-            Err(status) => return of_status(&status),
         }
+        let mut data = this.buffer.split().freeze();
+        if this.shared.is_compressed.load(Ordering::Acquire) {
+            data = compression::compress(&data);
+        }
+        Poll::Ready(Some(Ok(Frame::data(data))))
     }
 }
 
-fn fail_all(shared: &Shared, message: &str) {
-    let pending = {
-        let mut in_flight = lock(shared);
-        in_flight.closed = true;
-        std::mem::take(&mut in_flight.pending)
-    };
-    for pending in pending.into_values() {
-        let _ = pending.reply.send(Err(message.to_owned()));
+/// Dispatches responses to their callers until the stream ends.
+async fn deliver(
+    mut responses: Body,
+    shared: &Shared,
+    is_silent: &AtomicBool,
+) -> Result<(), String> {
+    let mut received = BytesMut::new();
+    while let Some(frame) = poll_fn(|context| Pin::new(&mut responses).poll_frame(context)).await {
+        let frame = frame.map_err(|status| of_status(&status))?;
+        if let Some(data) = frame.data_ref() {
+            received.extend_from_slice(data);
+        } else if let Some(status) = frame.trailers_ref().and_then(Status::from_header_map)
+            && status.code() != Code::Ok
+        {
+            return Err(of_status(&status));
+        }
+        while let Some(message) = framing::take_message(&mut received)? {
+            let id = framing::response_id(&message)?;
+            let call = lock(&shared.pending).remove(&id);
+            if let Some(call) = call {
+                // Sending fails only if the caller has cancelled the request.
+                let _ = call.reply.send(Ok(message));
+            } else if id == PROBE_ID {
+                shared.is_probing.store(false, Ordering::SeqCst);
+            }
+        }
+        shared.received_frames.fetch_add(1, Ordering::SeqCst);
+        if is_silent.load(Ordering::SeqCst) {
+            is_silent.store(false, Ordering::SeqCst);
+        }
     }
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! Conversions between the driver's types and protobuf messages.
 
+use crate::page::ColumnCache;
 use crate::prepared::Prepared;
 use crate::{
     ColumnSpec, Decision, PreparedStatement, QueryResult, Receipt, ReplicaReceipt, Row,
@@ -114,7 +115,7 @@ fn type_of(
     })
 }
 
-fn column(column: proto::Column) -> Result<ColumnSpec, RequestError> {
+pub(crate) fn column(column: proto::Column) -> Result<ColumnSpec, RequestError> {
     Ok(ColumnSpec {
         cql_type: type_of(&column.r#type, &column.name, column.user_types)?,
         keyspace: column.keyspace,
@@ -147,6 +148,11 @@ pub(crate) fn query_result(response: proto::ExecuteResponse) -> Result<QueryResu
                 aggregate: (!change.aggregate.is_empty()).then_some(change.aggregate),
                 epoch: change.epoch,
             });
+        }
+        Some(ResultKind::PackedRows(_)) => {
+            return Err(RequestError::Protocol(
+                "the node sent packed rows, which were not requested".to_owned(),
+            ));
         }
         Some(ResultKind::Void(_)) | None => {}
     }
@@ -186,6 +192,7 @@ pub(crate) fn prepared(
             idempotent: response.idempotent,
             reads: response.reads,
             conditional: response.conditional,
+            page_columns: ColumnCache::default(),
         }),
     })
 }

@@ -1,8 +1,7 @@
 //! Executes requests: tries the nodes of the query plan in order, within the request's timeout.
 //!
 //! `Inner::run` applies the size limit and the timeout. `resolve` retries a request with an idempotency
-//! key until its outcome is known. `try_nodes` walks the query plan, and `attempt` applies the retry
-//! policy on one node.
+//! key until its outcome is known. A `Dispatch` walks the query plan.
 //!
 //! # Invariants
 //!
@@ -13,29 +12,38 @@
 
 use crate::attempts::Attempts;
 use crate::clock::Clock;
-use crate::connection::CallError;
+use crate::connector::Connector;
+use crate::dispatch::Dispatch;
 use crate::node::Node;
-use crate::retry::{Decision, Retries};
+use crate::query::is_dml;
 use crate::routing::{Routing, RoutingHint};
 use crate::settings::Settings;
+use crate::statement_cache::StatementCache;
 use crate::{ClientError, ClusterView, PreparedStatement, proto};
 use arc_swap::{ArcSwap, ArcSwapOption};
-use bytes::Bytes;
 use prost::Message;
-use proto::execute_request::Statement as StatementKind;
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_proto::REQUEST_BYTES_MAX;
 use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tracing::field::Empty;
+use tracing::{Instrument, Span};
+
+/// Room for the request ID and the enclosing message.
+const ENVELOPE_BYTES: usize = 32;
 
 /// The state shared by all clones of a client.
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) settings: Arc<Settings>,
+    pub(crate) connector: Arc<Connector>,
+    pub(crate) statements: StatementCache,
     pub(crate) routing: ArcSwap<Routing>,
     pub(crate) views: tokio::sync::watch::Sender<Arc<ClusterView>>,
     /// The datacenter to prefer.
@@ -76,13 +84,47 @@ impl Job<'_> {
         }
     }
 
-    fn is_in_session(&self) -> bool {
-        let options = match &self.request {
+    fn sent_options(&self) -> Option<&proto::Options> {
+        match &self.request {
             Request::Execute(request) => request.options.as_ref(),
             Request::Batch(request) => request.options.as_ref(),
             Request::Prepare(_) | Request::Load(_) => None,
-        };
-        options.is_some_and(|options| options.session_token.is_some())
+        }
+    }
+
+    fn is_in_session(&self) -> bool {
+        self.sent_options()
+            .is_some_and(|options| options.session_token.is_some())
+    }
+
+    /// Returns whether a copy of the request is harmless even if it runs after the request has succeeded. A write that
+    /// gets its timestamp from the node, as every LWT does, would then overwrite later writes.
+    pub(crate) fn may_run_late(&self) -> bool {
+        let has_timestamp = self
+            .sent_options()
+            .is_some_and(|options| options.timestamp.is_some());
+        self.idempotent && (self.reads || has_timestamp && !self.prefers_leader)
+    }
+
+    fn span(&self) -> Span {
+        tracing::debug_span!(
+            "quorate.request",
+            otel.kind = "client",
+            db.operation.name = match self.request {
+                Request::Execute(_) => "execute",
+                Request::Prepare(_) => "prepare",
+                Request::Batch(_) => "batch",
+                Request::Load(_) => "load",
+            },
+            // Other statements can contain passwords.
+            db.query.text = self
+                .prepared
+                .first()
+                .map(|statement| statement.cql())
+                .filter(|cql| is_dml(cql)),
+            db.namespace = self.partition.map(|(keyspace, _)| keyspace),
+            "error.type" = Empty,
+        )
     }
 
     /// Returns the request's options if it has an idempotency key.
@@ -93,7 +135,8 @@ impl Job<'_> {
 }
 
 impl Inner {
-    pub(crate) fn new(settings: Arc<Settings>, view: &ClusterView) -> Self {
+    pub(crate) fn new(connector: Arc<Connector>, view: &ClusterView) -> Self {
+        let settings = Arc::clone(&connector.settings);
         let source_node = view.host_id.and_then(|host_id| view.node(host_id));
         let datacenter = settings
             .datacenter
@@ -101,7 +144,9 @@ impl Inner {
             .or_else(|| source_node.map(|node| node.datacenter.clone()));
         let keyspace = settings.keyspace.clone().map(Arc::new);
         Self {
+            statements: StatementCache::new(settings.cached_statements_max),
             settings,
+            connector,
             routing: ArcSwap::default(),
             views: tokio::sync::watch::Sender::default(),
             datacenter: datacenter.unwrap_or_default(),
@@ -119,7 +164,7 @@ impl Inner {
         &self,
         job: &mut Job<'_>,
         attempts: &mut Attempts,
-    ) -> Result<Response, ClientError> {
+    ) -> Result<Box<Response>, ClientError> {
         if self.closed.load(Ordering::Acquire) {
             return Err(ClientError::Closed);
         }
@@ -129,30 +174,44 @@ impl Inner {
             Request::Batch(request) => request.encoded_len(),
             Request::Load(request) => request.encoded_len(),
         };
-        // Allow for the request ID and the enclosing message. An oversized message would break the
-        // stream for all requests that share it.
-        if bytes + 32 > REQUEST_BYTES_MAX {
+        // An oversized message would break the stream for all requests that share it.
+        if bytes + ENVELOPE_BYTES > REQUEST_BYTES_MAX {
             return Err(ClientError::InvalidArgument(format!(
                 "the request is {bytes} bytes, which exceeds the limit of {REQUEST_BYTES_MAX} bytes"
             )));
         }
-        tokio::time::timeout(job.timeout, self.resolve(job, attempts))
-            .await
-            .unwrap_or(Err(ClientError::Timeout))
+        let span = job.span();
+        let started = Instant::now();
+        let result = {
+            let time_limit = job.timeout;
+            let resolving = pin!(self.resolve(job, bytes + ENVELOPE_BYTES, attempts));
+            tokio::time::timeout(time_limit, resolving)
+                .instrument(span.clone())
+                .await
+                .unwrap_or(Err(ClientError::Timeout))
+        };
+        self.connector
+            .counters
+            .record(started.elapsed(), result.as_ref().err());
+        if let Err(error) = &result {
+            span.record("error.type", error.name());
+        }
+        result
     }
 
     /// Executes a job. A job with an idempotency key is retried until its outcome is known.
     async fn resolve(
         &self,
         job: &mut Job<'_>,
+        bytes: usize,
         attempts: &mut Attempts,
-    ) -> Result<Response, ClientError> {
+    ) -> Result<Box<Response>, ClientError> {
         // RN3: ignore the caller's idempotency flag, because every retry must be marked as one.
         let has_key = job.keyed_options().is_some();
         job.idempotent &= !has_key;
         let mut unresolved = None;
         loop {
-            let outcome = self.try_nodes(job, attempts).await;
+            let outcome = Dispatch::new(self, job, bytes, attempts).run().await;
             let (Err(error), Some(options)) = (&outcome, job.keyed_options()) else {
                 return outcome;
             };
@@ -167,75 +226,32 @@ impl Inner {
             options.operation_repeated = true;
             unresolved = unresolved.or(outcome.err());
             tokio::time::sleep(RETRY_DELAY).await;
+            self.connector.counters.retries.increment();
         }
     }
 
-    /// Tries the nodes of the query plan in order.
-    async fn try_nodes(
-        &self,
-        job: &Job<'_>,
-        attempts: &mut Attempts,
-    ) -> Result<Response, ClientError> {
-        let plan = self.routing.load().plan(self.hint(job));
-        let mut retries = Retries::default();
-        let (mut tried, mut refusal) = (Vec::new(), None);
-        for node in plan {
-            match attempt(&node, job, &mut retries, attempts).await {
-                Ok(response) => return Ok(response),
-                Err((CallError::Refused(error, _), Decision::NextNode)) => refusal = Some(error),
-                Err((CallError::Refused(error, _), Decision::Fail | Decision::SameNode)) => {
-                    return Err(error.into());
-                }
-                Err((CallError::Lost(message), _)) if !job.idempotent => {
-                    let address = node.address().to_owned();
-                    return Err(ClientError::Transport { address, message });
-                }
-                Err((CallError::NotSent(message) | CallError::Lost(message), _)) => {
-                    tried.push((node.address().to_owned(), message));
-                }
-            }
-        }
-        Err(refusal.map_or(ClientError::NoHostAvailable { tried }, ClientError::Request))
-    }
-
-    /// Installs a new view, unless it is older than the current view of the same cluster.
+    /// Installs a new view, unless it is older than the current one.
     pub(crate) fn install_view(&self, view: ClusterView) {
         let current = self.routing.load_full();
-        let is_known = view
-            .host_id
-            .is_some_and(|host_id| current.view.node(host_id).is_some());
-        if is_known && view.epoch < current.view.epoch || self.closed.load(Ordering::Acquire) {
+        if view.epoch < current.view.epoch || self.closed.load(Ordering::Acquire) {
             return;
+        }
+        // Marker types and idempotence depend on the schema.
+        if view.keyspaces != current.view.keyspaces {
+            self.statements.clear();
         }
         let has_old_node = view.nodes.iter().any(|node| is_old_build(&node.build));
         self.has_old_node.store(has_old_node, Ordering::Relaxed);
         let view = Arc::new(view);
         let connect =
-            |host_id, address: &str| Node::new(host_id, address, Arc::clone(&self.settings));
+            |host_id, address: &str| Node::new(host_id, address, Arc::clone(&self.connector));
+        self.connector.view.store(Arc::clone(&view));
         let routing = Routing::new(Arc::clone(&view), &current, connect);
         self.routing.store(Arc::new(routing));
         self.views.send_replace(view);
     }
 
-    /// Returns the addresses to try for a subscription: live nodes, other nodes, then contact points.
-    pub(crate) fn addresses(&self) -> Vec<String> {
-        let view = Arc::clone(&self.routing.load().view);
-        let (up, down): (Vec<_>, Vec<_>) = view.nodes.iter().partition(|node| node.up);
-        let mut addresses: Vec<String> = Vec::new();
-        let known = up.into_iter().chain(down).map(|node| &node.address);
-        for address in known.chain(&self.settings.contact_points) {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
-            }
-        }
-        addresses
-    }
-
-    pub(crate) fn settings(&self) -> Arc<Settings> {
-        Arc::clone(&self.settings)
-    }
-
-    fn hint<'a>(&'a self, job: &Job<'a>) -> RoutingHint<'a> {
+    pub(crate) fn hint<'a>(&'a self, job: &Job<'a>) -> RoutingHint<'a> {
         let level = job.level.or(self.settings.consistency);
         // The server's default consistency level is datacenter-local.
         let is_local = level.is_none_or(ConsistencyLevel::is_datacenter_local);
@@ -243,6 +259,7 @@ impl Inner {
             partition: job.partition,
             prefers_leader: job.prefers_leader,
             datacenter: Some(&self.datacenter),
+            rack: self.settings.rack.as_deref(),
             stays_local: is_local && self.settings.datacenter.is_some(),
             coordinator: job.coordinator,
             rotation: match job.partition {
@@ -294,99 +311,6 @@ const fn is_outcome_unknown(error: &ClientError, is_repeated: bool) -> bool {
         | ClientError::Timeout
         | ClientError::InvalidArgument(_)
         | ClientError::Closed => false,
-    }
-}
-
-/// Sends a job to one node, retrying there as the retry policy allows. Prepares the job's statements
-/// again if the node does not know them.
-async fn attempt(
-    node: &Arc<Node>,
-    job: &Job<'_>,
-    retries: &mut Retries,
-    attempts: &mut Attempts,
-) -> Result<Response, (CallError, Decision)> {
-    let mut has_prepared = job.prepared.is_empty();
-    let mut updated = None;
-    loop {
-        let request = updated.as_ref().unwrap_or(&job.request);
-        let error = match node.call(request).await {
-            Ok(response) => return Ok(response),
-            Err(CallError::Refused(error, receipt)) => {
-                attempts.record_error(&error, receipt);
-                error
-            }
-            Err(failure) => {
-                if matches!(failure, CallError::Lost(_)) {
-                    attempts.record_lost_response();
-                }
-                return Err((failure, Decision::NextNode));
-            }
-        };
-        if matches!(error, RequestError::Unprepared(_)) && !has_prepared {
-            has_prepared = true;
-            updated = prepare_again(node, job, retries).await?;
-            continue;
-        }
-        match retries.decide(&error, job.idempotent) {
-            Decision::SameNode => {}
-            decision => return Err((CallError::Refused(error, None), decision)),
-        }
-    }
-}
-
-/// Prepares the job's statements on a node. If the node computes a different ID for a statement,
-/// returns a copy of the request with the new ID.
-async fn prepare_again(
-    node: &Arc<Node>,
-    job: &Job<'_>,
-    retries: &mut Retries,
-) -> Result<Option<Request>, (CallError, Decision)> {
-    let mut updated = None;
-    for statement in &job.prepared {
-        let prepare = proto::PrepareRequest {
-            cql: statement.inner.cql.clone(),
-            keyspace: statement.inner.keyspace.clone(),
-        };
-        let id = match node.call(&Request::Prepare(prepare)).await {
-            Ok(Response::Prepare(prepared)) => prepared.id,
-            Ok(Response::Execute(_) | Response::Load(_) | Response::Error(_)) => continue,
-            Err(CallError::Refused(error, _)) => {
-                let decision = retries.decide(&error, true);
-                return Err((CallError::Refused(error, None), decision));
-            }
-            // The execution itself was rejected as unprepared, so it was not applied.
-            Err(CallError::NotSent(message) | CallError::Lost(message)) => {
-                return Err((CallError::NotSent(message), Decision::NextNode));
-            }
-        };
-        if id != statement.inner.id {
-            let request = updated.get_or_insert_with(|| job.request.clone());
-            replace_statement_id(request, &statement.inner.id, &id);
-        }
-    }
-    Ok(updated)
-}
-
-fn replace_statement_id(request: &mut Request, old: &Bytes, new: &Bytes) {
-    use proto::batch_request::statement::Statement as EntryKind;
-    match request {
-        Request::Execute(execute) => {
-            if let Some(StatementKind::PreparedId(id)) = &mut execute.statement
-                && id == old
-            {
-                id.clone_from(new);
-            }
-        }
-        Request::Batch(batch) => {
-            for entry in &mut batch.statements {
-                if let Some(EntryKind::PreparedId(id)) = &mut entry.statement
-                    && id == old
-                {
-                    id.clone_from(new);
-                }
-            }
-        }
-        Request::Prepare(_) | Request::Load(_) => {}
     }
 }
 

@@ -3,45 +3,41 @@
 //! This program runs against a local cluster started with `quorate dev 3`:
 //!
 //! ```no_run
-//! use quorate_client::{Client, ClientError, RequestOptions};
+//! use quorate_client::{Client, Failure};
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), ClientError> {
+//! async fn main() -> Result<(), Failure> {
 //!     let client = Client::connect("127.0.0.1:9160").await?;
 //!     let keyspace = "CREATE KEYSPACE IF NOT EXISTS shop \
 //!                     WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}";
 //!     let table = "CREATE TABLE IF NOT EXISTS shop.carts \
 //!                  (user text, item text, quantity int, PRIMARY KEY (user, item))";
-//!     client.execute(keyspace, ()).await?;
-//!     client.execute(table, ()).await?;
+//!     client.cql(keyspace).execute().await?;
+//!     client.cql(table).execute().await?;
 //!
-//!     let cql = "INSERT INTO shop.carts (user, item, quantity) VALUES (?, ?, ?)";
-//!     let insert = client.prepare(cql).await?;
-//!     client
-//!         .execute_prepared(&insert, ("ada", "tea", 2), RequestOptions::default())
-//!         .await?;
+//!     let insert = "INSERT INTO shop.carts (user, item, quantity) VALUES (?, ?, ?)";
+//!     client.cql(insert).bind(("ada", "tea", 2)).execute().await?;
 //!
-//!     let cql = "SELECT item, quantity FROM shop.carts WHERE user = ?";
-//!     for row in &client.execute(cql, ("ada",)).await?.rows {
-//!         let (item, quantity): (String, i32) = (row.get("item")?, row.get("quantity")?);
+//!     let select = "SELECT item, quantity FROM shop.carts WHERE user = ?";
+//!     let items: Vec<(String, i32)> = client.cql(select).bind(("ada",)).fetch_all().await?;
+//!     for (item, quantity) in items {
 //!         println!("{item}: {quantity}");
 //!     }
 //!     Ok(())
 //! }
 //! ```
 //!
-//! A [`Client`] discovers the cluster from any one node and keeps one gRPC connection to each node
-//! that it uses. Clones share these connections. Use [`ClientBuilder`] to configure credentials,
-//! TLS and defaults, and [`RequestOptions`] to set the consistency level of one request or to
-//! request a [`Receipt`]. A failed request returns a [`ClientError`].
+//! A [`Client`] discovers the cluster from any one node and connects to each node that it uses. Clones
+//! share these connections. Use [`ClientBuilder`] to configure credentials, TLS and defaults.
 //!
-//! [`Client::execute`] returns only the first page of a result. [`Client::rows`] streams all pages.
+//! [`Client::cql`] runs a statement, and [`Client::cql_batch`] a batch. Values are tuples or structs
+//! that implement [`trait@Params`], and rows are tuples or structs that implement [`trait@FromRow`].
 //!
 //! # Consistency
 //!
-//! [`Client::send`] returns a [`DetailedReceipt`] with the [`Guarantee`]s that a request delivered, or
-//! a [`Failure`] whose [`Outcome`] shows whether a failed write may still take effect. To read safely
-//! from one replica, set [`Query::max_staleness`] or use a [`Session`].
+//! With [`Cql::with_receipt`], a [`Response`] has a [`DetailedReceipt`] with the [`Guarantee`]s that the
+//! request delivered. The [`Outcome`] of a [`Failure`] shows whether a failed write may still take effect.
+//! To read safely from one replica, set [`Cql::max_staleness`] or use a [`Session`].
 //!
 //! # Routing
 //!
@@ -63,16 +59,27 @@
 //! | `Unprepared` | Prepare the statement again and retry |
 //! | Unknown outcome of a request with an idempotency key | Retry until the outcome is known |
 //!
-//! All retries happen within the request's timeout.
+//! All retries happen within the request's timeout. A [`RetryPolicy`] replaces the rules for errors
+//! from nodes, and [`Speculation`] those for nodes that do not answer.
 //!
 //! A `SELECT` counts as idempotent. A prepared statement is idempotent if the server reports it as
 //! such. That includes an `INSERT` of plain values, because the driver assigns the write timestamp
-//! and reuses it for retries. [`RequestOptions::idempotent`] overrides these defaults. To make a
+//! and reuses it for retries. [`Cql::idempotent`] overrides these defaults. To make a
 //! lightweight transaction or a counter update safe to retry, attach an idempotency key with
 //! [`Operation`].
 
-// To read the implementation, start with `client.rs`, then `executor.rs`, `routing.rs`, `retry.rs` and
+// To read the implementation, start with `cql.rs`, then `client.rs`, `executor.rs`, `dispatch.rs` and
 // `connection.rs`.
+
+// The derive macros refer to the crate by its name.
+#[cfg(test)]
+extern crate self as quorate_client;
+
+#[macro_use]
+mod tuples;
+
+#[doc(hidden)]
+pub mod derive_support;
 
 mod access;
 mod attempts;
@@ -82,12 +89,20 @@ mod client;
 mod clock;
 mod cluster;
 mod connection;
+mod connector;
 mod convert;
+mod cql;
+mod dispatch;
 mod error;
 mod executor;
+mod framing;
+mod from_row;
+mod metrics;
 mod node;
 mod operation;
+mod page;
 mod pages;
+mod params;
 mod prepared;
 mod query;
 mod receipt;
@@ -97,7 +112,9 @@ mod retry;
 mod routing;
 mod session;
 mod settings;
+mod speculation;
 mod statement;
+mod statement_cache;
 mod value;
 mod values;
 mod watch;
@@ -110,19 +127,26 @@ pub use batch::Batch;
 pub use builder::ClientBuilder;
 pub use client::Client;
 pub use cluster::{ClusterView, ColumnKind, ColumnView, KeyspaceView, NodeView, TableView};
+pub use cql::{Cql, CqlBatch, RowStream};
 pub use error::ClientError;
+pub use from_row::{FromRow, RowRef};
+pub use metrics::Metrics;
 pub use operation::Operation;
+pub use params::Params;
 pub use prepared::PreparedStatement;
 pub use query::{Query, RequestOptions};
+pub use quorate_derive::{FromRow, Params, UserType};
 pub use receipt::{
     Decision, DetailedReceipt, Flag, Guarantee, GuaranteeKind, Outcome, Receipt, ReplicaReceipt,
     StepReceipt,
 };
 pub use response::{Failure, Response};
 pub use result::{ColumnIndex, ColumnSpec, QueryResult, Row, SchemaChange};
+pub use retry::{RetryContext, RetryDecision, RetryPolicy};
 pub use session::{Session, SessionToken};
+pub use speculation::Speculation;
 pub use statement::{BoundStatement, Statement};
-pub use value::{FromValue, Value};
+pub use value::{CqlDuration, FromValue, ToValue, Value};
 pub use values::Values;
 
 // Not part of the driver's stable API. Applications use the types at the crate root.

@@ -13,15 +13,13 @@ use uuid::Uuid;
 ///
 /// ```no_run
 /// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
-/// use quorate_client::{Operation, Query, RequestOptions};
+/// use quorate_client::Operation;
 ///
-/// let options = RequestOptions { operation: Some(Operation::new()), ..Default::default() };
-/// let add = Query::new("UPDATE shop.visits SET count = count + 1 WHERE page = 'home'");
-/// client.query(add.options(options)).await?;
+/// let add = client.cql("UPDATE shop.visits SET count = count + 1 WHERE page = 'home'");
+/// add.idempotency_key(Operation::new()).execute().await?;
 ///
-/// let options = RequestOptions { operation: Some(Operation::new()), ..Default::default() };
-/// let take = Query::new("INSERT INTO shop.names (name, owner) VALUES ('ada', 7) IF NOT EXISTS");
-/// let is_taken = client.query(take.options(options)).await?.was_applied()?;
+/// let take = client.cql("INSERT INTO shop.names (name, owner) VALUES ('ada', 7) IF NOT EXISTS");
+/// let is_taken = take.idempotency_key(Operation::new()).execute().await?.applied();
 /// # let _ = is_taken;
 /// # Ok(())
 /// # }
@@ -52,6 +50,10 @@ impl Operation {
             id: Uuid::now_v1(&node.unwrap_or_default()),
             is_sent: AtomicBool::new(false),
         }))
+    }
+
+    pub(crate) fn is_sent(&self) -> bool {
+        self.0.is_sent.load(Ordering::Acquire)
     }
 
     /// Marks the key as sent. Returns its ID and whether it had been sent before.

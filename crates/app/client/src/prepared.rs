@@ -1,5 +1,6 @@
 //! Prepared statements, and the computation of a routing token from their bound values.
 
+use crate::page::ColumnCache;
 use crate::{ColumnSpec, Values};
 use bytes::Bytes;
 use quorate_types::Token;
@@ -26,6 +27,7 @@ pub(crate) struct Prepared {
     pub(crate) idempotent: bool,
     pub(crate) reads: bool,
     pub(crate) conditional: bool,
+    pub(crate) page_columns: ColumnCache,
 }
 
 impl PreparedStatement {
@@ -79,11 +81,17 @@ impl PreparedStatement {
         if self.inner.key_markers.is_empty() {
             return None;
         }
-        let components = self.inner.key_markers.iter().map(|position| {
+        let mut components = self.inner.key_markers.iter().map(|position| {
             let marker = self.inner.markers.get(*position)?;
             let value = values.of_marker(*position, &marker.name)?;
             value.to_wire(&marker.cql_type).ok().flatten()
         });
+        if components.len() == 1 {
+            let key = components.next()??;
+            return (1..=usize::from(u16::MAX))
+                .contains(&key.len())
+                .then(|| Token::of_key(&key));
+        }
         let components: Vec<Bytes> = components.collect::<Option<_>>()?;
         let slices: Vec<&[u8]> = components.iter().map(Bytes::as_ref).collect();
         let key = partition_key(&slices).ok()?;
@@ -115,6 +123,7 @@ mod tests {
                 idempotent: true,
                 reads: true,
                 conditional: false,
+                page_columns: ColumnCache::default(),
             }),
         }
     }

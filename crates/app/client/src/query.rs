@@ -136,6 +136,18 @@ impl From<String> for Query {
 /// Returns whether a statement begins with SELECT, ignoring whitespace and comments. No other statement
 /// is known to be idempotent without preparing it.
 pub(crate) fn is_select(cql: &str) -> bool {
+    first_word(cql).eq_ignore_ascii_case("select")
+}
+
+/// Returns whether a statement reads or writes rows.
+pub(crate) fn is_dml(cql: &str) -> bool {
+    let word = first_word(cql);
+    ["select", "insert", "update", "delete", "begin"]
+        .iter()
+        .any(|keyword| word.eq_ignore_ascii_case(keyword))
+}
+
+fn first_word(cql: &str) -> &str {
     let mut rest = cql.trim_start();
     loop {
         let after = if let Some(line) = rest.strip_prefix("--").or(rest.strip_prefix("//")) {
@@ -147,10 +159,9 @@ pub(crate) fn is_select(cql: &str) -> bool {
         };
         rest = after.unwrap_or_default().trim_start();
     }
-    let word = rest
-        .split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
-        .next();
-    word.is_some_and(|word| word.eq_ignore_ascii_case("select"))
+    rest.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
+        .next()
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
-//! The results of [`Client::send`](crate::Client::send): a response or a failure, each with its receipt.
+//! The results of a statement: a response or a failure, each with its receipt.
 
+use crate::from_row::{at_most_one, exactly_one, read_rows};
 use crate::session::SessionPosition;
-use crate::{ClientError, DetailedReceipt, Outcome, QueryResult, convert, proto};
+use crate::{
+    ClientError, DetailedReceipt, FromRow, Operation, Outcome, QueryResult, RequestOptions, Value,
+    convert, proto,
+};
 use quorate_types::RequestError;
 use std::fmt;
 use std::ops::Deref;
@@ -10,7 +14,8 @@ use std::ops::Deref;
 #[derive(Debug, Clone)]
 pub struct Response {
     result: QueryResult,
-    receipt: Option<Box<DetailedReceipt>>,
+    /// One for each page.
+    receipts: Vec<DetailedReceipt>,
 }
 
 impl Response {
@@ -19,17 +24,61 @@ impl Response {
         position: Option<SessionPosition>,
     ) -> Result<Self, RequestError> {
         let receipt = response.receipt.take();
-        let receipt = receipt
-            .map(|receipt| Box::new(DetailedReceipt::from_proto(receipt, Outcome::Ok, position)));
+        let receipt =
+            receipt.map(|receipt| DetailedReceipt::from_proto(receipt, Outcome::Ok, position));
         let mut result = convert::query_result(response)?;
         result.receipt = receipt.as_ref().map(|receipt| receipt.basic.clone());
-        Ok(Self { result, receipt })
+        Ok(Self {
+            result,
+            receipts: receipt.into_iter().collect(),
+        })
     }
 
-    /// Returns the receipt, if one was requested. Schema changes and other statements that involve no
-    /// replicas have none.
+    /// Adds the next page.
+    pub(crate) fn append(&mut self, page: Self) {
+        self.result.rows.extend(page.result.rows);
+        self.result.warnings.extend(page.result.warnings);
+        self.result.paging_state = page.result.paging_state;
+        self.receipts.extend(page.receipts);
+    }
+
+    /// Returns false if the conditions of a lightweight transaction did not hold, and true otherwise. If it is false,
+    /// the rows contain the current values.
+    pub fn applied(&self) -> bool {
+        let is_conditional = self
+            .columns
+            .first()
+            .is_some_and(|column| column.name == "[applied]");
+        !is_conditional
+            || self.first().and_then(|row| row.values().first()) == Some(&Value::Boolean(true))
+    }
+
+    /// Converts all rows.
+    pub fn all<T: FromRow>(&self) -> Result<Vec<T>, ClientError> {
+        let mut rows = Vec::with_capacity(self.rows.len());
+        read_rows(&self.rows, &mut rows)?;
+        Ok(rows)
+    }
+
+    /// Converts the only row. It is an error if there is none, or more than one.
+    pub fn one<T: FromRow>(&self) -> Result<T, ClientError> {
+        exactly_one(self.all()?)
+    }
+
+    /// Converts the only row, if there is one. It is an error if there are several.
+    pub fn optional<T: FromRow>(&self) -> Result<Option<T>, ClientError> {
+        at_most_one(self.all()?)
+    }
+
+    /// Returns the receipt of each page, if receipts were requested.
+    pub fn receipts(&self) -> &[DetailedReceipt] {
+        &self.receipts
+    }
+
+    /// Returns the receipt of the first page, if one was requested. Schema changes and other statements
+    /// that involve no replicas have none.
     pub fn receipt(&self) -> Option<&DetailedReceipt> {
-        self.receipt.as_deref()
+        self.receipts.first()
     }
 
     /// Returns the result.
@@ -71,6 +120,33 @@ impl Failure {
             outcome,
             receipt: receipt.map(Box::new),
         }
+    }
+
+    /// Returns the failure of a request that was not sent. An earlier request with its key may still take effect.
+    pub(crate) fn unsent(error: ClientError, options: &RequestOptions) -> Self {
+        let is_repeated = options.operation.as_ref().is_some_and(Operation::is_sent);
+        Self::new(
+            error,
+            if is_repeated {
+                Outcome::Indeterminate
+            } else {
+                Outcome::Failed
+            },
+            None,
+        )
+    }
+
+    /// Returns the failure to convert a result. Unless the request `reads`, it may have had an effect.
+    pub(crate) fn of_result(error: ClientError, reads: bool) -> Self {
+        Self::new(
+            error,
+            if reads {
+                Outcome::Failed
+            } else {
+                Outcome::Indeterminate
+            },
+            None,
+        )
     }
 
     /// Returns the error.

@@ -37,7 +37,8 @@ pub struct SchemaChange {
     pub epoch: u64,
 }
 
-/// The result of one request. For a SELECT, this is one page of rows.
+/// The result of one request. For a SELECT, this is one page of rows, except from
+/// [`Cql::execute`](crate::Cql::execute).
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QueryResult {
     /// The result columns; empty unless the statement returns rows.
@@ -101,7 +102,7 @@ impl QueryResult {
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
-    columns: Arc<[ColumnSpec]>,
+    pub(crate) columns: Arc<[ColumnSpec]>,
     values: Vec<Value>,
 }
 
@@ -186,6 +187,7 @@ pub trait ColumnIndex: Copy {
 }
 
 impl ColumnIndex for usize {
+    #[inline]
     fn position(self, columns: &[ColumnSpec]) -> Option<usize> {
         (self < columns.len()).then_some(self)
     }

@@ -3,7 +3,8 @@
 //! # Invariants
 //!
 //! * **RU1** A plan contains each node at most once.
-//! * **RU2** Nodes are ordered by availability, then local datacenter first, then replicas first.
+//! * **RU2** Nodes are ordered by availability, then local datacenter first, then silent nodes last, then
+//!   replicas first, then local rack first.
 //! * **RU3** Nodes of equal rank rotate round-robin. Replicas of an LWT keep their ring order, because
 //!   the first one is the LWT leader.
 
@@ -30,6 +31,8 @@ pub(crate) struct RoutingHint<'a> {
     pub(crate) prefers_leader: bool,
     /// The datacenter to prefer.
     pub(crate) datacenter: Option<&'a str>,
+    /// The rack to prefer.
+    pub(crate) rack: Option<&'a str>,
     /// Whether to exclude other datacenters, where a LOCAL consistency level would mean other replicas.
     pub(crate) stays_local: bool,
     /// The only node that may coordinate the request.
@@ -63,32 +66,47 @@ impl Routing {
         }
     }
 
-    /// Returns the nodes to try, best first.
-    pub(crate) fn plan(&self, hint: RoutingHint<'_>) -> Vec<Arc<Node>> {
-        let reachable = |index: usize| {
-            let node = self.nodes.get(index);
-            node.is_some_and(|node| !node.is_unreachable())
+    /// Returns the indexes of the nodes to try, best first.
+    pub(crate) fn plan(&self, hint: RoutingHint<'_>) -> Vec<usize> {
+        let health = |index: usize| match self.nodes.get(index) {
+            None => Health::Unreachable,
+            Some(node) if node.is_unreachable() => Health::Unreachable,
+            Some(node) if node.is_silent() => Health::Silent,
+            Some(_) => Health::Good,
         };
-        order(&self.view, reachable, hint)
-            .into_iter()
-            .filter_map(|index| self.nodes.get(index).cloned())
-            .collect()
+        order(&self.view, health, hint)
     }
+
+    pub(crate) fn is_same_datacenter(&self, a: usize, b: usize) -> bool {
+        let datacenter = |index: usize| self.view.nodes.get(index).map(|node| &node.datacenter);
+        datacenter(a) == datacenter(b)
+    }
+}
+
+/// The state of the driver's connections to a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Health {
+    Good,
+    Silent,
+    Unreachable,
 }
 
 /// The sort key of a node in a query plan. Smaller ranks come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct Rank {
     is_unavailable: bool,
     is_remote: bool,
+    health: Health,
     is_no_replica: bool,
     /// The position among the replicas, if ring order matters.
     replica_position: Option<usize>,
+    is_other_rack: bool,
 }
 
 fn order(
     view: &ClusterView,
-    reachable: impl Fn(usize) -> bool,
+    health_of: impl Fn(usize) -> Health,
     hint: RoutingHint<'_>,
 ) -> Vec<usize> {
     let replicas = hint.partition.map_or(&[][..], |(keyspace, token)| {
@@ -104,8 +122,11 @@ fn order(
             continue;
         }
         let replica_position = replicas.iter().position(|replica| *replica == index);
+        let health = health_of(index);
         let rank = Rank {
-            is_unavailable: !node.up || node.state == "Joining" || !reachable(index),
+            is_unavailable: !node.up || node.state == "Joining" || health == Health::Unreachable,
+            health,
+            is_other_rack: hint.rack.is_some_and(|rack| is_remote || node.rack != rack),
             is_remote,
             is_no_replica: replica_position.is_none(),
             replica_position: replica_position.filter(|_| hint.prefers_leader),
@@ -177,16 +198,16 @@ mod tests {
 
     #[test]
     fn plan_without_token_rotates_local_nodes_before_remote() {
-        assert_eq!(order(&view(), |_| true, near(0)), [0, 1, 2, 3, 4]);
-        assert_eq!(order(&view(), |_| true, near(1)), [1, 2, 0, 4, 3]);
-        assert_eq!(order(&view(), |_| true, near(2)), [2, 0, 1, 3, 4]);
+        assert_eq!(order(&view(), |_| Health::Good, near(0)), [0, 1, 2, 3, 4]);
+        assert_eq!(order(&view(), |_| Health::Good, near(1)), [1, 2, 0, 4, 3]);
+        assert_eq!(order(&view(), |_| Health::Good, near(2)), [2, 0, 1, 3, 4]);
     }
 
     #[test]
     fn plan_with_token_rotates_local_replicas_first() {
-        assert_eq!(order(&view(), |_| true, at(5, 0)), [1, 2, 0, 3, 4]);
-        assert_eq!(order(&view(), |_| true, at(5, 1)), [2, 1, 0, 3, 4]);
-        assert_eq!(order(&view(), |_| true, at(25, 0)), [0, 1, 2, 3, 4]);
+        assert_eq!(order(&view(), |_| Health::Good, at(5, 0)), [1, 2, 0, 3, 4]);
+        assert_eq!(order(&view(), |_| Health::Good, at(5, 1)), [2, 1, 0, 3, 4]);
+        assert_eq!(order(&view(), |_| Health::Good, at(25, 0)), [0, 1, 2, 3, 4]);
     }
 
     #[test]
@@ -196,7 +217,7 @@ mod tests {
                 prefers_leader: true,
                 ..at(5, rotation)
             };
-            assert_eq!(order(&view(), |_| true, hint)[..2], [1, 2]);
+            assert_eq!(order(&view(), |_| Health::Good, hint)[..2], [1, 2]);
         }
     }
 
@@ -204,8 +225,38 @@ mod tests {
     fn nodes_that_are_down_or_unreachable_come_last() {
         let mut view = view();
         view.nodes[1].up = false;
-        assert_eq!(order(&view, |_| true, at(5, 0)), [2, 0, 3, 4, 1]);
-        assert_eq!(order(&view, |index| index != 2, at(5, 0)), [0, 3, 4, 1, 2]);
+        assert_eq!(order(&view, |_| Health::Good, at(5, 0)), [2, 0, 3, 4, 1]);
+        assert_eq!(
+            order(&view, only(2, Health::Unreachable), at(5, 0)),
+            [0, 3, 4, 1, 2]
+        );
+    }
+
+    fn only(node: usize, health: Health) -> impl Fn(usize) -> Health {
+        move |index| if index == node { health } else { Health::Good }
+    }
+
+    #[test]
+    fn silent_node_comes_last_in_its_datacenter() {
+        assert_eq!(
+            order(&view(), only(1, Health::Silent), at(5, 0)),
+            [2, 0, 1, 3, 4]
+        );
+    }
+
+    #[test]
+    fn replica_in_the_local_rack_comes_first_except_for_an_lwt() {
+        let mut view = view();
+        view.nodes[1].rack = "r2".to_owned();
+        for rotation in 0..3 {
+            let mut hint = RoutingHint {
+                rack: Some("r1"),
+                ..at(5, rotation)
+            };
+            assert_eq!(order(&view, |_| Health::Good, hint)[..3], [2, 1, 0]);
+            hint.prefers_leader = true;
+            assert_eq!(order(&view, |_| Health::Good, hint)[..3], [1, 2, 0]);
+        }
     }
 
     #[test]
@@ -214,7 +265,7 @@ mod tests {
             stays_local: true,
             ..at(25, 0)
         };
-        assert_eq!(order(&view(), |_| true, hint), [0, 1, 2]);
+        assert_eq!(order(&view(), |_| Health::Good, hint), [0, 1, 2]);
     }
 
     #[test]
@@ -223,7 +274,7 @@ mod tests {
             coordinator: Some(HostId(Uuid::from_u128(3))),
             ..at(25, 0)
         };
-        assert_eq!(order(&view(), |_| false, hint), [3]);
+        assert_eq!(order(&view(), |_| Health::Unreachable, hint), [3]);
     }
 
     #[test]
@@ -231,6 +282,6 @@ mod tests {
         let mut view = view();
         view.nodes[0].state = "Joining".to_owned();
         view.nodes[1].state = "Left".to_owned();
-        assert_eq!(order(&view, |_| true, near(0)), [2, 3, 4, 0]);
+        assert_eq!(order(&view, |_| Health::Good, near(0)), [2, 3, 4, 0]);
     }
 }

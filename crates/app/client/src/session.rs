@@ -30,18 +30,18 @@ use uuid::Uuid;
 ///
 /// ```no_run
 /// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
-/// use quorate_client::{ConsistencyLevel, Query};
+/// use quorate_client::ConsistencyLevel;
 ///
 /// let session = client.session();
-/// let insert = Query::new("INSERT INTO shop.carts (user, item) VALUES ('ada', 'tea')");
-/// session.send(insert.consistency(ConsistencyLevel::One)).await?;
+/// let insert = session.cql("INSERT INTO shop.carts (user, item) VALUES ('ada', 'tea')");
+/// insert.consistency(ConsistencyLevel::One).execute().await?;
 /// let cookie = session.token().to_string();
 ///
 /// // Later, possibly in another process:
 /// let session = client.resume_session(&cookie.parse()?);
-/// let select = Query::new("SELECT item FROM shop.carts WHERE user = 'ada'");
-/// let cart = session.send(select.consistency(ConsistencyLevel::One)).await?;
-/// assert!(!cart.rows.is_empty());
+/// let select = session.cql("SELECT item FROM shop.carts WHERE user = 'ada'");
+/// let cart: Vec<(String,)> = select.consistency(ConsistencyLevel::One).fetch_all().await?;
+/// assert!(!cart.is_empty());
 /// # Ok(())
 /// # }
 /// ```
@@ -178,7 +178,7 @@ impl Inner {
             if let Some(options) = job.options() {
                 options.session_token = Some(token.clone());
             }
-            match self.run(job, attempts).await {
+            match self.run(job, attempts).await.map(|response| *response) {
                 Err(ClientError::Request(error))
                     if partition.is_some() && needs_whole_token(&error) =>
                 {

@@ -1,7 +1,10 @@
 //! Client settings and their defaults.
 
-use crate::Access;
+use crate::{Access, RetryPolicy, Speculation};
 use quorate_types::ConsistencyLevel;
+use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings collected by `ClientBuilder`.
@@ -18,7 +21,36 @@ pub(crate) struct Settings {
     pub(crate) connect_timeout: Duration,
     pub(crate) in_flight_max: usize,
     pub(crate) client_timestamps: bool,
+    pub(crate) rack: Option<String>,
+    pub(crate) speculation: Speculation,
+    pub(crate) retry_policy: Option<Callback<dyn RetryPolicy>>,
+    pub(crate) translator: Option<Callback<Translator>>,
+    pub(crate) contact_points_only: bool,
+    pub(crate) connections_per_node: usize,
+    pub(crate) compression: bool,
+    pub(crate) keep_alive: Duration,
+    pub(crate) cached_statements_max: usize,
 }
+
+type Translator = dyn Fn(&str) -> Option<String> + Send + Sync;
+
+/// Code of the application, with the traits that `ClientBuilder` promises.
+pub(crate) struct Callback<T: ?Sized>(pub(crate) Arc<T>);
+
+impl<T: ?Sized> Clone for Callback<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T: ?Sized> fmt::Debug for Callback<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Callback")
+    }
+}
+
+impl<T: ?Sized> UnwindSafe for Callback<T> {}
+impl<T: ?Sized> RefUnwindSafe for Callback<T> {}
 
 impl Default for Settings {
     fn default() -> Self {
@@ -34,6 +66,15 @@ impl Default for Settings {
             connect_timeout: Duration::from_secs(2),
             in_flight_max: 1_024,
             client_timestamps: true,
+            rack: None,
+            speculation: Speculation::default(),
+            retry_policy: None,
+            translator: None,
+            contact_points_only: false,
+            connections_per_node: 1,
+            compression: false,
+            keep_alive: Duration::from_secs(5),
+            cached_statements_max: 4_096,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The arguments of [`Client::send`](crate::Client::send): bound statements, and the type that accepts
 //! any kind of statement.
 
+use crate::query::is_select;
 use crate::{Batch, PreparedStatement, Query, RequestOptions, Values};
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
@@ -94,6 +95,16 @@ pub(crate) enum Form {
     Query(Query),
     Bound(BoundStatement),
     Batch(Batch),
+}
+
+impl Statement {
+    pub(crate) fn reads(&self) -> bool {
+        match &self.form {
+            Form::Query(query) => is_select(&query.cql),
+            Form::Bound(bound) => bound.statement.reads(),
+            Form::Batch(_) => false,
+        }
+    }
 }
 
 impl From<Query> for Statement {

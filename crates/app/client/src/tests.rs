@@ -1,6 +1,10 @@
 //! Tests of the driver against scripted mock servers.
 
+mod addresses;
 mod outcomes;
+mod policies;
+mod typed;
+mod types;
 
 use crate::{
     Batch, Client, ClientError, ConsistencyLevel, Operation, PreparedStatement, Query,
@@ -71,8 +75,13 @@ fn answer(request: &Request) -> Action {
     }
 }
 
-/// Returns a builder whose timeouts only detect hangs. Tests of timeouts set their own.
+/// Returns a builder whose timeouts only detect hangs, and whose routing does not depend on time.
 fn builder(cluster: &MockCluster) -> crate::ClientBuilder {
+    speculating(cluster).speculation(crate::Speculation::off())
+}
+
+/// Like [`builder`], but with the default speculation.
+fn speculating(cluster: &MockCluster) -> crate::ClientBuilder {
     Client::builder()
         .contact_points([cluster.address(0)])
         .connect_timeout(HANG_LIMIT)

@@ -5,10 +5,19 @@
 //! which routing needs because a token is a hash of those bytes.
 
 mod composite;
+#[cfg(any(feature = "bigdecimal", feature = "num-bigint"))]
+mod numbers;
+mod temporal;
+mod to_value;
+mod wire;
+
+pub use temporal::CqlDuration;
+pub use to_value::ToValue;
 
 use bytes::Bytes;
 use quorate_value::text::{format_text, parse_text};
 use quorate_value::{CqlType, InvalidValue, Scalar, compose};
+use std::any::type_name;
 use std::net::IpAddr;
 use uuid::Uuid;
 
@@ -224,9 +233,35 @@ pub trait FromValue: Sized {
     /// # Errors
     /// The value is null, or of another type.
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String>;
+
+    /// Converts a value in CQL's wire encoding, where `None` is null. Override this only to make it faster.
+    ///
+    /// # Errors
+    /// As [`Self::from_value`].
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        wire::convert(bytes, cql_type)
+    }
 }
 
-fn type_error<T>(what: &str, value: &Value, cql_type: &CqlType) -> Result<T, String> {
+/// Removes the module paths from the name of a Rust type.
+fn short_name(name: &str) -> String {
+    name.split_inclusive(['<', '(', '[', '&', ' '])
+        .filter_map(|path| path.rsplit("::").next())
+        .collect()
+}
+
+pub(crate) fn cannot_bind<T: ?Sized>(cql_type: &CqlType) -> String {
+    format!("cannot bind {} to {cql_type}", short_name(type_name::<T>()))
+}
+
+pub(crate) fn cannot_read<T>(cql_type: &CqlType, reason: &str) -> String {
+    format!(
+        "cannot read {cql_type} as {}: {reason}",
+        short_name(type_name::<T>())
+    )
+}
+
+pub(crate) fn type_error<T>(what: &str, value: &Value, cql_type: &CqlType) -> Result<T, String> {
     Err(match value {
         Value::Null | Value::Unset => format!("expected {what}, got null"),
         _ => format!("expected {what}, got a value of type {cql_type}"),
@@ -234,12 +269,24 @@ fn type_error<T>(what: &str, value: &Value, cql_type: &CqlType) -> Result<T, Str
 }
 
 impl FromValue for Value {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        Ok(wire::decode(bytes, cql_type))
+    }
+
     fn from_value(value: &Value, _cql_type: &CqlType) -> Result<Self, String> {
         Ok(value.clone())
     }
 }
 
 impl<T: FromValue> FromValue for Option<T> {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        bytes
+            .map(|bytes| T::from_cql_bytes(Some(bytes), cql_type))
+            .transpose()
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Null | Value::Unset => Ok(None),
@@ -251,6 +298,14 @@ impl<T: FromValue> FromValue for Option<T> {
 macro_rules! integers_from_value {
     ($($to:ty),*) => {$(
         impl FromValue for $to {
+            #[inline]
+            fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+                match wire::integer(bytes, cql_type).map(Self::try_from) {
+                    Some(Ok(number)) => Ok(number),
+                    _ => wire::convert(bytes, cql_type),
+                }
+            }
+
             fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
                 let Value::Integer(number) = value else {
                     return type_error("an integer", value, cql_type);
@@ -261,9 +316,19 @@ macro_rules! integers_from_value {
         }
     )*};
 }
-integers_from_value!(i8, i16, i32, i64, u32, u64);
+integers_from_value!(i8, i16, i32, i64, u16, u32, u64);
 
 impl FromValue for f64 {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some(bytes), CqlType::Scalar(Scalar::Double)) = (bytes, cql_type)
+            && let Ok(array) = bytes.try_into()
+        {
+            return Ok(Self::from_be_bytes(array));
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Floating(number) => Ok(*number),
@@ -273,12 +338,30 @@ impl FromValue for f64 {
 }
 
 impl FromValue for f32 {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some(bytes), CqlType::Scalar(Scalar::Float)) = (bytes, cql_type)
+            && let Ok(array) = bytes.try_into()
+        {
+            return Ok(Self::from_be_bytes(array));
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         f64::from_value(value, cql_type).map(|number| number as Self)
     }
 }
 
 impl FromValue for bool {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some([byte]), CqlType::Scalar(Scalar::Boolean)) = (bytes, cql_type) {
+            return Ok(*byte != 0);
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Boolean(value) => Ok(*value),
@@ -288,6 +371,16 @@ impl FromValue for bool {
 }
 
 impl FromValue for String {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some(bytes), CqlType::Scalar(Scalar::Text | Scalar::Ascii)) = (bytes, cql_type)
+            && let Ok(text) = str::from_utf8(bytes)
+        {
+            return Ok(text.to_owned());
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Text(text) => Ok(text.clone()),
@@ -306,12 +399,30 @@ impl FromValue for Bytes {
 }
 
 impl FromValue for Vec<u8> {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some(bytes), CqlType::Scalar(Scalar::Blob)) = (bytes, cql_type) {
+            return Ok(bytes.to_vec());
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         Bytes::from_value(value, cql_type).map(Into::into)
     }
 }
 
 impl FromValue for Uuid {
+    #[inline]
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some(bytes), CqlType::Scalar(Scalar::Uuid | Scalar::Timeuuid)) = (bytes, cql_type)
+            && let Ok(array) = bytes.try_into()
+        {
+            return Ok(Self::from_bytes(array));
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match (value, cql_type.scalar()) {
             (Value::Wire(bytes), Some(Scalar::Uuid | Scalar::Timeuuid)) => {

@@ -1,45 +1,165 @@
 //! Keeps the cluster view up to date through a subscription to one node, and fails over to another node
 //! when the subscription breaks.
 
-use crate::connection::{CallError, connect, service};
+use crate::connection::CallError;
+use crate::connector::{Connector, Subscribed};
 use crate::executor::Inner;
-use crate::settings::Settings;
-use crate::{ClusterView, proto};
+use crate::framing::MESSAGE_BYTES_MAX;
+use crate::{ClientError, ClusterView, proto};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use proto::quorate_client::QuorateClient;
+use quorate_proto::CLUSTER_ID_HEADER;
 use quorate_types::RequestError;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tonic::{Code, Streaming};
+use tokio::time::timeout;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status, Streaming};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
+type Snapshots = Streaming<proto::ClusterSnapshot>;
+
+pub(crate) async fn snapshots(
+    channel: Channel,
+    connector: &Connector,
+) -> Result<Response<Snapshots>, Status> {
+    QuorateClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .watch(connector.call(proto::WatchRequest {})?)
+        .await
+}
+
+pub(crate) async fn next_snapshot(
+    snapshots: &mut Snapshots,
+) -> Result<proto::ClusterSnapshot, Status> {
+    snapshots
+        .message()
+        .await?
+        .ok_or_else(|| Status::unavailable("the node ended the stream"))
+}
+
+/// An address at which to subscribe.
+struct Candidate {
+    address: String,
+    /// `None` for a contact point.
+    advertised: Option<String>,
+}
+
+impl Candidate {
+    fn contact_point(address: impl Into<String>) -> Self {
+        Self {
+            address: address.into(),
+            advertised: None,
+        }
+    }
+}
+
 /// A stream of cluster snapshots from one node.
 #[derive(Debug)]
 pub(crate) struct Subscription {
-    address: String,
-    snapshots: Streaming<proto::ClusterSnapshot>,
+    source: Arc<Subscribed>,
+    cluster_id: Option<AsciiMetadataValue>,
+    snapshots: Snapshots,
 }
 
 impl Subscription {
-    /// Subscribes to the node at `address`, and also returns its current view.
-    pub(crate) async fn open(
-        address: &str,
-        settings: &Settings,
+    /// Subscribes through the contact points, and also returns the current view.
+    pub(crate) async fn open_first(
+        connector: &Connector,
+    ) -> Result<(Self, ClusterView), ClientError> {
+        let settings = &connector.settings;
+        let candidates: Vec<_> = settings
+            .contact_points
+            .iter()
+            .map(Candidate::contact_point)
+            .collect();
+        let (subscription, view) =
+            Self::open_any(&candidates, connector, settings.speculation.delay()).await?;
+        // The node that answers determines the local datacenter, which must not depend on a race.
+        if settings.datacenter.is_none()
+            && settings.contact_points.first() != Some(&subscription.source.address)
+            && view
+                .nodes
+                .chunk_by(|a, b| a.datacenter == b.datacenter)
+                .count()
+                > 1
+        {
+            return Self::open_any(&candidates, connector, Duration::MAX).await;
+        }
+        Ok((subscription, view))
+    }
+
+    /// Tries the candidates in order. After `delay` without an answer, it tries the next one as well.
+    async fn open_any(
+        candidates: &[Candidate],
+        connector: &Connector,
+        delay: Duration,
+    ) -> Result<(Self, ClusterView), ClientError> {
+        let is_first = connector.view.load().nodes.is_empty();
+        let mut candidates = candidates.iter();
+        let mut opening = FuturesUnordered::new();
+        let mut tried = Vec::new();
+        loop {
+            if let Some(candidate) = candidates.next() {
+                opening.push(async move {
+                    (
+                        candidate.address.clone(),
+                        Self::open(candidate, connector).await,
+                    )
+                });
+            }
+            match timeout(delay, opening.next()).await {
+                Ok(Some((_, Ok(opened)))) => return Ok(opened),
+                Ok(Some((_, Err(CallError::Refused(error, _))))) if is_first => {
+                    return Err(error.into());
+                }
+                Ok(Some((address, Err(CallError::Refused(error, _))))) => {
+                    tried.push((address, error.to_string()));
+                }
+                Ok(Some((address, Err(CallError::NotSent(error) | CallError::Lost(error))))) => {
+                    tried.push((address, error));
+                }
+                Ok(None) => return Err(ClientError::NoHostAvailable { tried }),
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn open(
+        candidate: &Candidate,
+        connector: &Connector,
     ) -> Result<(Self, ClusterView), CallError> {
-        let channel = connect(address, settings)
+        let settings = &connector.settings;
+        let address = candidate.address.clone();
+        let channel = connector
+            .dial(&address, candidate.advertised.as_deref())
             .await
             .map_err(CallError::NotSent)?;
-        let mut service = service(channel, settings);
         let opening = async {
-            let snapshots = service.watch(proto::WatchRequest {}).await?.into_inner();
-            let mut subscription = Self {
-                address: address.to_owned(),
+            let (headers, mut snapshots, _) =
+                snapshots(channel.clone(), connector).await?.into_parts();
+            let view = ClusterView::from_proto(next_snapshot(&mut snapshots).await?, &address);
+            let subscription = Self {
+                source: Arc::new(Subscribed {
+                    host_id: view.host_id,
+                    address,
+                    channel,
+                }),
+                cluster_id: headers.get(CLUSTER_ID_HEADER).cloned(),
                 snapshots,
             };
-            let view = subscription.next().await?;
-            Ok::<_, tonic::Status>((subscription, view))
+            if !subscription.is_same_cluster(&view, connector) {
+                return Err(Status::failed_precondition(
+                    "another cluster answers at this address",
+                ));
+            }
+            Ok((subscription, view))
         };
-        match tokio::time::timeout(settings.connect_timeout, opening).await {
+        match timeout(settings.connect_timeout, opening).await {
             Ok(Ok(opened)) => Ok(opened),
             Ok(Err(status)) if status.code() == Code::Unauthenticated => Err(CallError::Refused(
                 RequestError::Authentication(status.message().to_owned()),
@@ -52,25 +172,44 @@ impl Subscription {
         }
     }
 
-    async fn next(&mut self) -> Result<ClusterView, tonic::Status> {
-        match self.snapshots.message().await? {
-            Some(snapshot) => Ok(ClusterView::from_proto(snapshot, &self.address)),
-            None => Err(tonic::Status::unavailable("the node ended the stream")),
+    fn is_same_cluster(&self, view: &ClusterView, connector: &Connector) -> bool {
+        if let (Some(expected), Some(id)) = (connector.cluster_id.get(), &self.cluster_id) {
+            return expected == id;
         }
+        // Host IDs are random, so different clusters have none in common.
+        let current = connector.view.load();
+        current.nodes.is_empty()
+            || view
+                .nodes
+                .iter()
+                .any(|node| current.node(node.host_id).is_some())
+    }
+
+    /// Makes this the client's subscription.
+    pub(crate) fn install(&self, client: &Inner, view: ClusterView) {
+        if let Some(id) = &self.cluster_id {
+            client.connector.cluster_id.get_or_init(|| id.clone());
+        }
+        client
+            .connector
+            .subscribed
+            .store(Some(Arc::clone(&self.source)));
+        client.install_view(view);
     }
 }
 
 /// Installs each new view until the client is dropped.
 pub(crate) async fn follow(client: Weak<Inner>, mut subscription: Subscription) {
     loop {
-        while let Ok(view) = subscription.next().await {
+        let address = &subscription.source.address;
+        while let Ok(snapshot) = next_snapshot(&mut subscription.snapshots).await {
             let Some(client) = client.upgrade() else {
                 return;
             };
-            client.install_view(view);
+            client.install_view(ClusterView::from_proto(snapshot, address));
         }
         tracing::debug!(
-            address = subscription.address,
+            address,
             "lost the subscription to cluster events; trying another node"
         );
         match resubscribe(&client).await {
@@ -82,19 +221,46 @@ pub(crate) async fn follow(client: Weak<Inner>, mut subscription: Subscription) 
 
 /// Tries each known address until a subscription succeeds. Returns `None` if the client was dropped.
 async fn resubscribe(client: &Weak<Inner>) -> Option<Subscription> {
+    let connector = Arc::clone(&client.upgrade()?.connector);
+    connector.subscribed.store(None);
+    let delay = connector.settings.speculation.delay();
     let mut backoff = BACKOFF_MIN;
     loop {
-        let (addresses, settings) = {
-            let client = client.upgrade()?;
-            (client.addresses(), client.settings())
-        };
-        for address in addresses {
-            if let Ok((subscription, view)) = Subscription::open(&address, &settings).await {
-                client.upgrade()?.install_view(view);
+        match Subscription::open_any(&candidates(&connector), &connector, delay).await {
+            Ok((subscription, view)) => {
+                subscription.install(&*client.upgrade()?, view);
                 return Some(subscription);
             }
+            Err(error) => tracing::debug!(%error, "failed to subscribe to cluster events"),
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(BACKOFF_MAX);
     }
+}
+
+/// Returns the forwarded addresses, those of live nodes, those of other nodes, and then the other contact points.
+fn candidates(connector: &Connector) -> Vec<Candidate> {
+    let view = connector.view.load();
+    let (up, down): (Vec<_>, Vec<_>) = view.nodes.iter().partition(|node| node.up);
+    let nodes = up.into_iter().chain(down).filter_map(|node| {
+        Some(Candidate {
+            address: connector.direct_address(&node.address).ok()?,
+            advertised: Some(node.address.clone()),
+        })
+    });
+    let mut candidates: Vec<_> = connector
+        .forwarded_addresses()
+        .into_iter()
+        .map(Candidate::contact_point)
+        .chain(nodes)
+        .collect();
+    for point in &connector.settings.contact_points {
+        if !candidates
+            .iter()
+            .any(|candidate| candidate.address == *point)
+        {
+            candidates.push(Candidate::contact_point(point));
+        }
+    }
+    candidates
 }

@@ -58,6 +58,8 @@ struct Shared {
     received: watch::Sender<()>,
     /// No answer is sent while this is true.
     holds_answers: watch::Sender<bool>,
+    /// The nodes that read no requests.
+    paused: watch::Sender<Vec<usize>>,
 }
 
 /// A cluster of mock nodes, which stop when it is dropped.
@@ -108,6 +110,7 @@ impl MockCluster {
             in_flight: Mutex::default(),
             received: watch::Sender::new(()),
             holds_answers: watch::Sender::new(false),
+            paused: watch::Sender::default(),
         });
         let nodes = ports.into_iter().map(|port| MockNode {
             port,
@@ -168,6 +171,11 @@ impl MockCluster {
     /// Holds back all answers, or releases them.
     pub fn hold_answers(&self, hold: bool) {
         self.shared.holds_answers.send_replace(hold);
+    }
+
+    /// Stops these nodes from reading requests and probes, and resumes all others.
+    pub fn pause(&self, nodes: &[usize]) {
+        self.shared.paused.send_replace(nodes.to_vec());
     }
 
     /// Waits until `condition` is true, checking it again after each request that a node receives.
@@ -319,7 +327,22 @@ impl Quorate for MockService {
         let mut requests = request.into_inner();
         tokio::spawn(async move {
             while let Some(Ok(message)) = requests.next().await {
-                let request = message.request.expect("the driver asks something");
+                shared
+                    .paused
+                    .subscribe()
+                    .wait_for(|paused| !paused.contains(&index))
+                    .await
+                    .unwrap();
+                let Some(request) = message.request else {
+                    // This is a probe.
+                    let _ = answers
+                        .send(Ok(proto::SessionResponse {
+                            id: message.id,
+                            response: None,
+                        }))
+                        .await;
+                    continue;
+                };
                 shared.seen.lock().unwrap().push((index, request.clone()));
                 {
                     let (now, most) = &mut *shared.in_flight.lock().unwrap();

@@ -183,6 +183,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-ring",
             "quorate-proto",
             "quorate-net",
+            "quorate-derive",
             "quorate-mock",
         ],
     ),
@@ -191,6 +192,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["core/*", "quorate-proto", "quorate-node"],
     ),
     ("quorate-access", &["quorate-client"]),
+    ("quorate-derive", &[]),
     ("quorate-table", &[]),
     (
         "quorate-shell",
@@ -211,6 +213,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-types",
             "quorate-diagnostics",
             "quorate-verify",
+            "quorate-proto",
             "quorate-access",
             "quorate-client",
             "quorate-table",

@@ -14,13 +14,15 @@
 //!   known, and a response until its last byte is written to the connection.
 
 use crate::connection::ClientConnection;
-use crate::{errors, login};
+use crate::{errors, identity, login};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use quorate_net::{Peer, Traffic, WeakConnectionPermit};
-use quorate_proto::REQUEST_BYTES_MAX;
+use quorate_proto::{
+    CLUSTER_ID_HEADER, HOST_ID_HEADER, REQUEST_BYTES_MAX, SESSION_PATH, compression,
+};
 use quorate_request::{
     FREE_BYTES, Frontend, Login, Options, Reservation, SLOW_AFTER, SLOW_BYTES, Share, TraceParent,
 };
@@ -28,7 +30,7 @@ use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -44,7 +46,10 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 /// The path prefix of the service for applications.
 const CLIENT_SERVICE: &str = "/quorate.v1.Quorate/";
 /// The headers that this crate or tonic reads.
-const HEADERS: [&str; 8] = [
+const HEADERS: [&str; 11] = [
+    CLUSTER_ID_HEADER,
+    HOST_ID_HEADER,
+    compression::HEADER,
     "authorization",
     "content-type",
     "grpc-accept-encoding",
@@ -82,6 +87,8 @@ pub(crate) struct ConnectionState {
     /// Lets only one message wait for memory. Its received part fills much of the HTTP/2 flow
     /// control window, so several waiting messages would stall the connection.
     waits: Arc<Semaphore>,
+    /// Only one call of a connection may use compression, because its incomplete block is not counted as memory.
+    has_compressed: Arc<AtomicBool>,
     /// The entry in `system_views.clients`.
     client: Arc<OnceLock<Arc<ClientConnection>>>,
 }
@@ -93,6 +100,7 @@ impl ConnectionState {
             unsent: Arc::default(),
             health_calls: Arc::new(Semaphore::new(HEALTH_CALLS_MAX)),
             waits: Arc::new(Semaphore::new(1)),
+            has_compressed: Arc::default(),
             client: Arc::default(),
         }
     }
@@ -222,7 +230,16 @@ where
         let waiting = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, waiting);
         let frontend = self.frontend.clone();
-        let call = strip_unused_headers(call);
+        let mut call = strip_unused_headers(call);
+        let is_compressed = accepts_compression(&call);
+        if is_compressed {
+            call = call.map(compression::decompress);
+        }
+        // Single statements are too frequent to pay for the headers.
+        let reports_identity = matches!(
+            call.uri().path().strip_prefix(CLIENT_SERVICE),
+            None | Some("Session" | "Watch")
+        );
         Box::pin(async move {
             let (call, health_call) = match admit(&frontend, call).await {
                 Ok(admitted) => admitted,
@@ -231,6 +248,17 @@ where
             let mut answer = service.call(call).await?;
             if let Some(health_call) = &health_call {
                 health_call.traffic.reset_limits();
+            } else if reports_identity {
+                identity::report(&frontend, answer.headers_mut());
+            }
+            if is_compressed {
+                answer.headers_mut().insert(
+                    compression::HEADER,
+                    HeaderValue::from_static(compression::LZ4),
+                );
+                let compress =
+                    |frame: Frame<Bytes>| frame.map_data(|data| compression::compress(&data));
+                answer = answer.map(|body| Body::new(body.map_frame(compress)));
             }
             let reservations = answer.extensions_mut().remove::<UnsentResponses>();
             if reservations.is_none() && health_call.is_none() {
@@ -255,6 +283,19 @@ where
             Ok(answer.map(|body| Body::new(body.map_frame(counted))))
         })
     }
+}
+
+/// Returns whether this is the first session of its connection that offers compression.
+fn accepts_compression(call: &Request<Body>) -> bool {
+    call.uri().path() == SESSION_PATH
+        && call
+            .headers()
+            .get(compression::HEADER)
+            .is_some_and(|offer| offer == compression::LZ4)
+        && call
+            .extensions()
+            .get::<Peer<ConnectionState>>()
+            .is_some_and(|peer| !peer.kept.has_compressed.swap(true, Ordering::Relaxed))
 }
 
 /// Removes the headers that are not used. Many calls may be waiting, and even short headers can
@@ -326,6 +367,7 @@ async fn admit<F: Frontend>(
         health_calls,
         waits,
         client,
+        ..
     } = peer.kept;
     let mut health_call = None;
     if call.uri().path().starts_with(HEALTH) {
@@ -345,6 +387,8 @@ async fn admit<F: Frontend>(
             "this node cannot serve requests yet: {what}"
         )));
     } else {
+        identity::check(frontend, call.headers())
+            .inspect_err(|_| peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY))?;
         let password_check = peer.permit.begin_password_check();
         let login = login::login_of(frontend, call.headers(), peer.address).await;
         drop(password_check);

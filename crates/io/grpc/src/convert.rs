@@ -2,7 +2,7 @@
 
 use crate::page_limit::PAGE_LIMIT;
 use crate::values::ValueFormat;
-use crate::{proto, values};
+use crate::{packed_rows, proto, values};
 use bytes::Bytes;
 use proto::Consistency;
 use proto::execute_response::Result as ResultKind;
@@ -118,7 +118,7 @@ pub(crate) fn options(
         now: None,
         // gRPC results always include their column metadata.
         caches_result_metadata: false,
-        accepts_encoded_rows: false,
+        accepts_encoded_rows: options.packed_rows,
         trace: false,
         client: None,
         login: None,
@@ -137,6 +137,9 @@ pub(crate) fn response(
 ) -> proto::ExecuteResponse {
     let result = match response.outcome {
         Outcome::Void => ResultKind::Void(proto::Void {}),
+        Outcome::Rows(rows) if format == ValueFormat::Packed => {
+            ResultKind::PackedRows(packed_rows::of(rows))
+        }
         Outcome::Rows(rows) => ResultKind::Rows(rows_to_proto(rows, format)),
         Outcome::SetKeyspace(keyspace) => ResultKind::Keyspace(keyspace),
         Outcome::SchemaChange(change) => {
@@ -197,7 +200,7 @@ fn column(spec: &ColumnSpec) -> proto::Column {
 
 /// Returns the definitions of the user types within `cql_type`, each after those that it depends
 /// on.
-fn user_types(cql_type: &CqlType) -> Vec<proto::UserType> {
+pub(crate) fn user_types(cql_type: &CqlType) -> Vec<proto::UserType> {
     let mut found = Vec::new();
     cql_type.collect_user_types(&mut found);
     found.iter().map(|of| user_type(of)).collect()

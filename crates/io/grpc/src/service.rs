@@ -263,7 +263,9 @@ async fn execute<F: Frontend>(
     let mut request = convert::execute(request, timeout)?;
     caller.complete(&mut request.options);
     let mut response = frontend.execute_reported(request).await?;
-    reserve_parts(&mut response)?;
+    if format != ValueFormat::Packed {
+        reserve_parts(&mut response)?;
+    }
     Ok(finish(response, wanted, format))
 }
 
@@ -400,6 +402,10 @@ async fn send_pages<F: Frontend>(
         let next = match &page {
             Ok(proto::ExecuteResponse {
                 result: Some(proto::execute_response::Result::Rows(rows)),
+                ..
+            }) => rows.paging_state.clone(),
+            Ok(proto::ExecuteResponse {
+                result: Some(proto::execute_response::Result::PackedRows(rows)),
                 ..
             }) => rows.paging_state.clone(),
             Ok(_) | Err(_) => bytes::Bytes::new(),

@@ -17,15 +17,17 @@ pub(crate) enum ValueFormat {
     Wire,
     /// A kind for each type, so that a client needs no CQL codec.
     Typed,
+    /// CQL's wire encoding for all types, in one buffer for the page.
+    Packed,
 }
 
 impl ValueFormat {
     /// Returns the format that a request asks for.
     pub(crate) fn of(options: Option<&proto::Options>) -> Self {
-        if options.is_some_and(|options| options.typed_values) {
-            Self::Typed
-        } else {
-            Self::Wire
+        match options {
+            Some(options) if options.packed_rows => Self::Packed,
+            Some(options) if options.typed_values => Self::Typed,
+            _ => Self::Wire,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! defined together. Start with `error`.
 
 mod codec;
+pub mod compression;
 mod consistency;
 mod error;
 mod text;
@@ -24,6 +25,13 @@ pub mod v1 {
 }
 
 pub use codec::REQUEST_BYTES_MAX;
+
+/// The header with the ID of the cluster that a request is meant for, or that sent a response.
+pub const CLUSTER_ID_HEADER: &str = "quorate-cluster-id";
+/// The header with the host ID of the node that a request is meant for, or that sent a response.
+pub const HOST_ID_HEADER: &str = "quorate-host-id";
+/// The path of the `Session` method.
+pub const SESSION_PATH: &str = "/quorate.v1.Quorate/Session";
 
 /// The encoded file descriptors, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -11,9 +11,10 @@ const RENEW: &str = "UPDATE leaders USING TTL 5 SET host = ? WHERE role = 'backu
 
 pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
     let create = "CREATE TABLE IF NOT EXISTS leaders (role text PRIMARY KEY, host text)";
-    client.execute(create, ()).await?;
+    client.cql(create).execute().await?;
     client
-        .execute("DELETE FROM leaders WHERE role = 'backup'", ())
+        .cql("DELETE FROM leaders WHERE role = 'backup'")
+        .execute()
         .await?;
     assert!(execute_lwt(client, LEAD, ("first",)).await?);
     for _ in 0..11 {

@@ -10,31 +10,20 @@ const EXPIRES_SECS: i32 = 5;
 
 /// Acquires the lock and returns its fencing token, or `None` if the lock is held.
 async fn take(client: &Client, owner: &str) -> Result<Option<i64>, ClientError> {
-    let row = read(
-        client,
-        "SELECT fence, owner FROM locks WHERE name = 'file'",
-        (),
-    )
-    .await?;
-    let token: i64 = match &row {
-        Some(row) if row.get::<Option<String>>("owner")?.is_some() => return Ok(None),
-        Some(row) => row.get("fence")?,
-        None => 0,
-    };
-    let known = if row.is_some() {
-        token.to_string()
-    } else {
-        "null".to_owned()
-    };
-    let next = token + 1;
+    let select = "SELECT fence, owner FROM locks WHERE name = 'file'";
+    let (last, holder): (Option<i64>, Option<String>) =
+        read(client, select, ()).await?.unwrap_or_default();
+    if holder.is_some() {
+        return Ok(None);
+    }
+    let next = last.unwrap_or(0) + 1;
     // The token has no TTL, so it survives when the owner expires.
-    let batch = format!(
-        "BEGIN BATCH \
-         UPDATE locks SET fence = {next} WHERE name = 'file' IF owner = null AND fence = {known}; \
-         UPDATE locks USING TTL {EXPIRES_SECS} SET owner = '{owner}' WHERE name = 'file'; \
-         APPLY BATCH"
-    );
-    Ok(execute_lwt(client, &batch, ()).await?.then_some(next))
+    let batch = "BEGIN BATCH \
+         UPDATE locks SET fence = ? WHERE name = 'file' IF owner = null AND fence = ?; \
+         UPDATE locks USING TTL ? SET owner = ? WHERE name = 'file'; \
+         APPLY BATCH";
+    let values = (next, last, EXPIRES_SECS, owner);
+    Ok(execute_lwt(client, batch, values).await?.then_some(next))
 }
 
 /// Writes the protected resource, unless it was already written with a larger token.
@@ -50,7 +39,7 @@ pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
         "DELETE owner FROM locks WHERE name = 'file'",
         "INSERT INTO files (name, fence) VALUES ('file', 0)",
     ] {
-        client.execute(cql, ()).await?;
+        client.cql(cql).execute().await?;
     }
     let slow = take(client, "slow").await?.expect("the lock is free");
     assert_eq!(take(client, "quick").await?, None, "it is taken");

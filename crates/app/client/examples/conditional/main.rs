@@ -13,9 +13,7 @@ mod names;
 mod payment;
 mod seats;
 
-use quorate_client::{
-    Client, ClientError, ConsistencyLevel, Operation, Query, RequestOptions, Row, Values,
-};
+use quorate_client::{Client, ClientError, ConsistencyLevel, FromRow, Operation, Params};
 use std::io::Write;
 
 #[tokio::main]
@@ -32,7 +30,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "CREATE KEYSPACE IF NOT EXISTS decided WITH replication = \
          {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
     );
-    client.execute(&create, ()).await?;
+    client.cql(&create).execute().await?;
     client.use_keyspace("decided").await?;
     let mut out = std::io::stdout();
     writeln!(out, "{}", names::run(&client).await?)?;
@@ -48,26 +46,24 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 async fn execute_lwt(
     client: &Client,
     cql: &str,
-    values: impl Into<Values>,
+    values: impl Params + Sync,
 ) -> Result<bool, ClientError> {
-    let options = RequestOptions {
-        operation: Some(Operation::new()),
-        ..RequestOptions::default()
-    };
-    let query = Query::new(cql).bind(values).options(options);
-    client.query(query).await?.was_applied()
+    let statement = client
+        .cql(cql)
+        .bind(values)
+        .idempotency_key(Operation::new());
+    Ok(statement.execute().await?.applied())
 }
 
 /// Reads one row at SERIAL, which sees the result of the latest LWT.
-async fn read(
+async fn read<T: FromRow>(
     client: &Client,
     cql: &str,
-    values: impl Into<Values>,
-) -> Result<Option<Row>, ClientError> {
-    let options = RequestOptions {
-        consistency: Some(ConsistencyLevel::Serial),
-        ..RequestOptions::default()
-    };
-    let query = Query::new(cql).bind(values).options(options);
-    Ok(client.query(query).await?.rows.into_iter().next())
+    values: impl Params + Sync,
+) -> Result<Option<T>, ClientError> {
+    let statement = client
+        .cql(cql)
+        .bind(values)
+        .consistency(ConsistencyLevel::Serial);
+    Ok(statement.fetch_optional().await?)
 }

@@ -8,9 +8,10 @@ const TAKE: &str = "INSERT INTO users (name, person) VALUES (?, ?) IF NOT EXISTS
 
 pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
     let create = "CREATE TABLE IF NOT EXISTS users (name text PRIMARY KEY, person int)";
-    client.execute(create, ()).await?;
+    client.cql(create).execute().await?;
     client
-        .execute("DELETE FROM users WHERE name = 'ada'", ())
+        .cql("DELETE FROM users WHERE name = 'ada'")
+        .execute()
         .await?;
     let asked = (0..10_i32).map(|person| execute_lwt(client, TAKE, ("ada", person)));
     let answers = try_join_all(asked).await?;

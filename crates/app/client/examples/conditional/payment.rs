@@ -8,22 +8,19 @@ use quorate_client::{Client, ClientError};
 async fn pay(client: &Client, payment: &str, amount: i64) -> Result<i64, ClientError> {
     loop {
         let cql = "SELECT balance FROM accounts WHERE customer = 1 LIMIT 1";
-        let row = read(client, cql, ()).await?.expect("there is an account");
-        let balance: i64 = row.get("balance")?;
+        let (balance,): (i64,) = read(client, cql, ()).await?.expect("there is an account");
         let left = balance - amount;
-        let batch = format!(
-            "BEGIN BATCH \
-             UPDATE accounts SET balance = {left} WHERE customer = 1 IF balance = {balance}; \
-             INSERT INTO accounts (customer, payment, amount) VALUES (1, '{payment}', {amount}) IF NOT EXISTS; \
-             APPLY BATCH"
-        );
-        if execute_lwt(client, &batch, ()).await? {
+        let batch = "BEGIN BATCH \
+             UPDATE accounts SET balance = ? WHERE customer = 1 IF balance = ?; \
+             INSERT INTO accounts (customer, payment, amount) VALUES (1, ?, ?) IF NOT EXISTS; \
+             APPLY BATCH";
+        if execute_lwt(client, batch, (left, balance, payment, amount)).await? {
             return Ok(left);
         }
         // Either a concurrent payment changed the balance, or this payment was already made.
-        let cql = "SELECT balance, amount FROM accounts WHERE customer = 1 AND payment = ?";
-        if let Some(row) = read(client, cql, (payment,)).await? {
-            return row.get("balance");
+        let cql = "SELECT balance FROM accounts WHERE customer = 1 AND payment = ?";
+        if let Some((balance,)) = read(client, cql, (payment,)).await? {
+            return Ok(balance);
         }
     }
 }
@@ -31,9 +28,10 @@ async fn pay(client: &Client, payment: &str, amount: i64) -> Result<i64, ClientE
 pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
     let create = "CREATE TABLE IF NOT EXISTS accounts (customer int, payment text, amount bigint, \
                   balance bigint static, PRIMARY KEY (customer, payment))";
-    client.execute(create, ()).await?;
+    client.cql(create).execute().await?;
     client
-        .execute("DELETE FROM accounts WHERE customer = 1", ())
+        .cql("DELETE FROM accounts WHERE customer = 1")
+        .execute()
         .await?;
     let open = "UPDATE accounts SET balance = 100 WHERE customer = 1 IF balance = null";
     assert!(execute_lwt(client, open, ()).await?);

@@ -3,7 +3,7 @@
 //! CQL does not distinguish an empty non-frozen collection from null, so null is read as an empty
 //! collection.
 
-use super::{FromValue, Value, type_error};
+use super::{FromValue, Value, type_error, wire};
 use quorate_value::CqlType;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hash};
@@ -95,6 +95,19 @@ fn entries<K: FromValue, V: FromValue, C: FromIterator<(K, V)>>(
 }
 
 impl<T: FromValue> FromValue for Vec<T> {
+    fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
+        if let (Some(bytes), CqlType::List(_) | CqlType::Set(_) | CqlType::Vector(..)) =
+            (bytes, cql_type.unfrozen())
+            && let Ok(parts) = quorate_value::parts(cql_type, bytes)
+        {
+            return parts
+                .into_iter()
+                .map(|(part_type, part)| T::from_cql_bytes(part, part_type))
+                .collect();
+        }
+        wire::convert(bytes, cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         elements(value, cql_type)
     }
@@ -172,14 +185,7 @@ macro_rules! tuples {
         }
     };
 }
-tuples!(1: A 0);
-tuples!(2: A 0 B 1);
-tuples!(3: A 0 B 1 C 2);
-tuples!(4: A 0 B 1 C 2 D 3);
-tuples!(5: A 0 B 1 C 2 D 3 E 4);
-tuples!(6: A 0 B 1 C 2 D 3 E 4 F 5);
-tuples!(7: A 0 B 1 C 2 D 3 E 4 F 5 G 6);
-tuples!(8: A 0 B 1 C 2 D 3 E 4 F 5 G 6 H 7);
+for_tuples!(tuples);
 
 #[cfg(test)]
 mod tests {

@@ -206,11 +206,11 @@ impl<W: World> Executor<W> {
                 plan.bind(&request.metadata, context, page_size, paging_state)
             })?;
         self.guard_select(request, plan, &mut execution)?;
-        if let Some(limit) = request.options.message_limit {
-            execution.limit_message(limit);
-        }
         if request.options.accepts_encoded_rows {
+            // Encoded rows are sent as they are, so the size limit of a page also limits the message.
             execution.allow_encoded_rows();
+        } else if let Some(limit) = request.options.message_limit {
+            execution.limit_message(limit);
         }
         Ok(execution)
     }

@@ -1,0 +1,102 @@
+//! Batches whose statements are prepared and bound like those of [`Client::cql`].
+
+use super::needs_preparation;
+use super::pager::Pager;
+use crate::statement::Overrides;
+use crate::{Batch, Client, Failure, Params, RequestOptions, Response};
+use quorate_proto::v1::batch_request::Kind;
+use std::borrow::Cow;
+use std::fmt;
+use std::time::Duration;
+
+/// Several modifications that are sent as one request, from [`Client::cql_batch`].
+#[must_use = "a batch does nothing until it is executed"]
+pub struct CqlBatch<'a> {
+    client: &'a Client,
+    kind: Kind,
+    entries: Vec<Entry<'a>>,
+    options: RequestOptions,
+    overrides: Overrides,
+}
+
+struct Entry<'a> {
+    text: Cow<'a, str>,
+    params: Box<dyn Params + Send + Sync + 'a>,
+}
+
+impl fmt::Debug for CqlBatch<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CqlBatch")
+            .field("kind", &self.kind)
+            .field("statements", &self.entries.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Begins a logged batch, which is applied completely or not at all.
+    pub fn cql_batch(&self) -> CqlBatch<'_> {
+        CqlBatch {
+            client: self,
+            kind: Kind::Logged,
+            entries: Vec::new(),
+            options: RequestOptions::default(),
+            overrides: Overrides::default(),
+        }
+    }
+}
+
+impl<'a> CqlBatch<'a> {
+    /// Adds an INSERT, UPDATE or DELETE.
+    pub fn statement(
+        mut self,
+        text: impl Into<Cow<'a, str>>,
+        params: impl Params + Send + Sync + 'a,
+    ) -> Self {
+        self.entries.push(Entry {
+            text: text.into(),
+            params: Box::new(params),
+        });
+        self
+    }
+
+    /// Makes the batch unlogged, so that it may be applied in part.
+    pub const fn unlogged(mut self) -> Self {
+        self.kind = Kind::Unlogged;
+        self
+    }
+
+    /// Makes this a batch of counter updates.
+    pub const fn counter(mut self) -> Self {
+        self.kind = Kind::Counter;
+        self
+    }
+
+    option_methods!();
+
+    /// Runs the batch.
+    pub async fn execute(self) -> Result<Response, Failure> {
+        let mut batch = Batch {
+            kind: self.kind,
+            entries: Vec::with_capacity(self.entries.len()),
+            options: self.options,
+            overrides: self.overrides,
+        };
+        let mut spent = Duration::ZERO;
+        for Entry { text, params } in &self.entries {
+            if needs_preparation(text, &**params) {
+                let (statement, values) = self
+                    .client
+                    .bind_cached(text, &**params, &batch.options, &mut spent)
+                    .await
+                    .map_err(|error| Failure::unsent(error, &batch.options))?;
+                batch.push_prepared(&statement, values);
+            } else {
+                batch = batch.statement(&**text, ());
+            }
+        }
+        Pager::new(self.client, &mut batch.into(), spent)?
+            .next_response()
+            .await
+    }
+}

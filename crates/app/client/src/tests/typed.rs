@@ -1,0 +1,172 @@
+//! `Client::cql`: paging, binding and the statement cache.
+
+use super::{Request, answer, builder, client, prepared, rows};
+use crate::{FromRow, Outcome, Params};
+use futures_util::future::try_join_all;
+use quorate_mock::MockCluster;
+
+#[derive(Debug, PartialEq, FromRow)]
+struct Key<T> {
+    #[quorate(rename = "k")]
+    key: T,
+    #[quorate(skip)]
+    note: String,
+}
+
+/// Returns a node whose result has these pages.
+fn paging(pages: &'static [&'static [i64]]) -> MockCluster {
+    MockCluster::start(1, |_, request| {
+        let Request::Execute(request) = request else {
+            return prepared();
+        };
+        let page = request.options.as_ref().unwrap().paging_state.len();
+        rows(
+            pages[page].iter().copied(),
+            &"x".repeat((page + 1) % pages.len()),
+        )
+    })
+}
+
+#[tokio::test]
+async fn every_fetch_reads_past_empty_pages() {
+    let cluster = paging(&[&[], &[], &[7], &[]]);
+    let client = client(&cluster).await;
+    let select = || client.cql("SELECT").bind((1, 2));
+    assert_eq!(select().fetch_one::<(i32,)>().await.unwrap(), (7,));
+    assert_eq!(
+        select().fetch_optional().await.unwrap(),
+        Some(Key {
+            key: 7_i64,
+            note: String::new()
+        })
+    );
+    assert_eq!(select().execute().await.unwrap().all(), Ok(vec![(7,)]));
+    let mut stream = select().fetch_stream().await.unwrap();
+    assert_eq!(stream.try_next().await.unwrap(), Some((7,)));
+    assert_eq!(stream.try_next().await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn rows_that_do_not_fit_are_explained() {
+    let cluster = paging(&[&[1], &[2, 300], &[3]]);
+    let client = client(&cluster).await;
+    let select = || client.cql("SELECT").bind((1, 2));
+    for (failure, message) in [
+        (
+            select().fetch_one::<(i32,)>().await.unwrap_err(),
+            "expected one row, got several",
+        ),
+        (
+            select().fetch_all::<(i32, i32)>().await.unwrap_err(),
+            "cannot read the columns (k) as a tuple of length 2",
+        ),
+        (
+            select()
+                .fetch_all::<Key<Option<String>>>()
+                .await
+                .unwrap_err(),
+            "column 'k': cannot read int as Option<String>",
+        ),
+    ] {
+        assert!(failure.to_string().starts_with(message), "{failure}");
+    }
+    let mut stream = select().fetch_stream::<(i8,)>().await.unwrap();
+    for number in [1, 2] {
+        assert_eq!(stream.try_next().await.unwrap(), Some((number,)));
+    }
+    assert!(
+        stream
+            .try_next()
+            .await
+            .unwrap_err()
+            .to_string()
+            .ends_with("300 is out of range for i8")
+    );
+    assert_eq!(stream.try_next().await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn values_that_do_not_fit_are_explained_and_not_sent() {
+    #[derive(Params)]
+    struct Extra<'a> {
+        k: i32,
+        v: i32,
+        r#type: &'a str,
+    }
+    #[derive(Params)]
+    struct Short {
+        k: i32,
+    }
+    let cluster = MockCluster::start(1, |_, request| answer(request));
+    let client = client(&cluster).await;
+    let cases: [(&(dyn Params + Sync), &str); 5] = [
+        (&(1,), "expected 2 values for the bind markers, got 1"),
+        (&(1, "2"), "bind marker 'v': cannot bind str to int"),
+        (
+            &(1_u64 << 31, 2),
+            "bind marker 'k': cannot bind u64 to int: 2147483648 is out of range",
+        ),
+        (&Short { k: 1 }, "no value was given for bind marker 'v'"),
+        (
+            &Extra {
+                k: 1,
+                v: 2,
+                r#type: "",
+            },
+            "the statement has no bind marker 'type'",
+        ),
+    ];
+    for (params, message) in cases {
+        let failure = client
+            .cql("INSERT")
+            .bind(params)
+            .execute()
+            .await
+            .unwrap_err();
+        assert_eq!(failure.to_string(), message);
+        assert_eq!(failure.outcome(), Outcome::Failed);
+    }
+    assert_eq!(cluster.executions(), []);
+}
+
+#[tokio::test]
+async fn statement_is_prepared_once_for_each_keyspace_and_schema_and_routed_by_token() {
+    let cluster = MockCluster::start(3, |_, request| answer(request));
+    let client = client(&cluster).await;
+    let insert = || client.cql("INSERT").bind((1, 2));
+    try_join_all((0..20).map(|_| insert().execute()))
+        .await
+        .unwrap();
+    assert_eq!(client.metrics().prepares, 1);
+    assert_eq!(cluster.executed_on(), [cluster.executed_on()[0]; 20]);
+    insert().keyspace("other").execute().await.unwrap();
+    assert_eq!(client.metrics().prepares, 2);
+    cluster.change(|snapshot| snapshot.keyspaces[0].tables[0].columns.truncate(2));
+    client
+        .cluster_changes()
+        .wait_for(|view| view.epoch == 2)
+        .await
+        .unwrap();
+    insert().execute().await.unwrap();
+    assert_eq!(client.metrics().prepares, 3);
+}
+
+#[tokio::test]
+async fn full_cache_keeps_the_statement_in_use() {
+    let cluster = MockCluster::start(1, |_, request| answer(request));
+    let client = builder(&cluster)
+        .cached_statements_max(8)
+        .build()
+        .await
+        .unwrap();
+    for number in (0..30).chain([0]) {
+        client.cql("INSERT").bind((1, 2)).execute().await.unwrap();
+        client
+            .cql(format!("INSERT {number}"))
+            .bind((1, 2))
+            .execute()
+            .await
+            .unwrap();
+    }
+    assert_eq!(client.metrics().prepares, 32);
+}
