@@ -57,6 +57,15 @@ pub struct AccessArgs {
     )]
     pub tls_authority: Option<PathBuf>,
 
+    /// The name that the server's certificate must have, if it is not the host, as with a forwarded port
+    #[arg(
+        long,
+        global = true,
+        env = "QUORATE_TLS_SERVER_NAME",
+        value_name = "NAME"
+    )]
+    pub tls_server_name: Option<String>,
+
     /// The client certificate for nodes that require mutual TLS (a PEM file)
     #[arg(
         long,
@@ -132,9 +141,16 @@ impl AccessArgs {
                 identity_pem.is_none(),
                 "--tls-certificate requires --tls-ca"
             );
+            ensure!(
+                self.tls_server_name.is_none(),
+                "--tls-server-name requires --tls-ca"
+            );
             return Ok(None);
         };
-        let tls = Tls::new(read(authority)?);
+        let mut tls = Tls::new(read(authority)?);
+        if let Some(name) = &self.tls_server_name {
+            tls = tls.server_name(name);
+        }
         Ok(Some(match identity_pem {
             Some((certificate, key)) => tls.identity(certificate, key),
             None => tls,

@@ -18,6 +18,7 @@ mod tests;
 pub use args::BackupVerb;
 pub(crate) use values::parse_seconds;
 
+use crate::channel::Channel;
 use crate::text::now_millis;
 use crate::{Output, REFUSED, rpc, terminal};
 use anyhow::Context;
@@ -27,7 +28,6 @@ use quorate_client::proto::backup_admin_client::BackupAdminClient;
 use std::process::ExitCode;
 use tonic::Code;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 
 /// The exit code after Ctrl-C: 128 plus the number of SIGINT, as in a shell.
 const INTERRUPTED: u8 = 130;

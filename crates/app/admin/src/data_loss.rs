@@ -1,5 +1,6 @@
 //! `accept-data-loss`: tells every recovering node to stop waiting for lost data.
 
+use crate::member::Member;
 use crate::report::Report;
 use crate::rpc::{self, Service};
 use crate::terminal;
@@ -10,6 +11,7 @@ use uuid::Uuid;
 /// Sends the request to the nodes that are fenced or have a corrupt file, and returns the cluster's status.
 pub(crate) async fn accept(
     service: &mut Service,
+    host: &str,
     access: &Access,
     lost: &[Uuid],
     corrupt_rows: bool,
@@ -23,13 +25,13 @@ pub(crate) async fn accept(
         .await?
         .into_inner();
     let is_recovering = |condition: &String| condition == "fenced" || condition == "corrupt_file";
-    let addresses: Vec<&String> = status
+    let members: Vec<Member> = status
         .nodes
         .iter()
         .filter(|node| node.up && node.conditions.iter().any(is_recovering))
-        .map(|node| &node.client_address)
+        .map(Member::of)
         .collect();
-    if addresses.is_empty() {
+    if members.is_empty() {
         return Err(Status::failed_precondition(
             "no running node is fenced or has a corrupt file",
         ));
@@ -38,8 +40,9 @@ pub(crate) async fn accept(
     service.accept_data_loss(request.clone()).await?;
     // Fenced nodes wait for each other, so one failure must not keep the request from the rest.
     let mut failures = Vec::new();
-    for address in addresses {
-        match rpc::connect(address, access.clone()).await {
+    for member in members {
+        let address = &member.address;
+        match member.connect(host, access).await {
             Ok(mut node) => match node.accept_data_loss(request.clone()).await {
                 Ok(_) => terminal::note(&format!(
                     "{address} no longer waits for the lost data; acknowledged writes may be missing"

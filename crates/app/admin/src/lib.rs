@@ -56,9 +56,11 @@
 //! unverified range, and `doctor` if it finds a fault.
 
 mod backup;
+mod channel;
 mod data_loss;
 mod diagnostics;
 mod help;
+mod member;
 mod nodetool;
 mod report;
 mod restart;
@@ -413,7 +415,7 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
         Verb::AcceptDataLoss {
             ref host_ids,
             corrupt_rows,
-        } => data_loss::accept(&mut service, &access, host_ids, corrupt_rows).await,
+        } => data_loss::accept(&mut service, &args.host, &access, host_ids, corrupt_rows).await,
         Verb::Restart { rolling } => {
             restart::restart(&mut service, &args.host, &access, rolling).await
         }
@@ -427,7 +429,7 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
                 node: Some(ref name),
             },
             ..
-        } => rpc::execute_on_node(&mut service, &access, name, &args.verb).await,
+        } => rpc::execute_on_node(&mut service, &args.host, &access, name, &args.verb).await,
         _ => rpc::execute(&mut service, &args.host, &args.verb).await,
     };
     let report = match answer {

@@ -1,8 +1,9 @@
 //! Single-node and rolling restarts. Each node exits on request, and its supervisor starts it again.
 
+use crate::member::Member;
 use crate::report::Report;
 use crate::rpc::Service;
-use crate::{rpc, terminal};
+use crate::terminal;
 use quorate_client::{Access, proto};
 use std::time::{Duration, Instant};
 use tonic::Status;
@@ -22,35 +23,44 @@ pub(crate) async fn restart(
     access: &Access,
     is_rolling: bool,
 ) -> Result<Report, Status> {
-    let asked = service.status(proto::StatusRequest::default()).await?;
-    let nodes = asked.into_inner().nodes;
-    if let Some(why) = unhealthy_node(&nodes) {
+    let status = service.status(proto::StatusRequest::default()).await?;
+    let nodes = &status.get_ref().nodes;
+    if let Some(why) = unhealthy_node(nodes) {
         return Err(Status::failed_precondition(format!(
             "{why}, so requests could fail if another node stops. Nothing was restarted"
         )));
     }
-    let hosts = if is_rolling {
-        nodes.into_iter().map(|node| node.client_address).collect()
+    let members = if is_rolling {
+        nodes.iter().map(Member::of).collect()
     } else {
-        vec![host.to_owned()]
+        vec![Member::connected(host, &status)]
     };
-    for (number, host) in (1..).zip(&hosts) {
+    for member in &members {
+        member.connect(host, access).await.map_err(|error| {
+            Status::failed_precondition(format!(
+                "cannot reach {}: {error}. Nothing was restarted",
+                member.address
+            ))
+        })?;
+    }
+    for (number, member) in (1..).zip(&members) {
         if number > 1 {
             tokio::time::sleep(DRIVER_RECONNECT_DELAY).await;
         }
         let begun = Instant::now();
-        wait_until_ready(host, access).await?;
-        let connected = rpc::connect(host, access.clone()).await;
-        let mut node = connected.map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut node = wait_until_ready(member, host, access).await?;
         node.restart(proto::RestartRequest {}).await?;
-        wait_until_ready(host, access).await?;
+        wait_until_ready(member, host, access).await?;
         terminal::note(&format!(
-            "{host} is ready again after {} s ({number} of {})",
+            "{} is ready again after {} s ({number} of {})",
+            member.address,
             begun.elapsed().as_secs(),
-            hosts.len()
+            members.len()
         ));
     }
-    Ok(Report::Restarted { restarted: hosts })
+    Ok(Report::Restarted {
+        restarted: members.into_iter().map(|member| member.address).collect(),
+    })
 }
 
 /// Describes the first node that is down, unhealthy or not in the Normal state, if there is one.
@@ -75,31 +85,38 @@ fn unhealthy_node(nodes: &[proto::status_response::Node]) -> Option<String> {
     Some(format!("{} is {what}", unhealthy_node.address))
 }
 
-/// Waits until `host` is ready and sees all nodes as healthy, so that another node may be stopped.
-async fn wait_until_ready(host: &str, access: &Access) -> Result<(), Status> {
+/// Waits until a node is ready and sees all nodes as healthy, so that another node may be stopped.
+async fn wait_until_ready(member: &Member, host: &str, access: &Access) -> Result<Service, Status> {
     let begun = Instant::now();
     loop {
-        let why = match check_ready(host, access).await {
-            Ok(None) => return Ok(()),
-            Ok(Some(why)) => why,
+        let why = match check_ready(member, host, access).await {
+            Ok((node, None)) => return Ok(node),
+            Ok((_, Some(why))) => why,
             Err(error) => format!(
                 "no response ({error}); check that its supervisor (such as systemd or Kubernetes) restarts it"
             ),
         };
         if begun.elapsed() >= READY_TIMEOUT {
-            let message = format!("{host} is not ready: {why}. No other node was restarted");
+            let message = format!(
+                "{} is not ready: {why}. No other node was restarted",
+                member.address
+            );
             return Err(Status::failed_precondition(message));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Returns the reason that a node is not ready, or `None` if it is ready.
-async fn check_ready(host: &str, access: &Access) -> anyhow::Result<Option<String>> {
-    let mut node = rpc::connect(host, access.clone()).await?;
+/// Connects to a node, and also returns the reason that it is not ready, if there is one.
+async fn check_ready(
+    member: &Member,
+    host: &str,
+    access: &Access,
+) -> anyhow::Result<(Service, Option<String>)> {
+    let mut node = member.connect(host, access).await?;
     let status = node.status(proto::StatusRequest::default()).await;
     let status = status.map_err(|status| anyhow::anyhow!(access.reason_of(&status)))?;
     let status = status.into_inner();
     let not_ready = Some(status.not_ready).filter(|why| !why.is_empty());
-    Ok(not_ready.or_else(|| unhealthy_node(&status.nodes)))
+    Ok((node, not_ready.or_else(|| unhealthy_node(&status.nodes))))
 }

@@ -1,6 +1,8 @@
 //! Runs admin commands as RPCs to one node and converts the responses to a `Report`. Long operations,
 //! such as repair and range movements, print their progress to standard error.
 
+use crate::channel::Channel;
+use crate::member::Member;
 use crate::report::Report;
 use crate::{LayoutChange, MovementAction, REFUSED, Tables, Verb, terminal, text};
 use anyhow::Context;
@@ -12,7 +14,6 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -35,7 +36,7 @@ pub(crate) type Service = AdminClient<InterceptedService<Channel, Access>>;
 
 /// Connects to `HOST` or `HOST:PORT`.
 pub(crate) async fn connect(host: &str, access: Access) -> anyhow::Result<Service> {
-    let channel = open_channel(host, &access).await?;
+    let channel = open_channel(host, &access).await?.for_one_node();
     Ok(
         AdminClient::with_interceptor(channel, access)
             .max_decoding_message_size(RESPONSE_BYTES_MAX),
@@ -73,7 +74,7 @@ pub(crate) async fn open_channel(host: &str, access: &Access) -> anyhow::Result<
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE);
-    endpoint.connect().await.map_err(|error| {
+    endpoint.connect().await.map(Channel::new).map_err(|error| {
         let status = Status::from_error(Box::new(error));
         anyhow::Error::msg(access.reason_of(&status))
     })
@@ -284,6 +285,7 @@ async fn movement(service: &mut Service, action: Option<MovementAction>) -> Resu
 /// Looks up the node called `name` through `service`, and runs the command on that node.
 pub(crate) async fn execute_on_node(
     service: &mut Service,
+    contact_point: &str,
     access: &Access,
     name: &str,
     verb: &Verb,
@@ -299,7 +301,10 @@ pub(crate) async fn execute_on_node(
     };
     let host = &node.client_address;
     let unreached = |error| Status::unavailable(format!("cannot reach {host}: {error}"));
-    let mut service = connect(host, access.clone()).await.map_err(unreached)?;
+    let mut service = Member::of(node)
+        .connect(contact_point, access)
+        .await
+        .map_err(unreached)?;
     execute(&mut service, host, verb).await
 }
 

@@ -191,15 +191,7 @@ pub(crate) async fn estimate(source: &Session, table: &SourceTable) -> Option<Es
 /// Returns the target's capacity. It includes the space that tables already use, which may hold the first part of
 /// a resumed import.
 async fn available_bytes(client: &Client, access: &Access) -> anyhow::Result<u64> {
-    let cluster = client.cluster();
-    let node = cluster
-        .nodes
-        .iter()
-        .find(|node| Some(node.host_id) == cluster.host_id);
-    let channel = access
-        .endpoint(&node.context("no node is known")?.address)?
-        .connect()
-        .await?;
+    let channel = client.channel().context("no node is connected")?;
     let request = proto::GetReportRequest {
         name: "nodes".to_owned(),
         ..Default::default()

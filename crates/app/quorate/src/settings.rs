@@ -46,7 +46,7 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// Minimum of `memory_bytes`. With less, a node would constantly reject requests.
 const MEMORY_BYTES_MIN: usize = 256 << 20;
 /// Environment variables with the prefix that are not node settings.
-const ENVIRONMENT_OTHERS: [&str; 13] = [
+const ENVIRONMENT_OTHERS: [&str; 14] = [
     "QUORATE_CONFIG",
     "QUORATE_HOST",
     "QUORATE_CACHE",
@@ -60,6 +60,7 @@ const ENVIRONMENT_OTHERS: [&str; 13] = [
     "QUORATE_TLS_AUTHORITY",
     "QUORATE_TLS_CERTIFICATE",
     "QUORATE_TLS_KEY",
+    "QUORATE_TLS_SERVER_NAME",
 ];
 
 /// All settings of `config/quorate.toml`, with the defaults that it documents.

@@ -25,6 +25,8 @@ struct Connected {
     client: Client,
     /// The contact point's node, or `None` if several contact points were given.
     node: Option<HostId>,
+    /// The contact point that answered. Its node may advertise another address.
+    address: Option<String>,
 }
 
 impl Connection {
@@ -80,11 +82,15 @@ impl Connection {
 
     /// Returns the address of the connected node, or an empty string if it is unknown.
     pub(crate) fn address(&self) -> String {
-        let view = self.view().unwrap_or_default();
-        // With several contact points, use the node that supplies the cluster view.
-        let node = self.node().or(view.host_id);
-        let node = node.and_then(|host_id| view.node(host_id));
-        node.map_or_else(String::new, |node| node.address.clone())
+        let Some(connected) = self.connected.load_full() else {
+            return String::new();
+        };
+        match connected.node {
+            Some(_) => connected.address.clone(),
+            // With several contact points, use the node that supplies the cluster view.
+            None => connected.client.contact_address(),
+        }
+        .unwrap_or_default()
     }
 
     /// Returns the current cluster view, if connected.
@@ -116,6 +122,7 @@ impl Connection {
         let connected = Connected {
             client: client.clone(),
             node,
+            address: client.contact_address(),
         };
         self.connected.store(Some(Arc::new(connected)));
         Ok(client)

@@ -1,5 +1,6 @@
 //! Calls the `DiagnosticsAdmin` service and parses its replies.
 
+use crate::channel::Channel;
 use crate::{Tables, rpc};
 use anyhow::Context;
 use quorate_client::proto::diagnostics_admin_client::DiagnosticsAdminClient;
@@ -9,7 +10,6 @@ use quorate_diagnostics::settings::SettingReport;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 
 /// A request for a report.
 pub(super) struct Query(pub(super) proto::GetReportRequest);

@@ -72,6 +72,7 @@ pub(super) fn set_environment(
         command
             .env_remove("QUORATE_TLS_AUTHORITY")
             .env_remove("QUORATE_TLS_CERTIFICATE")
+            .env_remove("QUORATE_TLS_SERVER_NAME")
             .env_remove("QUORATE_TLS_KEY");
     }
     Ok(())
