@@ -7,7 +7,6 @@
 
 use anyhow::Result;
 use quorate_client::ConsistencyLevel::One;
-use quorate_client::{Client, Query, RequestOptions};
 use quorate_examples::{Example, run};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,33 +14,27 @@ use std::time::Duration;
 const TABLE: &str =
     "CREATE TABLE prices (item text PRIMARY KEY, cents int) WITH default_time_to_live = 3600";
 const OPTIONS: &str = "AND consistency = {'max_staleness': '200ms', 'min_write_level': 'QUORUM'}";
+const GET: &str = "SELECT cents FROM prices WHERE item = 'tea'";
 const BOUND: Duration = Duration::from_millis(200);
 
 /// Sets the price, and waits until every read must include it.
-async fn set_price(client: &Client, cents: i32) -> Result<()> {
-    let update = Query::new("UPDATE prices SET cents = ? WHERE item = 'tea'").bind((cents,));
-    run(client, "set price", update).await?;
+async fn set_price(cache: &Example, cents: i32) -> Result<()> {
+    let update = cache.cql("UPDATE prices SET cents = ? WHERE item = 'tea'");
+    run("set price", update.bind((cents,))).await?;
     tokio::time::sleep(BOUND).await;
     Ok(())
 }
 
 /// Reads the price through each live node, and returns the violations of the bound.
-async fn check_price(client: &Client, expected: i32) -> Result<Vec<String>> {
+async fn check_price(cache: &Example, expected: i32) -> Result<Vec<String>> {
     let mut violations = Vec::new();
-    for node in client.cluster().nodes.iter().filter(|node| node.up) {
+    for node in cache.client.cluster().nodes.iter().filter(|node| node.up) {
         // An application would let the driver choose the node.
-        let options = RequestOptions {
-            coordinator: Some(node.host_id),
-            consistency: Some(One),
-            ..RequestOptions::default()
-        };
-        let read = Query::new("SELECT cents FROM prices WHERE item = 'tea'").options(options);
-        let found = run(client, &format!("get from {}", node.address), read).await?;
-        if found.rows.is_empty() || found.single::<i32>()? != expected {
-            violations.push(format!(
-                "{} returned a stale price, not {expected}",
-                node.address
-            ));
+        let read = cache.cql(GET).consistency(One).coordinator(node.host_id);
+        let address = &node.address;
+        let price = run(&format!("get from {address}"), read).await?;
+        if price.optional()? != Some((expected,)) {
+            violations.push(format!("{address} returned a stale price, not {expected}"));
         }
     }
     Ok(violations)
@@ -51,21 +44,18 @@ async fn check_price(client: &Client, expected: i32) -> Result<Vec<String>> {
 async fn main() -> Result<ExitCode> {
     let mut cache = Example::start(&[]).await?;
     let options = if cache.is_naive { "" } else { OPTIONS };
-    cache
-        .client
-        .execute(&format!("{TABLE} {options}"), ())
-        .await?;
+    cache.cql(format!("{TABLE} {options}")).execute().await?;
 
-    set_price(&cache.client, 300).await?;
-    let mut violations = check_price(&cache.client, 300).await?;
+    set_price(&cache, 300).await?;
+    let mut violations = check_price(&cache, 300).await?;
     cache.pause("Kill a node")?;
     cache.reconnect().await?;
-    set_price(&cache.client, 350).await?;
-    violations.extend(check_price(&cache.client, 350).await?);
+    set_price(&cache, 350).await?;
+    violations.extend(check_price(&cache, 350).await?);
     // The node comes back with the old price.
     cache.pause("Start the node again")?;
     cache.reconnect().await?;
-    violations.extend(check_price(&cache.client, 350).await?);
+    violations.extend(check_price(&cache, 350).await?);
     cache
         .finish(
             "no answer was stale (--pause lets you create a stale replica)",

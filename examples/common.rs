@@ -3,7 +3,8 @@
 
 use anyhow::Result;
 use clap::Parser;
-use quorate_client::{Client, ConsistencyLevel, Operation, Query, RequestOptions, Response};
+use quorate_client::{Client, ConsistencyLevel, Cql, Operation, Params, Response};
+use std::borrow::Cow;
 use std::process::ExitCode;
 use std::time::UNIX_EPOCH;
 
@@ -41,10 +42,10 @@ impl Example {
             "CREATE KEYSPACE {keyspace} \
              WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': 3}}"
         );
-        client.execute(&create, ()).await?;
+        client.cql(&create).execute().await?;
         client.use_keyspace(&keyspace).await?;
         for statement in setup {
-            client.execute(statement, ()).await?;
+            client.cql(*statement).execute().await?;
         }
         Ok(Self {
             client,
@@ -52,6 +53,11 @@ impl Example {
             pauses: arguments.pause,
             keyspace,
         })
+    }
+
+    /// Begins a statement on the client.
+    pub fn cql<'a>(&'a self, text: impl Into<Cow<'a, str>>) -> Cql<'a> {
+        self.client.cql(text)
     }
 
     /// With `--pause`, asks the user to do something and waits.
@@ -74,7 +80,7 @@ impl Example {
     /// Drops the keyspace, and reports whether the invariant held. The exit code is 3 if it did not.
     pub async fn finish(self, invariant: &str, violations: &[String]) -> Result<ExitCode> {
         let drop = format!("DROP KEYSPACE {}", self.keyspace);
-        self.client.execute(&drop, ()).await?;
+        self.client.cql(&drop).execute().await?;
         if violations.is_empty() {
             println!("Invariant holds: {invariant}.");
             return Ok(ExitCode::SUCCESS);
@@ -93,16 +99,14 @@ async fn connect(addresses: Vec<String>) -> Result<Client> {
 }
 
 /// Executes a statement, and prints its receipt after a label.
-pub async fn run(client: &Client, label: &str, query: Query) -> Result<Response> {
-    let result = client.send(query.with_receipt()).await;
+pub async fn run(label: &str, statement: Cql<'_, impl Params + Sync>) -> Result<Response> {
+    let result = statement.with_receipt().execute().await;
     let receipt = match &result {
         Ok(response) => response.receipt(),
         Err(failure) => failure.receipt(),
     };
     if let Some(receipt) = receipt {
-        let is_rejected = result
-            .as_ref()
-            .is_ok_and(|response| response.was_applied() == Ok(false));
+        let is_rejected = result.as_ref().is_ok_and(|response| !response.applied());
         let note = if is_rejected { " (not applied)" } else { "" };
         let label = format!("{label}{note}");
         println!("{label:<30}{}", receipt.summary());
@@ -114,12 +118,7 @@ pub async fn run(client: &Client, label: &str, query: Query) -> Result<Response>
 ///
 /// The idempotency key lets the driver retry after a lost response. Without it, the retry would find the
 /// effect of the first attempt and report that the conditions failed.
-pub async fn run_lwt(client: &Client, label: &str, query: Query) -> Result<bool> {
-    let options = RequestOptions {
-        operation: Some(Operation::new()),
-        ..RequestOptions::default()
-    };
-    Ok(run(client, label, query.options(options))
-        .await?
-        .was_applied()?)
+pub async fn run_lwt(label: &str, statement: Cql<'_, impl Params + Sync>) -> Result<bool> {
+    let keyed = statement.idempotency_key(Operation::new());
+    Ok(run(label, keyed).await?.applied())
 }

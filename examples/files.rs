@@ -7,10 +7,8 @@
 
 use anyhow::Result;
 use quorate_client::ConsistencyLevel::{One, Quorum};
-use quorate_client::{Client, Query};
 use quorate_examples::{Example, run};
 use ring::digest::{SHA256, digest};
-use std::fmt::Write;
 use std::process::ExitCode;
 
 const TABLES: [&str; 2] = [
@@ -19,53 +17,51 @@ const TABLES: [&str; 2] = [
 ];
 const CHUNK_BYTES: usize = 256 << 10;
 
+type Manifest = (String, Vec<Vec<u8>>);
+
 fn hash(chunk: &[u8]) -> Vec<u8> {
     digest(&SHA256, chunk).as_ref().to_vec()
 }
 
 /// Uploads a file. With `crash_at`, the uploader stops before that chunk.
 async fn upload(store: &Example, name: &str, crash_at: Option<usize>) -> Result<()> {
-    let file = sample_file(name)?;
+    let file = sample_file(name);
     let hashes: Vec<_> = file.chunks(CHUNK_BYTES).map(hash).collect();
-    let manifest =
-        Query::new("UPDATE manifests SET hashes = ? WHERE name = ?").bind((hashes, name));
+    let manifest = store.cql("UPDATE manifests SET hashes = ? WHERE name = ?");
+    let manifest = manifest.bind((hashes, name));
     if store.is_naive {
-        run(&store.client, "write manifest", manifest.clone()).await?;
+        run("write manifest", manifest.clone()).await?;
     }
     for (number, chunk) in file.chunks(CHUNK_BYTES).enumerate() {
         if crash_at == Some(number) {
             return Ok(());
         }
-        let insert = Query::new("INSERT INTO chunks (hash, data) VALUES (?, ?)");
-        let insert = insert.bind((hash(chunk), chunk.to_vec()));
-        run(&store.client, "write chunk", insert).await?;
+        let insert = store.cql("INSERT INTO chunks (hash, data) VALUES (?, ?)");
+        run("write chunk", insert.bind((hash(chunk), chunk))).await?;
     }
     // A quorum has every chunk now, so whoever sees the manifest can find them.
     if !store.is_naive {
-        run(&store.client, "write manifest", manifest).await?;
+        run("write manifest", manifest).await?;
     }
     Ok(())
 }
 
 /// Reads a chunk from the nearest replica, or from a quorum if that replica does not have it yet.
-async fn read_chunk(client: &Client, hash: &[u8]) -> Result<Option<Vec<u8>>> {
+async fn read_chunk(store: &Example, hash: &[u8]) -> Result<Option<Vec<u8>>> {
     for level in [One, Quorum] {
-        let query = Query::new("SELECT data FROM chunks WHERE hash = ?").bind((hash.to_vec(),));
-        let found = run(client, "read chunk", query.consistency(level)).await?;
-        if let Some(row) = found.first() {
-            return Ok(Some(row.get("data")?));
+        let query = store.cql("SELECT data FROM chunks WHERE hash = ?");
+        let found = run("read chunk", query.bind((hash,)).consistency(level)).await?;
+        if let Some((data,)) = found.optional()? {
+            return Ok(Some(data));
         }
     }
     Ok(None)
 }
 
 /// Returns about a megabyte of text that depends on the name.
-fn sample_file(name: &str) -> Result<Vec<u8>> {
-    let mut text = String::new();
-    for line in 0..50_000 {
-        writeln!(text, "line {line} of {name}")?;
-    }
-    Ok(text.into_bytes())
+fn sample_file(name: &str) -> Vec<u8> {
+    let lines = (0..50_000).map(|line| format!("line {line} of {name}\n"));
+    lines.flat_map(String::into_bytes).collect()
 }
 
 #[tokio::main]
@@ -77,13 +73,13 @@ async fn main() -> Result<ExitCode> {
     upload(&store, "c.txt", None).await?;
 
     let mut violations = Vec::new();
-    let list = Query::new("SELECT name, hashes FROM manifests");
-    for manifest in &run(&store.client, "list files", list).await?.rows {
-        let (name, mut file) = (manifest.get::<String>("name")?, Vec::new());
-        for hash in manifest.get::<Vec<Vec<u8>>>("hashes")? {
-            file.extend(read_chunk(&store.client, &hash).await?.unwrap_or_default());
+    let list = store.cql("SELECT name, hashes FROM manifests");
+    for (name, hashes) in run("list files", list).await?.all::<Manifest>()? {
+        let mut file = Vec::new();
+        for hash in hashes {
+            file.extend(read_chunk(&store, &hash).await?.unwrap_or_default());
         }
-        if file != sample_file(&name)? {
+        if file != sample_file(&name) {
             violations.push(format!("{name} is listed but incomplete"));
         }
     }

@@ -6,9 +6,8 @@
 //!
 //! The naive variant trusts the lock alone, so the stalled holder overwrites the work of its successor.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use quorate_client::ConsistencyLevel::Serial;
-use quorate_client::{Client, Query};
 use quorate_examples::{Example, run, run_lwt};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -21,19 +20,17 @@ const SCHEMA: [&str; 4] = [
 ];
 
 /// Waits for the lock, and returns its fencing token.
-async fn acquire(client: &Client, holder: &str) -> Result<i64> {
+async fn acquire(example: &Example, holder: &str) -> Result<i64> {
     // Only the holder has a TTL. The token must outlive it.
     const ACQUIRE: &str = "BEGIN BATCH \
         UPDATE locks SET fence = ? WHERE name = 'report' IF fence = ? AND holder = null; \
         UPDATE locks USING TTL 2 SET holder = ? WHERE name = 'report'; \
         APPLY BATCH";
     loop {
-        let read = Query::new("SELECT fence, holder FROM locks WHERE name = 'report'");
-        let found = run(client, "read lock", read).await?;
-        let lock = found.first().context("the lock does not exist")?;
-        let (last, current): (i64, Option<String>) = (lock.get("fence")?, lock.get("holder")?);
-        let query = Query::new(ACQUIRE).bind((last + 1, last, holder));
-        if current.is_none() && run_lwt(client, "acquire lock", query).await? {
+        let read = example.cql("SELECT fence, holder FROM locks WHERE name = 'report'");
+        let (last, current): (i64, Option<String>) = run("read lock", read).await?.one()?;
+        let query = example.cql(ACQUIRE).bind((last + 1, last, holder));
+        if current.is_none() && run_lwt("acquire lock", query).await? {
             return Ok(last + 1);
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -45,11 +42,10 @@ async fn write(example: &Example, author: &str, token: i64) -> Result<()> {
     const WRITE: &str = "UPDATE documents SET author = ?, fence = ? WHERE name = 'report'";
     let label = format!("{author} writes");
     if example.is_naive {
-        let query = Query::new(WRITE).bind((author, token));
-        run(&example.client, &label, query).await?;
+        run(&label, example.cql(WRITE).bind((author, token))).await?;
     } else {
-        let query = Query::new(format!("{WRITE} IF fence <= ?")).bind((author, token, token));
-        run_lwt(&example.client, &label, query).await?;
+        let query = example.cql(format!("{WRITE} IF fence <= ?"));
+        run_lwt(&label, query.bind((author, token, token))).await?;
     }
     Ok(())
 }
@@ -57,16 +53,16 @@ async fn write(example: &Example, author: &str, token: i64) -> Result<()> {
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
     let example = Example::start(&SCHEMA).await?;
-    let expired = acquire(&example.client, "first").await?;
+    let expired = acquire(&example, "first").await?;
     example.pause("Kill a node")?;
     // The first holder stalls until the second has acquired the lock and written.
-    let current = acquire(&example.client, "second").await?;
+    let current = acquire(&example, "second").await?;
     write(&example, "second", current).await?;
     write(&example, "first", expired).await?;
 
-    let read = Query::new("SELECT author FROM documents WHERE name = 'report'");
-    let found = run(&example.client, "read document", read.consistency(Serial)).await?;
-    let is_overwritten = found.single::<String>()? != "second";
+    let read = example.cql("SELECT author FROM documents WHERE name = 'report'");
+    let found = run("read document", read.consistency(Serial)).await?;
+    let is_overwritten = found.one::<(String,)>()?.0 != "second";
     let violation = is_overwritten.then(|| "the expired holder overwrote the document".to_owned());
     let invariant = "the expired holder changed nothing";
     example.finish(invariant, violation.as_slice()).await

@@ -7,7 +7,6 @@
 //! The naive variant deletes a job in order to claim it, so a crash loses the job.
 
 use anyhow::Result;
-use quorate_client::Query;
 use quorate_examples::{Example, run, run_lwt};
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,19 +22,18 @@ async fn claim(queue: &Example, minute: i64, worker: i32) -> Result<Option<i32>>
                          IF worker = null AND task != null";
     const POP: &str = "DELETE FROM jobs WHERE minute = ? AND id = ? IF EXISTS";
     loop {
-        let list = Query::new("SELECT id, worker FROM jobs WHERE minute = ?").bind((minute,));
-        let jobs = run(&queue.client, "list jobs", list).await?;
-        if jobs.rows.is_empty() {
+        let list = queue.cql("SELECT id, worker FROM jobs WHERE minute = ?");
+        let jobs: Vec<(i32, Option<i32>)> = run("list jobs", list.bind((minute,))).await?.all()?;
+        if jobs.is_empty() {
             return Ok(None);
         }
-        for job in &jobs.rows {
-            let (id, owner): (i32, Option<i32>) = (job.get("id")?, job.get("worker")?);
-            let query = if queue.is_naive {
-                Query::new(POP).bind((minute, id))
+        for &(id, _) in jobs.iter().filter(|(_, owner)| owner.is_none()) {
+            let is_claimed = if queue.is_naive {
+                run_lwt("claim job", queue.cql(POP).bind((minute, id))).await?
             } else {
-                Query::new(CLAIM).bind((worker, minute, id))
+                run_lwt("claim job", queue.cql(CLAIM).bind((worker, minute, id))).await?
             };
-            if owner.is_none() && run_lwt(&queue.client, "claim job", query).await? {
+            if is_claimed {
                 return Ok(Some(id));
             }
         }
@@ -49,8 +47,8 @@ async fn work(queue: &Example, minute: i64, worker: i32) -> Result<Vec<i32>> {
     let mut finished = Vec::new();
     while let Some(id) = claim(queue, minute, worker).await? {
         // The task runs here. It must be safe to repeat, because the claim may expire meanwhile.
-        let finish = Query::new(FINISH).bind((minute, id, worker));
-        if queue.is_naive || run_lwt(&queue.client, "finish job", finish).await? {
+        let finish = queue.cql(FINISH).bind((minute, id, worker));
+        if queue.is_naive || run_lwt("finish job", finish).await? {
             finished.push(id);
         }
     }
@@ -63,21 +61,18 @@ async fn main() -> Result<ExitCode> {
     let minute = i64::try_from(UNIX_EPOCH.elapsed()?.as_secs() / 60)?;
     for id in 0..JOBS {
         let add =
-            Query::new("INSERT INTO jobs (minute, id, task) VALUES (?, ?, 'email') IF NOT EXISTS");
-        run_lwt(&queue.client, "add job", add.bind((minute, id))).await?;
+            queue.cql("INSERT INTO jobs (minute, id, task) VALUES (?, ?, 'email') IF NOT EXISTS");
+        run_lwt("add job", add.bind((minute, id))).await?;
     }
     // Worker 1 claims a job and crashes.
     claim(&queue, minute, 1).await?;
     queue.pause("Kill a node")?;
     let (second, third) = tokio::try_join!(work(&queue, minute, 2), work(&queue, minute, 3))?;
 
+    let finished = [second, third].concat();
     let mut violations = Vec::new();
     for id in 0..JOBS {
-        let times = second
-            .iter()
-            .chain(&third)
-            .filter(|job| **job == id)
-            .count();
+        let times = finished.iter().filter(|job| **job == id).count();
         if times != 1 {
             violations.push(format!("job {id} was finished {times} times"));
         }

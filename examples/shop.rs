@@ -8,7 +8,6 @@
 use anyhow::Result;
 use futures_util::future::try_join_all;
 use quorate_client::ConsistencyLevel::{One, Serial};
-use quorate_client::{Client, Query};
 use quorate_examples::{Example, run, run_lwt};
 use std::process::ExitCode;
 
@@ -22,20 +21,20 @@ const STOCK: i32 = 2;
 const CUSTOMERS: i32 = 3;
 
 /// Puts an item into a cart, and returns what the customer sees on the next page.
-async fn add_to_cart(client: &Client, customer: i32, item: &str) -> Result<String> {
+async fn add_to_cart(shop: &Example, customer: i32, item: &str) -> Result<String> {
     // The session remembers which replica has the write, and reads from that one.
-    let session = client.session();
-    let add = Query::new("UPDATE carts SET item = ? WHERE customer = ?").bind((item, customer));
-    run(&session, "add to cart", add.consistency(One)).await?;
-    let show = Query::new("SELECT item FROM carts WHERE customer = ?").bind((customer,));
-    let cart = run(&session, "show cart", show.consistency(One)).await?;
-    Ok(cart.single()?)
+    let session = shop.client.session();
+    let add = session.cql("UPDATE carts SET item = ? WHERE customer = ?");
+    run("add to cart", add.bind((item, customer)).consistency(One)).await?;
+    let show = session.cql("SELECT item FROM carts WHERE customer = ?");
+    let cart = run("show cart", show.bind((customer,)).consistency(One)).await?;
+    Ok(cart.one::<(String,)>()?.0)
 }
 
-async fn read_stock(client: &Client, item: &str) -> Result<i32> {
-    let query = Query::new("SELECT stock FROM orders WHERE item = ? LIMIT 1").bind((item,));
-    let found = run(client, "read stock", query.consistency(Serial)).await?;
-    Ok(found.single()?)
+async fn read_stock(shop: &Example, item: &str) -> Result<i32> {
+    let query = shop.cql("SELECT stock FROM orders WHERE item = ? LIMIT 1");
+    let found = run("read stock", query.bind((item,)).consistency(Serial)).await?;
+    Ok(found.one::<(i32,)>()?.0)
 }
 
 /// Orders one unit, given the stock that the customer last saw. Returns false if it is sold out.
@@ -48,16 +47,15 @@ async fn order(shop: &Example, item: &str, customer: i32, mut stock: i32) -> Res
     let label = format!("order of {customer}");
     while stock > 0 {
         if shop.is_naive {
-            let query = Query::new(INSERT).bind((item, customer, stock - 1));
-            run(&shop.client, &label, query).await?;
+            run(&label, shop.cql(INSERT).bind((item, customer, stock - 1))).await?;
             return Ok(true);
         }
-        let query = Query::new(ORDER).bind((stock - 1, item, stock, item, customer));
-        if run_lwt(&shop.client, &label, query).await? {
+        let values = (stock - 1, item, stock, item, customer);
+        if run_lwt(&label, shop.cql(ORDER).bind(values)).await? {
             return Ok(true);
         }
         // Another customer was faster.
-        stock = read_stock(&shop.client, item).await?;
+        stock = read_stock(shop, item).await?;
     }
     Ok(false)
 }
@@ -67,21 +65,20 @@ async fn pay(shop: &Example, item: &str, customer: i32) -> Result<bool> {
     const PAY: &str = "INSERT INTO payments (item, customer) VALUES (?, ?)";
     let label = format!("payment of {customer}");
     if shop.is_naive {
-        run(&shop.client, &label, Query::new(PAY).bind((item, customer))).await?;
+        run(&label, shop.cql(PAY).bind((item, customer))).await?;
         return Ok(true);
     }
-    let query = Query::new(format!("{PAY} IF NOT EXISTS")).bind((item, customer));
-    run_lwt(&shop.client, &label, query).await
+    let query = shop.cql(format!("{PAY} IF NOT EXISTS"));
+    run_lwt(&label, query.bind((item, customer))).await
 }
 
 /// Lets all customers buy an item at once, and returns the violations of the invariant.
 async fn sell(shop: &Example, item: &str) -> Result<Vec<String>> {
-    let restock = Query::new("UPDATE orders SET stock = ? WHERE item = ? IF stock = null")
-        .bind((STOCK, item));
-    run_lwt(&shop.client, "restock", restock).await?;
-    let shown = read_stock(&shop.client, item).await?;
+    let restock = shop.cql("UPDATE orders SET stock = ? WHERE item = ? IF stock = null");
+    run_lwt("restock", restock.bind((STOCK, item))).await?;
+    let shown = read_stock(shop, item).await?;
     let orders = (0..CUSTOMERS).map(async |customer| {
-        let in_cart = add_to_cart(&shop.client, customer, item).await?;
+        let in_cart = add_to_cart(shop, customer, item).await?;
         let has_ordered = order(shop, &in_cart, customer, shown).await?;
         anyhow::Ok(has_ordered.then_some(customer))
     });

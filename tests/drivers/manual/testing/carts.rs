@@ -7,10 +7,10 @@ use quorate_client::Client;
 async fn cart_keeps_its_items() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect(&std::env::var("QUORATE_HOST")?).await?;
     let insert = "INSERT INTO shop.carts (user, item, quantity) VALUES (?, ?, ?)";
-    client.execute(insert, ("ada", "tea", 2)).await?;
+    client.cql(insert).bind(("ada", "tea", 2)).execute().await?;
 
     let select = "SELECT quantity FROM shop.carts WHERE user = ? AND item = ?";
-    let quantity: i32 = client.execute(select, ("ada", "tea")).await?.single()?;
+    let (quantity,): (i32,) = client.cql(select).bind(("ada", "tea")).fetch_one().await?;
     assert_eq!(quantity, 2);
     Ok(())
 }

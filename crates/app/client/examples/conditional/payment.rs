@@ -18,8 +18,8 @@ async fn pay(client: &Client, payment: &str, amount: i64) -> Result<i64, ClientE
             return Ok(left);
         }
         // Either a concurrent payment changed the balance, or this payment was already made.
-        let cql = "SELECT balance FROM accounts WHERE customer = 1 AND payment = ?";
-        if let Some((balance,)) = read(client, cql, (payment,)).await? {
+        let cql = "SELECT balance, amount FROM accounts WHERE customer = 1 AND payment = ?";
+        if let Some((balance, _)) = read::<(i64, i64)>(client, cql, (payment,)).await? {
             return Ok(balance);
         }
     }
