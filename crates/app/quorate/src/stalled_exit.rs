@@ -16,9 +16,23 @@ use tokio::sync::oneshot;
 const EXIT_DELAY: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Watches the node until the returned sender is dropped.
-pub(crate) fn watch(node: Node<RealWorld>) -> anyhow::Result<oneshot::Sender<()>> {
-    let (guard, dropped) = oneshot::channel();
+/// Ends the watch when dropped.
+pub(crate) struct Guard(Option<(oneshot::Sender<()>, thread::JoinHandle<()>)>);
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        // If the thread held the last reference to the node, it would close the engine while the process exits.
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            // A panic has already been reported.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Starts to watch the node.
+pub(crate) fn watch(node: Node<RealWorld>) -> anyhow::Result<Guard> {
+    let (stop, dropped) = oneshot::channel();
     let runtime = threads::runtime()?;
     let watch = async move {
         tokio::select! {
@@ -26,11 +40,11 @@ pub(crate) fn watch(node: Node<RealWorld>) -> anyhow::Result<oneshot::Sender<()>
             () = exit_if_stalled(&node) => {}
         }
     };
-    thread::Builder::new()
+    let thread = thread::Builder::new()
         .name("stalled-exit".to_owned())
         .spawn(move || runtime.block_on(watch))
         .context("cannot start the thread that watches the shutdown")?;
-    Ok(guard)
+    Ok(Guard(Some((stop, thread))))
 }
 
 async fn exit_if_stalled(node: &Node<RealWorld>) {
