@@ -246,6 +246,8 @@ impl Operator {
         let may_lose_exports = plan.late.is_some() || plan.disaster.is_some();
         (message.contains("too few replicas") || message.contains("the commit log archive"))
             && may_lose_exports
+            // Each wrong clock leaves a gap, and a minority of the nodes can be a quorum of a range.
+            || message.contains("the commit log archive") && plan.has_wrong_clocks
             || message.contains("Corruption") && plan.disaster == Some(Disaster::CorruptFile)
             || message.contains("the disk is full") && plan.faults.contains(&FaultKind::FullDisk)
     }
