@@ -14,6 +14,8 @@ const SILENT_PROBES: u64 = 2;
 const HUNG_PROBES: u64 = 8;
 /// The number of rounds for which a node is probed after it was used.
 const WATCHED_ROUNDS: u64 = 10;
+/// The number of rounds for which a node is reported after it was marked down.
+const DEPARTED_ROUNDS: u64 = 4;
 
 /// The results of one node's probes.
 #[derive(Debug, Default)]
@@ -52,6 +54,8 @@ pub struct ProbeRound {
     pub targets: Vec<HostId>,
     /// The silent ones among them.
     pub silent: Vec<HostId>,
+    /// The nodes that have just been marked down. Requests may still be waiting for them.
+    pub departed: Vec<HostId>,
 }
 
 impl SilenceDetector {
@@ -86,6 +90,12 @@ impl SilenceDetector {
                 round.targets.push(host);
             }
         }
+        let recent = self.round.saturating_sub(DEPARTED_ROUNDS).max(1)..self.round;
+        let departed = self
+            .nodes
+            .iter()
+            .filter(|(_, probes)| recent.contains(&probes.up));
+        round.departed = departed.map(|(host, _)| *host).collect();
         round
     }
 

@@ -312,6 +312,12 @@ fn requests_pass_a_leader_with_a_full_disk_or_a_corrupt_table() {
 }
 
 #[test]
+fn requests_pass_a_node_that_is_marked_down_before_it_falls_silent() {
+    let wrong = run_scenario(Scenario::FaultsComeInPairs, 270, None, None);
+    assert_eq!(wrong, Ok(0));
+}
+
+#[test]
 fn a_copy_that_is_fenced_from_its_start_hands_over_no_rows() {
     let wrong = run_scenario(Scenario::CopiesHaveWrongTimestamps, 15, None, None);
     assert_eq!(wrong, Ok(0));

@@ -32,7 +32,7 @@ const LOG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Silence {
     detector: Mutex<SilenceDetector>,
     hosts: ArcSwap<Vec<HostId>>,
-    /// Whether `hosts` has an entry. Requests in a healthy cluster read only this.
+    /// Whether `hosts` may have an entry. Requests in a healthy cluster read only this.
     has_hosts: AtomicBool,
     changed: Notify,
     /// Whether there are too many nodes to probe them all.
@@ -119,6 +119,17 @@ impl Silence {
         })
     }
 
+    /// Ends the silence of a node that was down, without waiting for the next round.
+    pub(crate) fn on_peer_up(&self, host: HostId) {
+        self.hosts.rcu(|hosts| {
+            hosts
+                .iter()
+                .copied()
+                .filter(|other| *other != host)
+                .collect::<Vec<_>>()
+        });
+    }
+
     pub(crate) fn hosts(&self) -> Vec<HostId> {
         self.hosts.load().to_vec()
     }
@@ -159,6 +170,7 @@ const fn probe_request() -> PeerRequest {
 
 /// Sends rounds of probes until the node stops.
 pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
+    let mut silent = Vec::new();
     while !context.requests().is_stopping() {
         let now = context.now();
         let hosts: Vec<HostId> = context
@@ -170,7 +182,10 @@ pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
             })
             .collect();
         let round = context.silence().begin_round(&hosts, context.me());
-        publish(&context, round.silent);
+        log_changes(&context, &silent, &round.silent);
+        silent = round.silent;
+        // Gossip from a third node can mark a node down before it has missed enough probes.
+        publish(&context, [&silent[..], &round.departed].concat());
         for host in round.targets {
             probe(&context, host, round.number);
         }
@@ -178,26 +193,25 @@ pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
     }
 }
 
-fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
-    let silence = context.silence();
-    if **silence.hosts.load() == silent {
-        return;
-    }
-    for host in silent.iter().filter(|host| !silence.contains(**host)) {
+fn log_changes<W: World>(context: &NodeContext<W>, before: &[HostId], silent: &[HostId]) {
+    for host in silent.iter().filter(|host| !before.contains(host)) {
         tracing::info!(
             node = context.named(*host),
             "a node or its disk does not answer in time; requests avoid it until it does"
         );
     }
-    for host in silence
-        .hosts()
-        .into_iter()
-        .filter(|host| !silent.contains(host))
-    {
+    for host in before.iter().filter(|host| !silent.contains(host)) {
         tracing::info!(
-            node = context.named(host),
+            node = context.named(*host),
             "a silent node answers again, or has been marked down"
         );
+    }
+}
+
+fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
+    let silence = context.silence();
+    if **silence.hosts.load() == silent && silence.is_empty() == silent.is_empty() {
+        return;
     }
     let has_hosts = !silent.is_empty();
     silence.hosts.store(Arc::new(silent));

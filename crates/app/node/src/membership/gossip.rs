@@ -315,6 +315,7 @@ impl<W: World> Gossiper<W> {
         let peer = self.named(host);
         if up {
             tracing::info!(peer, "peer is up");
+            self.silence().on_peer_up(host);
             self.inner().listener.peer_is_up();
         } else if self.is_forked_from(host) {
             tracing::warn!(peer, "peer has forked metadata and is treated as down");
