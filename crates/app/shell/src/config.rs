@@ -52,6 +52,7 @@ struct SavedConnection {
     tls_ca: Option<PathBuf>,
     tls_certificate: Option<PathBuf>,
     tls_key: Option<PathBuf>,
+    tls_server_name: Option<String>,
     keyspace: Option<String>,
     consistency: Option<String>,
     request_timeout: Option<f64>,
@@ -201,6 +202,9 @@ impl SavedConnection {
             } else if let Some(password) = self.password {
                 access.password = Some(password.into());
             }
+        }
+        if is_open("tls_server_name") && self.tls_server_name.is_some() {
+            access.tls_server_name = self.tls_server_name;
         }
         for (id, argument, saved) in [
             ("tls_authority", &mut access.tls_authority, self.tls_ca),
