@@ -114,7 +114,7 @@ fn node_with_a_stalled_disk_exits_at_sigterm() -> anyhow::Result<()> {
         });
         let write = async {
             execute("INSERT INTO shop.t (k) VALUES (0)").await.ok();
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             result = blocked => result?,

@@ -61,7 +61,7 @@ enum Command {
     /// Open the CQL shell
     Shell(Box<quorate_shell::ShellArgs>),
     /// Inspect and manage a cluster (the equivalent of nodetool)
-    Admin(quorate_admin::AdminArgs),
+    Admin(Box<quorate_admin::AdminArgs>),
     /// Import data from another database
     Import(Box<quorate_import::ImportArgs>),
     /// Run a local cluster for development and testing
@@ -91,7 +91,7 @@ fn main() -> ExitCode {
     let outcome = match cli.command {
         Command::Serve(args) => serve::run(&args),
         Command::Shell(args) => run(quorate_shell::run(*args)),
-        Command::Admin(args) => run(quorate_admin::run(args)),
+        Command::Admin(args) => run(quorate_admin::run(*args)),
         Command::Import(args) => run(quorate_import::run(*args)),
         Command::Dev(args) => dev::run(&args),
         Command::VerifyBackup(args) => run(verify_backup::run(args)),

@@ -88,7 +88,7 @@ pub(crate) enum Command {
     },
     Pager(Switch),
     /// PAGER, with a command line.
-    PagerCommand(String),
+    PagerProgram(String),
     Paging(Paging),
     Receipt(Switch),
     ReceiptLog(Capture),
@@ -180,8 +180,8 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
         ("PAGER", args) => match (switch("PAGER", args), args) {
             (Ok(switch), _) => Command::Pager(switch),
             (_, [command]) if command.trim().is_empty() => Command::Pager(Switch::Off),
-            (_, [command]) => Command::PagerCommand((*command).to_owned()),
-            _ => Command::PagerCommand(first_word(text).1.to_owned()),
+            (_, [command]) => Command::PagerProgram((*command).to_owned()),
+            _ => Command::PagerProgram(first_word(text).1.to_owned()),
         },
         ("EDIT", []) => Command::Edit(None),
         ("EDIT", [file]) => Command::Edit(Some(home(file))),

@@ -46,7 +46,7 @@ impl Session {
                 let command = self.settings.pager.clone().or_else(|| variable("PAGER"));
                 self.set_pager(Some(command.unwrap_or_else(|| "less".to_owned())))?;
             }
-            Command::PagerCommand(command) => self.set_pager(Some(command))?,
+            Command::PagerProgram(command) => self.set_pager(Some(command))?,
             Command::Edit(_) => {
                 return Err(ShellError::command("EDIT is available only at the prompt"));
             }

@@ -67,7 +67,7 @@ pub(crate) fn substitute<'t>(
             match token.kind {
                 TokenKind::String => result.push_str(&quote_string(value)),
                 TokenKind::QuotedIdentifier => {
-                    result.extend(["\"", &value.replace('"', "\"\""), "\""])
+                    result.extend(["\"", &value.replace('"', "\"\""), "\""]);
                 }
                 // Two adjacent minus signs would turn the rest of the line into a comment.
                 _ if result.ends_with('-') && value.starts_with('-') => result.extend([" ", value]),
@@ -86,7 +86,7 @@ pub(crate) fn substitute<'t>(
             "}" => braces = braces.saturating_sub(1),
             // In a map, the colon after a key is a separator.
             ":" if braces == 0 || is_among(previous, "{ [ ( , : + - * / %") => {
-                colon_end = Some(token.range.end)
+                colon_end = Some(token.range.end);
             }
             _ => {}
         }

@@ -38,7 +38,7 @@ pub(crate) fn write(root: &Path, name: &str, bytes: &[u8], replaces: bool) -> io
                             ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle
                         ) =>
                 {
-                    attempt += 1
+                    attempt += 1;
                 }
                 result => return result,
             }

@@ -31,7 +31,7 @@ pub(super) enum JobDetails {
     None,
     /// The ID of the new backup.
     Backup(String),
-    Restore(proto::RestoreResponse),
+    Restore(Box<proto::RestoreResponse>),
 }
 
 impl Outcome {

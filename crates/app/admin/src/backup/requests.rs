@@ -35,7 +35,7 @@ pub(super) async fn send(service: &mut Service, verb: BackupVerb) -> Result<Outc
         terminal::note(&note);
     }
     Ok(match answer.job {
-        Some(id) => Outcome::running(id, JobDetails::Restore(answer), !job.detach),
+        Some(id) => Outcome::running(id, JobDetails::Restore(Box::new(answer)), !job.detach),
         None => Outcome::RestoreDryRun(answer),
     })
 }

@@ -15,7 +15,7 @@ impl Finder<'_> {
             match element {
                 Expected::Keyspace if self.names_new_object() => {}
                 Expected::Table | Expected::UserType if self.names_new_object() => {
-                    self.keyspace_prefixes()
+                    self.keyspace_prefixes();
                 }
                 Expected::Keyspace => self.keyspaces(),
                 Expected::Table => self.tables(),
@@ -32,7 +32,7 @@ impl Finder<'_> {
                     self.words(["FALSE", "NULL", "TRUE"]);
                 }
                 Expected::Symbol(symbol) if !is_operand && is_among(symbol, "( =") => {
-                    self.words([symbol.as_str()])
+                    self.words([symbol.as_str()]);
                 }
                 _ => {}
             }
@@ -121,7 +121,7 @@ impl Finder<'_> {
                 self.strings(values.split_whitespace(), "");
             }
             (["{"], _) if option == "replication" && self.cursor.prefix.len() <= 1 => {
-                self.strings(["class"], ":")
+                self.strings(["class"], ":");
             }
             ([.., "{" | ","], Some(keys)) => {
                 let mut keys: Vec<&str> = keys.split(' ').collect();
