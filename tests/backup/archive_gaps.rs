@@ -2,9 +2,10 @@
 
 use crate::point_in_time::next_second;
 use crate::repository::TestRepository;
-use crate::shop::{self, WITHIN, admin, admin_fails, cql, number};
+use crate::shop::{self, WITHIN, admin, admin_fails, admin_field, cql, number};
 use anyhow::{Context, ensure};
 use quorate_tests::{Cluster, paths_below, until, with_cluster};
+use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
 
@@ -50,8 +51,15 @@ pub(crate) async fn check_present(cluster: &Cluster) -> anyhow::Result<jiff::Tim
 
 async fn check_listed_times(cluster: &Cluster) -> anyhow::Result<()> {
     let list = admin(cluster, "backup list main").await?;
-    for backup in list["backups"].as_array().context("no list of backups")? {
-        if let Some(millis) = backup["restorable_until_millis"].as_i64() {
+    for backup in list
+        .get("backups")
+        .and_then(Value::as_array)
+        .context("no list of backups")?
+    {
+        if let Some(millis) = backup
+            .get("restorable_until_millis")
+            .and_then(Value::as_i64)
+        {
             let at = jiff::Timestamp::from_millisecond(millis)?;
             admin(
                 cluster,
@@ -178,6 +186,7 @@ fn the_log_of_one_datacenter_is_replayed_while_the_other_is_down() -> anyhow::Re
         cluster.kill(remote)?;
         cluster.wait_until_ready().await?;
         insert(cluster, 2).await?;
+        let partial = admin_field(cluster, "backup run main --datacenter dc1", "/backup").await?;
         let source = format!(
             "main --at {} --replication {{'class':'NetworkTopologyStrategy','dc1':2}}",
             next_second().await?
@@ -193,6 +202,42 @@ fn the_log_of_one_datacenter_is_replayed_while_the_other_is_down() -> anyhow::Re
             restored_sum(cluster, &format!("{source} --datacenter dc1")).await?,
             3
         );
+
+        // The log since that backup becomes complete, but the backup still lacks the earlier writes of dc2.
+        cluster.start_with(remote, &["--set", "datacenter=dc2"])?;
+        cluster.wait_until_ready().await?;
+        let options = format!("--replace --dry-run --at {}", check_present(cluster).await?);
+        ensure!(
+            admin_field(cluster, &format!("restore main {options}"), "/backups/0/id").await?
+                != partial
+        );
+        admin_fails(
+            cluster,
+            &format!("restore main/{partial} {options}"),
+            "read only in dc1",
+        )
+        .await?;
+        let reach =
+            async |list| admin_field(cluster, list, "/backups/1/restorable_until_millis").await;
+        ensure!(reach("backup list main").await? == "null");
+        ensure!(reach("backup list main --datacenter dc1").await? != "null");
+        Ok(())
+    })
+}
+
+#[test]
+fn the_cluster_repeats_its_only_backup_if_that_is_damaged() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        protect(cluster, "'dc1': 1").await?;
+        let (path, name) = repository.largest()?;
+        fs::remove_file(path)?;
+        admin_fails(cluster, "backup verify main", &name).await?;
+        until("the backup is repeated", WITHIN, async || {
+            check_present(cluster).await
+        })
+        .await?;
+        assert_eq!(restored_sum(cluster, "main").await?, 1);
         Ok(())
     })
 }

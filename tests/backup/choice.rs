@@ -4,7 +4,7 @@ use crate::point_in_time::next_second;
 use crate::repository::TestRepository;
 use crate::shop::{self, admin, admin_fails, admin_field, cql, number};
 use anyhow::ensure;
-use quorate_tests::{Cluster, with_cluster};
+use quorate_tests::{Cluster, until, with_cluster};
 use serde_json::json;
 use std::ops::Range;
 
@@ -47,9 +47,18 @@ pub(crate) async fn counts(cluster: &Cluster, keyspace: &str) -> anyhow::Result<
     Ok([count("t").await?, count("u").await?])
 }
 
-pub(crate) async fn alerts(cluster: &Cluster, kind: &str) -> anyhow::Result<bool> {
+/// Waits until an alert is on or off. A node caches its metrics briefly.
+pub(crate) async fn wait_for_alert(
+    cluster: &Cluster,
+    kind: &str,
+    is_on: bool,
+) -> anyhow::Result<()> {
     let name = format!("quorate_backup_failed{{repository=\"main\",kind=\"{kind}\"}}");
-    Ok(cluster.metric(1, &name).await? > 0.0)
+    until(&format!("{name} is {is_on}"), shop::WITHIN, async || {
+        ensure!((cluster.metric(1, &name).await? > 0.0) == is_on);
+        Ok(())
+    })
+    .await
 }
 
 #[test]
@@ -78,6 +87,10 @@ fn a_restore_takes_each_table_from_its_newest_backup() -> anyhow::Result<()> {
         assert_eq!(restore.pointer("/backups/0/tables"), Some(&json!(["k.t"])));
         assert_eq!(restore.pointer("/backups/1/tables"), Some(&json!(["k.u"])));
         assert_eq!(restore.pointer("/backups/2"), None);
+        ensure!(
+            restore.to_string().contains("repeat any later REVOKE"),
+            "{restore}"
+        );
         assert_eq!(cql(cluster, "SELECT home.zip FROM k.u").await?.len(), 2);
         assert_eq!(cql(cluster, "LIST SELECT ON k.u OF clerk").await?.len(), 1);
         assert_eq!(cql(cluster, "LIST SELECT ON k.t OF clerk").await?.len(), 0);
@@ -119,20 +132,36 @@ fn an_incomplete_backup_does_not_displace_a_complete_one() -> anyhow::Result<()>
         fill(cluster, 0..2).await?;
         let complete = admin_field(cluster, "backup run main", "/backup").await?;
         fill(cluster, 2..3).await?;
+        for name in ["dropped", "replaced"] {
+            cql(cluster, &format!("CREATE KEYSPACE {name} WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': 1}}")).await?;
+            cql(
+                cluster,
+                &format!("CREATE TABLE {name}.t (k int PRIMARY KEY)"),
+            )
+            .await?;
+        }
+        cql(cluster, "CREATE TABLE dropped.u (k int PRIMARY KEY)").await?;
         // The backup waits for the only replica of some ranges.
         cluster.stop(3).await?;
         let job = admin_field(cluster, "backup run main --detach", "/job").await?;
         admin(cluster, &format!("job pause {job}")).await?;
         cluster.start(3)?;
         cluster.wait_until_ready().await?;
-        cql(cluster, "TRUNCATE k.u").await?;
+        for statement in [
+            "TRUNCATE k.u",
+            "DROP TABLE dropped.t",
+            "DROP TABLE replaced.t",
+            "CREATE TABLE replaced.t (k int PRIMARY KEY)",
+        ] {
+            cql(cluster, statement).await?;
+        }
         admin(cluster, &format!("job resume {job}")).await?;
         admin(cluster, &format!("job wait {job}")).await?;
         admin(cluster, "backup prune main --keep 1").await?;
         let listed = async |field| admin_field(cluster, "backup list main", field).await;
         assert_eq!(listed("/backups/0/id").await?, complete);
         assert_eq!(listed("/backups/1/state").await?, "incomplete");
-        ensure!(alerts(cluster, "coverage").await?);
+        wait_for_alert(cluster, "coverage", true).await?;
 
         let warning = admin_field(cluster, "restore main k --as copy", "/warnings/0").await?;
         ensure!(warning.contains("omitted k.u"), "{warning}");
@@ -153,8 +182,19 @@ fn an_incomplete_backup_does_not_displace_a_complete_one() -> anyhow::Result<()>
         );
         assert_eq!(counts(cluster, "partial").await?, [3, 0]);
 
+        let warning = admin_field(cluster, "restore main dropped --as rest", "/warnings/0").await?;
+        ensure!(warning.contains("omitted dropped.t"), "{warning}");
+        admin_fails(cluster, "restore main dropped.t", "omitted dropped.t").await?;
+        admin_fails(
+            cluster,
+            "restore main replaced --as other",
+            "--allow-partial",
+        )
+        .await?;
+        cql(cluster, "DROP KEYSPACE replaced").await?;
+
         admin(cluster, "backup run main k.u").await?;
-        ensure!(!alerts(cluster, "coverage").await?);
+        wait_for_alert(cluster, "coverage", false).await?;
         Ok(())
     })
 }

@@ -1,6 +1,6 @@
 //! Backups with damaged objects: reuse, alerts, pruning and salvage.
 
-use crate::choice::{alerts, counts, create, fill};
+use crate::choice::{counts, create, fill, wait_for_alert};
 use crate::repository::TestRepository;
 use crate::shop::{self, admin, admin_fails, admin_field, number};
 use anyhow::{Context, ensure};
@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 /// Corrupts an object, or repairs it if called again.
-fn flip(path: &Path) -> anyhow::Result<()> {
+pub(crate) fn flip(path: &Path) -> anyhow::Result<()> {
     let mut bytes = fs::read(path)?;
     *bytes.last_mut().context("the object is empty")? ^= 1;
     Ok(fs::write(path, bytes)?)
@@ -27,11 +27,11 @@ fn a_backup_after_a_failed_restore_reuses_no_corrupt_object() -> anyhow::Result<
             .iter()
             .try_for_each(|(_, path)| flip(path))?;
         admin_fails(cluster, "restore main k --as copy", "is corrupt").await?;
-        let alerted = alerts(cluster, "coverage").await;
+        wait_for_alert(cluster, "coverage", true).await?;
         admin(cluster, "backup run main").await?;
         admin(cluster, "restore main k --as copy").await?;
         assert_eq!(counts(cluster, "copy").await?, [20, 20]);
-        ensure!(alerted? && !alerts(cluster, "coverage").await?);
+        wait_for_alert(cluster, "coverage", false).await?;
         Ok(())
     })
 }
@@ -51,9 +51,9 @@ fn damage_is_remembered_until_it_is_repaired() -> anyhow::Result<()> {
         admin_fails(cluster, "restore main k --as copy --dry-run", &name).await?;
         admin(cluster, "backup prune main --keep 1").await?;
         admin(cluster, &format!("backup verify main/{intact}")).await?;
-        ensure!(alerts(cluster, "deep_verify").await?);
+        wait_for_alert(cluster, "deep_verify", true).await?;
         admin(cluster, &format!("backup verify main/{intact} --deep")).await?;
-        ensure!(alerts(cluster, "coverage").await?);
+        wait_for_alert(cluster, "coverage", true).await?;
         let state = async || admin_field(cluster, "backup list main", "/backups/1/state").await;
         assert_eq!(state().await?, "damaged");
 

@@ -93,7 +93,7 @@ fn a_restore_follows_the_schema_changes_since_the_backup() -> anyhow::Result<()>
         let at = next_second().await?;
         cql(cluster, "TRUNCATE shop.reused").await?;
         // Pruning must keep the first backup for the archive.
-        admin(cluster, "backup run main").await?;
+        let second = admin_field(cluster, "backup run main", "/backup").await?;
         admin(cluster, "backup prune main --keep 1").await?;
         admin(cluster, &format!("restore main --replace --at {at}")).await?;
         let after_restore = next_second().await?.to_string();
@@ -119,7 +119,7 @@ fn a_restore_follows_the_schema_changes_since_the_backup() -> anyhow::Result<()>
         ] {
             admin_fails(
                 cluster,
-                &format!("restore main --replace --at {time}"),
+                &format!("restore main/{second} --replace --at {time}"),
                 expected,
             )
             .await?;

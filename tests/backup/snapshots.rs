@@ -177,3 +177,21 @@ fn drop_and_truncate_warn_if_a_replica_fails_to_take_the_snapshot() -> anyhow::R
         Ok(())
     })
 }
+
+#[test]
+fn a_restore_warns_if_the_replaced_tables_have_no_snapshot() -> anyhow::Result<()> {
+    let repository = crate::repository::TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        crate::choice::create(cluster).await?;
+        crate::choice::fill(cluster, 0..1).await?;
+        admin(cluster, "backup run main").await?;
+        let warns = async || {
+            let output = cluster.admin(1, &["restore", "main", "--replace"]).await?;
+            anyhow::Ok(output.contains("too few replicas have the snapshot"))
+        };
+        ensure!(!warns().await?);
+        std::fs::remove_dir_all(cluster.data_directory(1)?.join("snapshots"))?;
+        ensure!(warns().await?);
+        Ok(())
+    })
+}

@@ -1,14 +1,16 @@
 //! Copies of a cluster that write to one repository do not change each other's restores.
 
 use crate::archive_gaps::{check_present, insert, protect, restored_sum};
+use crate::choice::{counts, create, fill};
 use crate::point_in_time::next_second;
 use crate::repository::TestRepository;
 use crate::shop::{self, admin, admin_fails, admin_field, cql};
-use quorate_tests::{Cluster, copy_directory, with_cluster};
+use anyhow::ensure;
+use quorate_tests::{Cluster, copy_directory, paths_below, until, with_cluster};
 use std::fs;
 
 /// Restarts the first nodes, and exchanges each disk with a spare one. The first call makes the spares as copies.
-async fn switch_disks(cluster: &mut Cluster, nodes: u8) -> anyhow::Result<()> {
+pub(crate) async fn switch_disks(cluster: &mut Cluster, nodes: u8) -> anyhow::Result<()> {
     for number in 1..=nodes {
         cluster.stop(number).await?;
     }
@@ -80,6 +82,17 @@ fn the_log_backups_and_pruning_of_another_copy_change_no_restore() -> anyhow::Re
 
 #[test]
 fn a_backup_that_another_copy_has_finished_fails() -> anyhow::Result<()> {
+    end_inherited_backup("resume", "copied during this backup")
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_cancelled_backup_that_another_copy_has_finished_is_not_listed() -> anyhow::Result<()> {
+    end_inherited_backup("cancel", "cancelled")
+}
+
+/// Lets one copy finish a paused backup, and then runs `job VERB` in the other.
+fn end_inherited_backup(verb: &str, expected: &str) -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
     with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
         protect(cluster, "'dc1': 1").await?;
@@ -96,16 +109,133 @@ fn a_backup_that_another_copy_has_finished_fails() -> anyhow::Result<()> {
         check_present(cluster).await?;
 
         switch_disks(cluster, 3).await?;
-        admin(cluster, &format!("job resume {job}")).await?;
-        admin_fails(
-            cluster,
-            &format!("job wait {job}"),
-            "copied during this backup",
-        )
-        .await?;
+        let is_listed = async || {
+            anyhow::Ok(
+                admin(cluster, "backup list main")
+                    .await?
+                    .pointer("/backups/1")
+                    .is_some(),
+            )
+        };
+        ensure!(!is_listed().await?);
+        admin(cluster, &format!("job {verb} {job}")).await?;
+        admin_fails(cluster, &format!("job wait {job}"), expected).await?;
+        ensure!(!is_listed().await?);
         insert(cluster, 4).await?;
         let at = next_second().await?;
         assert_eq!(restored_sum(cluster, &format!("main --at {at}")).await?, 5);
+        Ok(())
+    })
+}
+
+#[test]
+fn the_pruning_of_a_copy_spares_an_original_that_has_written_nothing_since() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        insert(cluster, 1).await?;
+        admin(cluster, "backup run main").await?;
+        switch_disks(cluster, 1).await?;
+        insert(cluster, 2).await?;
+        let newer = admin_field(cluster, "backup run main", "/backup").await?;
+        admin(cluster, "backup prune main --keep 1").await?;
+        assert_eq!(
+            admin_field(cluster, "backup list main", "/backups/0/id").await?,
+            newer
+        );
+        switch_disks(cluster, 1).await?;
+        assert_eq!(restored_sum(cluster, "main").await?, 1);
+        Ok(())
+    })
+}
+
+#[test]
+fn an_inherited_backup_takes_no_parts_from_the_original() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        fill(cluster, 0..10).await?;
+        cluster.stop(3).await?;
+        let job = admin_field(cluster, "backup run main --detach", "/job").await?;
+        until(
+            "two nodes have done their share",
+            shop::WITHIN,
+            async || {
+                // The third file is the marker of the start.
+                ensure!(
+                    paths_below(&repository.path("objects/parts"))
+                        .iter()
+                        .filter(|path| path.is_file())
+                        .count()
+                        >= 3
+                );
+                Ok(())
+            },
+        )
+        .await?;
+        admin(cluster, &format!("job pause {job}")).await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        let finish = async |cluster: &Cluster| {
+            admin(cluster, &format!("job resume {job}")).await?;
+            admin(cluster, &format!("job wait {job}")).await
+        };
+
+        // The idle disks are copied while the nodes run, so the original begins no timeline.
+        for number in 1..=3 {
+            let data = cluster.data_directory(number)?;
+            until("the disk is copied", shop::WITHIN, async || {
+                let spare = data.with_added_extension("spare");
+                if spare.exists() {
+                    fs::remove_dir_all(&spare)?;
+                }
+                copy_directory(&data, &spare)?;
+                Ok(())
+            })
+            .await?;
+        }
+        fill(cluster, 10..40).await?;
+        finish(cluster).await?;
+        switch_disks(cluster, 3).await?;
+        // Without these, the original looks as if it had stopped just before the end of the backup.
+        for directory in ["objects/manifests", "objects/timelines"] {
+            fs::rename(
+                repository.path(directory),
+                repository.path(&directory.replace('/', "-")),
+            )?;
+        }
+        let objects = repository.data().len();
+        finish(cluster).await?;
+        ensure!(
+            repository.data().len() <= objects + 1,
+            "finished work was repeated"
+        );
+        admin(cluster, "restore main k --as copy").await?;
+        assert_eq!(counts(cluster, "copy").await?, [10, 10]);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_backup_from_before_a_restart_is_deleted_a_day_after_it_was_pruned() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        admin(cluster, "backup run main").await?;
+        switch_disks(cluster, 1).await?;
+        admin(cluster, "backup run main").await?;
+        admin(cluster, "backup prune main --keep 1").await?;
+        let manifests = repository.path("objects/manifests");
+        assert_eq!(fs::read_dir(&manifests)?.count(), 3);
+        for path in paths_below(&manifests) {
+            if path.extension().is_some()
+                && let Some((undated, _)) = path.to_string_lossy().rsplit_once('-')
+            {
+                fs::rename(&path, format!("{undated}-0"))?;
+            }
+        }
+        admin(cluster, "backup prune main --keep 1").await?;
+        assert_eq!(fs::read_dir(&manifests)?.count(), 1);
         Ok(())
     })
 }

@@ -150,6 +150,7 @@ impl Backup {
             started_secs: self.started.as_second().try_into()?,
             ended_secs: Timestamp::now().as_second().try_into()?,
             omitted: Vec::new(),
+            replaced: Vec::new(),
             datacenters: Vec::new(),
             catalog: catalog.encode(),
         };

@@ -129,12 +129,14 @@ impl<W: World> AdminApi<W> {
                 removed: report.removed,
             });
         }
-        if let Some(timeline) = &request.drop_timeline {
-            service.drop_timeline(&request.repository, timeline).await?;
-        }
+        let removed = match &request.drop_timeline {
+            Some(timeline) => service.drop_timeline(&request.repository, timeline).await?,
+            None => Vec::new(),
+        };
         let job = service.start_prune(&request.repository, &keep).await?;
         Ok(proto::PruneBackupsResponse {
             job: Some(job.0),
+            removed,
             ..Default::default()
         })
     }

@@ -23,7 +23,17 @@ impl<W: World> AdminApi<W> {
     pub async fn get_job(&self, id: u64) -> Result<proto::Job, AdminError> {
         let metadata = self.node.current_metadata();
         if let Some(job) = metadata.backups.history.get(&Epoch(id)) {
-            return Ok(finished(Epoch(id), job));
+            let mut job = finished(Epoch(id), job);
+            if let Some(warning) = self
+                .node
+                .backups()
+                .replace_warning(&metadata, Epoch(id))
+                .await
+            {
+                let separator = if job.message.is_empty() { "" } else { "; " };
+                job.message = format!("{}{separator}{warning}", job.message);
+            }
+            return Ok(job);
         }
         let statuses = self.node.backups().running_jobs(&metadata).await;
         let status = statuses.into_iter().find(|status| status.id.0 == id);

@@ -148,8 +148,8 @@ pub fn replay_bases<'a>(backups: &'a [Summary], selection: &Selection) -> Vec<Ve
         (is_complete && !bases.is_empty()).then_some(bases)
     };
     let candidates = [
-        newest(&|backup| !backup.is_damaged_in(selection)),
-        newest(&|backup| !backup.is_damaged_in(selection) && backup.scope.covers(selection)),
+        newest(&|backup| backup.is_sound_base(selection)),
+        newest(&|backup| backup.is_sound_base(selection) && backup.scope.covers(selection)),
         newest(&|_| true),
     ];
     let mut distinct = Vec::new();

@@ -29,6 +29,9 @@ pub struct Header {
     pub ended_secs: u32,
     /// The tables whose rows are missing because they were dropped or truncated meanwhile.
     pub omitted: Vec<String>,
+    /// Those of them whose name belonged to another table at the end. Release 0.4.0 does not record this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<String>,
     /// The only datacenters that were read, or empty for all. Writes that had not reached them are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
@@ -110,6 +113,15 @@ pub struct ObjectRef {
 }
 
 impl Header {
+    /// Returns whether the backup has read all of these datacenters. An empty list stands for the whole cluster.
+    pub fn has_read(&self, datacenters: &[String]) -> bool {
+        self.datacenters.is_empty()
+            || !datacenters.is_empty()
+                && datacenters
+                    .iter()
+                    .all(|name| self.datacenters.contains(name))
+    }
+
     /// Returns a clause that names the omitted tables, or nothing if there are none.
     pub fn describe_omitted(&self) -> String {
         if self.omitted.is_empty() {

@@ -67,7 +67,9 @@ impl Retention {
             if let Some(start) = window_start_secs {
                 let first = group
                     .iter()
-                    .rposition(|backup| backup.ended_secs < start && backup.damaged.is_empty())
+                    .rposition(|backup| {
+                        backup.ended_secs < start && backup.is_sound_base(&backup.scope)
+                    })
                     .unwrap_or(0);
                 kept.extend(group.iter().skip(first).map(|backup| backup.id.as_str()));
             }
@@ -95,7 +97,7 @@ pub fn log_needed_since(backups: &[Summary], oldest_secs: u32) -> u32 {
     let mut needed: Vec<(Selection, u32)> = Vec::new();
     for backup in backups {
         let scope = backup.scope.clone();
-        if backup.ended_secs < oldest_secs && backup.damaged.is_empty() {
+        if backup.ended_secs < oldest_secs && backup.is_sound_base(&backup.scope) {
             needed.retain(|(earlier, _)| !scope.covers(earlier));
         }
         needed.push((scope, backup.started_secs));

@@ -27,6 +27,8 @@ pub struct Summary {
     pub tables: BTreeSet<String>,
     /// The tables whose rows should have been stored, but were not.
     pub omitted: BTreeSet<String>,
+    /// Those of them that no longer existed at the end of the backup.
+    pub dropped: BTreeSet<String>,
     /// The tables with rows in a damaged object.
     pub damaged: BTreeSet<String>,
 }
@@ -65,6 +67,14 @@ impl Summary {
                 .map(|table| table.name.clone())
                 .filter(|name| !omitted.contains(name))
                 .collect(),
+            dropped: omitted
+                .iter()
+                .filter(|name| {
+                    !header.replaced.contains(name)
+                        && manifest.tables.iter().all(|table| table.name != **name)
+                })
+                .cloned()
+                .collect(),
             omitted,
             damaged: damage.tables_of(manifest),
         }
@@ -84,6 +94,11 @@ impl Summary {
         self.damaged
             .iter()
             .any(|table| selection.covers(&Selection::of_text(table)))
+    }
+
+    /// Returns whether the backup and the log since its start have all writes to the selected tables.
+    pub fn is_sound_base(&self, selection: &Selection) -> bool {
+        !self.skips_datacenters && !self.is_damaged_in(selection)
     }
 
     pub(crate) fn is_flawless(&self) -> bool {

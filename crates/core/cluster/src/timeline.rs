@@ -4,6 +4,7 @@
 //! [`Lineage`] lists the timelines that a cluster has been on. Two copies share only those from before the copy.
 
 use quorate_types::{ClusterId, HostId};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ pub enum TimelineCause {
         /// Whether the cluster started it to close a gap in the archive.
         closes_gap: bool,
     },
-    /// A backup failed. Its manifest, if there is one, may be from another copy.
+    /// A backup failed, or was cancelled after a restart. Its manifest, if there is one, may be from another copy.
     FailedBackup {
         /// The timeline of its start.
         backup: TimelineId,
@@ -111,6 +112,27 @@ impl Lineage {
             .iter()
             .rfind(|timeline| matches!(timeline.cause, TimelineCause::Run { .. }))
             .map(|timeline| timeline.id)
+    }
+
+    /// Returns the last restart of a node that had run before, unless `since` is a later timeline. The cluster may be a
+    /// copy from that restart on.
+    pub fn last_restart(&self, since: Option<TimelineId>) -> Option<&Timeline> {
+        let mut hosts = BTreeSet::new();
+        let mut restart = None;
+        for timeline in self.0.iter() {
+            if Some(timeline.id) == since {
+                restart = None;
+            } else if let TimelineCause::Run {
+                host, is_restart, ..
+            } = timeline.cause
+            {
+                let has_run = !hosts.insert(host) || self.horizon_secs().is_some();
+                if is_restart && has_run {
+                    restart = Some(timeline);
+                }
+            }
+        }
+        restart
     }
 
     /// Returns whether a backup has started and no backup has ended since.

@@ -5,6 +5,7 @@
 use crate::repository::{DATA, is_id};
 use crate::{Repository, RepositoryError};
 use bytes::Bytes;
+use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use quorate_backup::{Chunk, Damage, Manifest};
 use std::collections::BTreeSet;
@@ -101,9 +102,13 @@ impl Repository {
         is_deep: bool,
         on_chunk: impl Fn(u64) + Sync,
     ) -> Result<(), RepositoryError> {
-        let error = match self.verify(manifest, is_deep, on_chunk).await {
-            Ok(()) => return self.check_marked(manifest).await,
-            Err(error) => error,
+        let (all, marked) = join(
+            self.verify(manifest, is_deep, on_chunk),
+            self.check_marked(manifest),
+        )
+        .await;
+        let Err(error) = all else {
+            return marked;
         };
         if self.record_damage(&error).await.is_some() {
             let depth = if is_deep {

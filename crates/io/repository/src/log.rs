@@ -2,7 +2,7 @@
 //! a directory of its own, because epochs of different clusters cannot be compared.
 
 use crate::repository::is_id;
-use crate::{Repository, RepositoryError};
+use crate::{Repository, RepositoryError, StoreError};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_backup::{LogContents, LogName, REPLAY_MARGIN_SECS, log_needed_since};
@@ -29,7 +29,7 @@ impl LogListing {
         self.corrupt
             .iter()
             .find(|name| is_replayed(name, started_secs))
-            .map(|name| format!(" ({} is corrupt)", path(cluster, name)))
+            .map(|name| format!(" ({} is corrupt or unreadable)", path(cluster, name)))
             .unwrap_or_default()
     }
 }
@@ -103,7 +103,7 @@ impl Repository {
             .await)
     }
 
-    /// Downloads, checks and decodes an object. A cluster marks a corrupt one, which then counts as a gap.
+    /// Downloads, checks and decodes an object. A cluster marks a corrupt or archived one as a gap.
     pub async fn read_log(
         &self,
         cluster: ClusterId,
@@ -113,8 +113,14 @@ impl Repository {
         let contents = self.read(&path).await.and_then(|bytes| {
             LogContents::decode(bytes).map_err(|reason| RepositoryError::corrupt(&path, reason))
         });
-        if matches!(contents, Err(RepositoryError::Corrupt { .. }))
-            && self.has_branch()
+        if matches!(
+            contents,
+            Err(RepositoryError::Corrupt { .. }
+                | RepositoryError::Store {
+                    cause: StoreError::Archived,
+                    ..
+                })
+        ) && self.has_branch()
             && let Err(error) = self.write(&format!("{path}{CORRUPT}"), Bytes::new()).await
         {
             tracing::warn!(%error, "failed to mark an archived object as corrupt; delete it to restore without it");
@@ -153,7 +159,7 @@ impl Repository {
                 (Err(error), _) if !error.is_bad_object() => return Err(error),
                 (Err(error), false) => verdict = verdict.and(Err(error)),
                 (Ok(_), true) if self.has_branch() => {
-                    self.delete(&(path(cluster, &name) + CORRUPT)).await?
+                    self.delete(&(path(cluster, &name) + CORRUPT)).await?;
                 }
                 _ => {}
             }
@@ -177,7 +183,13 @@ impl Repository {
         for id in self.backup_ids().await? {
             backups.push(self.summary(&id, &damage).await?);
         }
-        let cutoff = log_needed_since(&backups, oldest_secs).saturating_sub(REPLAY_MARGIN_SECS);
+        let cutoff = self
+            .released_backups()
+            .await?
+            .iter()
+            .map(|mark| mark.started_secs)
+            .fold(log_needed_since(&backups, oldest_secs), u32::min)
+            .saturating_sub(REPLAY_MARGIN_SECS);
         let mut paths = self.access.list("log/").await?;
         let mut names: BTreeMap<ClusterId, Vec<LogName>> = BTreeMap::new();
         for (cluster, name) in paths.iter().filter_map(|path| parse(path)) {

@@ -33,7 +33,7 @@ pub struct Parts {
 
 /// An object in the repository, with its parts.
 pub(crate) struct PartsObject {
-    name: String,
+    pub(crate) name: String,
     parts: Vec<(TableVersion, Part)>,
 }
 
@@ -105,6 +105,39 @@ impl Repository {
                 None => return Ok(()),
             }
         }
+    }
+
+    /// Copies objects with parts to another directory below `parts/`, and returns those parts. Lost ones are left out.
+    pub async fn copy_parts(
+        &self,
+        names: Vec<String>,
+        directory: &str,
+    ) -> Result<Parts, RepositoryError> {
+        let mut names = names.into_iter();
+        let mut copies = Pipeline::default();
+        let mut parts = Parts::default();
+        loop {
+            copies.fill(&mut names, |name| {
+                (OBJECT_BYTES, self.copy_object(name, directory))
+            });
+            match copies.pop().await {
+                Some(Err(error)) if error.is_bad_object() => {}
+                Some(object) => parts.add(object?),
+                None => return Ok(parts),
+            }
+        }
+    }
+
+    async fn copy_object(
+        &self,
+        name: String,
+        directory: &str,
+    ) -> Result<PartsObject, RepositoryError> {
+        let mut object = self.read_parts(name).await?;
+        let id = object.name.rsplit('/').next().unwrap_or_default();
+        object.name = format!("{PARTS}{directory}/{id}");
+        self.write_json(&object.name, object.parts.clone()).await?;
+        Ok(object)
     }
 
     async fn read_parts(&self, name: String) -> Result<PartsObject, RepositoryError> {

@@ -2,13 +2,13 @@
 
 use crate::damage::mark_name;
 use crate::error::failed_to;
-use crate::repository::{DATA, MANIFESTS, PARTS, UNREFERENCED, is_prunable};
+use crate::repository::{DATA, PARTS, UNREFERENCED, is_prunable};
 use crate::{Repository, RepositoryError};
 use quorate_backup::{Chunk, Retention, Summary};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which an unreferenced object is kept. Another cluster may still be restoring its backup.
-const GRACE_SECS: u32 = 24 * 60 * 60;
+pub const GRACE_SECS: u32 = 24 * 60 * 60;
 
 /// The time after which a silent copy of the cluster is assumed to have given up its backup.
 const BACKUP_SECS_MAX: u32 = 7 * GRACE_SECS;
@@ -47,8 +47,10 @@ impl Repository {
             }
         }
         if !is_dry_run {
-            for id in &report.removed {
-                self.delete(&format!("{MANIFESTS}{id}")).await?;
+            for backup in &backups {
+                if report.removed.binary_search(&backup.id).is_ok() {
+                    self.remove_backup(backup, now_secs).await?;
+                }
             }
             self.delete_unreferenced(now_secs, &mut report).await?;
         }
@@ -102,7 +104,11 @@ impl Repository {
         unreferenced.extend(self.access.list(PARTS).await?);
         unreferenced.retain(|name| is_prunable(name));
         let mut marked = self.damage().await?.0;
-        for id in self.all_backup_ids().await? {
+        // The grace periods of a marked manifest and of its objects run together.
+        let released = self.delete_released(now_secs).await?;
+        let mut ids = self.all_backup_ids().await?;
+        ids.retain(|id| !released.contains(id));
+        for id in ids {
             for object in self.manifest(&id).await?.chunks().flat_map(Chunk::objects) {
                 unreferenced.remove(&object.name());
                 marked.remove(&object.id);
@@ -118,7 +124,7 @@ impl Repository {
             // A manifest repeats its parts. Deleting them at once also makes space for the list in a full repository.
             let backup = name
                 .strip_prefix(PARTS)
-                .and_then(|rest| rest.split('/').next());
+                .and_then(|rest| rest.split(['/', '.']).next());
             if now_secs - since >= GRACE_SECS
                 || report
                     .kept

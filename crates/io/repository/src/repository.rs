@@ -227,17 +227,7 @@ impl Repository {
 
     /// Returns the IDs of the complete backups of all branches in ascending order. Other files are ignored.
     pub async fn all_backup_ids(&self) -> Result<Vec<String>, RepositoryError> {
-        let names = self.access.list(MANIFESTS).await?;
-        let ids = names.iter().filter_map(|name| name.strip_prefix(MANIFESTS));
-        let mut ids: Vec<String> = ids
-            .filter(|id| {
-                id.bytes()
-                    .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-            })
-            .map(str::to_owned)
-            .collect();
-        ids.sort();
-        Ok(ids)
+        Ok(backup_ids_among(&self.access.list(MANIFESTS).await?))
     }
 
     /// Returns the manifest of a complete backup.
@@ -333,6 +323,20 @@ impl Repository {
         self.offload(move || unseal_json(key.as_ref(), &name, stored))
             .await
     }
+}
+
+/// Returns the IDs of the manifests in a listing, in ascending order.
+pub(crate) fn backup_ids_among(names: &[String]) -> Vec<String> {
+    let ids = names.iter().filter_map(|name| name.strip_prefix(MANIFESTS));
+    let mut ids: Vec<String> = ids
+        .filter(|id| {
+            id.bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        })
+        .map(str::to_owned)
+        .collect();
+    ids.sort();
+    ids
 }
 
 /// Returns whether a name has exactly the form of a data object, a part or a marker.

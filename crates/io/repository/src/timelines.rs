@@ -1,7 +1,8 @@
 //! Keeps apart the copies of a cluster that write to one repository. A cluster knows its own branch from its metadata.
 //! It also stores that lineage here, for its copies and for the cluster that succeeds it.
 
-use crate::repository::MANIFESTS;
+use crate::prune_marks::PruneMark;
+use crate::repository::{MANIFESTS, backup_ids_among};
 use crate::{Repository, RepositoryError};
 use quorate_backup::{Branch, Lineage, LogName, TimelineId, lineages_of_originals};
 use quorate_types::ClusterId;
@@ -116,13 +117,39 @@ impl Repository {
 
     /// Returns the IDs of the complete backups in ascending order, without those of other branches.
     pub async fn backup_ids(&self) -> Result<Vec<String>, RepositoryError> {
+        let paths = self.access.list(MANIFESTS).await?;
+        let mut pruned = BTreeSet::new();
+        for path in &paths {
+            if let Some(mark) = PruneMark::parse(path)
+                && self.follows_timeline(mark.timeline).await?
+            {
+                pruned.insert(mark.backup);
+            }
+        }
         let mut ids = Vec::new();
-        for id in self.all_backup_ids().await? {
-            if self.follows_backup(&id).await? {
+        for id in backup_ids_among(&paths) {
+            if !pruned.contains(&id) && self.follows_backup(&id).await? {
                 ids.push(id);
             }
         }
         Ok(ids)
+    }
+
+    pub(crate) async fn follows_timeline(
+        &self,
+        timeline: TimelineId,
+    ) -> Result<bool, RepositoryError> {
+        let has_timeline = |branch: &Branch| branch.lineage.get(timeline).is_some();
+        Ok(match &self.viewpoint.branch {
+            Some(own) if timeline.is_of(own.cluster) => has_timeline(own),
+            _ => self.survey().await?.followed.iter().any(has_timeline),
+        })
+    }
+
+    /// Returns the last restart of the handle's own cluster, if that may have followed a backup.
+    pub(crate) fn restart_since(&self, backup: &str) -> Option<TimelineId> {
+        let lineage = &self.viewpoint.branch.as_ref()?.lineage;
+        Some(lineage.last_restart(TimelineId::of_backup(backup))?.id)
     }
 
     async fn follows_backup(&self, id: &str) -> Result<bool, RepositoryError> {
@@ -311,8 +338,9 @@ impl Repository {
         Ok(())
     }
 
-    /// Deletes the backups and log objects that only the other branch with this last timeline has.
-    pub async fn drop_branch(&self, timeline: &str) -> Result<(), RepositoryError> {
+    /// Deletes the backups and log objects that only the other branch with this last timeline has. Returns the IDs
+    /// of those backups.
+    pub async fn drop_branch(&self, timeline: &str) -> Result<Vec<String>, RepositoryError> {
         let survey = self.survey().await?;
         let (dropped, mut kept): (Vec<_>, Vec<_>) = survey
             .others
@@ -325,13 +353,9 @@ impl Repository {
         kept.extend(&survey.followed);
         kept.retain(|branch| branch.cluster == dropped.cluster);
 
-        let mut paths: Vec<_> = self
-            .all_backup_ids()
-            .await?
-            .iter()
-            .filter(|id| dropped.has_backup(id) && !kept.iter().any(|branch| branch.has_backup(id)))
-            .map(|id| format!("{MANIFESTS}{id}"))
-            .collect();
+        let mut ids = self.all_backup_ids().await?;
+        ids.retain(|id| dropped.has_backup(id) && !kept.iter().any(|branch| branch.has_backup(id)));
+        let mut paths: Vec<_> = ids.iter().map(|id| format!("{MANIFESTS}{id}")).collect();
         let names = self.list_log(dropped.cluster).await?.intact;
         let needed: BTreeSet<_> = kept
             .iter()
@@ -354,7 +378,7 @@ impl Repository {
                 self.delete(&name.path()).await?;
             }
         }
-        Ok(())
+        Ok(ids)
     }
 }
 

@@ -175,8 +175,9 @@ impl<'a> BackupWriter<'a> {
                 || self.finished.len() >= BATCH_PARTS)
     }
 
-    /// Waits for all uploads, then stores the finished parts (**BR1**) and adds them to `parts`.
-    pub async fn flush(&mut self, parts: &mut Parts) -> Result<(), RepositoryError> {
+    /// Waits for all uploads, then stores the finished parts (**BR1**) and adds them to `parts`. Returns the names of
+    /// their objects.
+    pub async fn flush(&mut self, parts: &mut Parts) -> Result<Vec<String>, RepositoryError> {
         while self.collect_upload().await? {}
         self.end_pack();
         while self.collect_upload().await? {}
@@ -192,14 +193,16 @@ impl<'a> BackupWriter<'a> {
             batch.push((pending.table, pending.part));
         }
         self.batch_bytes = 0;
+        let mut names = Vec::new();
         for object in batch.chunks(if self.group.is_some() { BATCH_PARTS } else { 1 }) {
-            parts.add(
-                self.repository
-                    .add_parts(self.backup, self.group, object.to_vec())
-                    .await?,
-            );
+            let stored = self
+                .repository
+                .add_parts(self.backup, self.group, object.to_vec())
+                .await?;
+            names.push(stored.name.clone());
+            parts.add(stored);
         }
-        Ok(())
+        Ok(names)
     }
 
     async fn end_part(
@@ -299,13 +302,13 @@ impl<'a> RangeWriter<'a> {
         self.writer
             .push(&mut self.range, page, all_replicas)
             .await?;
-        self.writer.flush(&mut Parts::default()).await
+        self.writer.flush(&mut Parts::default()).await.map(drop)
     }
 
     /// Stores the rest of the range.
     pub async fn finish(mut self) -> Result<(), RepositoryError> {
         self.writer.end_range(self.range).await?;
-        self.writer.flush(&mut Parts::default()).await
+        self.writer.flush(&mut Parts::default()).await.map(drop)
     }
 }
 

@@ -138,6 +138,11 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
                 drop_timeline,
             };
             let answer = started(!dry_run, service.prune_backups(request).await)?;
+            if !dry_run {
+                for id in &answer.removed {
+                    terminal::note(&format!("Deleted backup {id} of the other copy"));
+                }
+            }
             match answer.job {
                 Some(id) => Outcome::running(id, JobDetails::None, !job.detach),
                 None => Outcome::PruneDryRun(answer),

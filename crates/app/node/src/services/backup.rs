@@ -14,6 +14,7 @@ mod commands;
 mod coverage;
 mod error;
 mod maintenance;
+mod own_parts;
 mod point_in_time;
 mod progress;
 mod restore;

@@ -65,6 +65,7 @@ impl Metadata {
             outcome as u64,
         ]
         .map(u64::to_be_bytes);
+        let may_be_inherited = self.lineage.last_restart(Some(backup)).is_some();
         self.lineage.push(Timeline {
             id: TimelineId::new(
                 self.cluster_id,
@@ -73,6 +74,7 @@ impl Metadata {
             began_secs: now_secs,
             cause: match outcome {
                 JobOutcome::Failed => TimelineCause::FailedBackup { backup },
+                JobOutcome::Cancelled if may_be_inherited => TimelineCause::FailedBackup { backup },
                 JobOutcome::Succeeded | JobOutcome::Cancelled => TimelineCause::Mark,
             },
         });

@@ -5,7 +5,7 @@ use super::archive_reader::{ArchiveReader, Limit};
 use super::point_in_time::catalog_of;
 use super::{BackupError, BackupService};
 use crate::World;
-use quorate_backup::Manifest;
+use quorate_backup::{Manifest, Summary, is_covered};
 use quorate_cluster::{Archive, BackupChange, Change, Level, Metadata, Selection};
 use quorate_repository::Repository;
 use quorate_types::Monotonic;
@@ -33,7 +33,7 @@ struct Lapse {
 
 struct Monitor<'a, W: World> {
     service: &'a BackupService<W>,
-    /// The scope of each backup that has been read, or `None` if another cluster took it.
+    /// The scope of each backup that has been read, or `None` if another cluster took it or it lacks a datacenter.
     scopes: BTreeMap<String, Option<Selection>>,
     /// The backups whose scope no later one covers, without their parts.
     bases: BTreeMap<String, Manifest>,
@@ -148,17 +148,13 @@ impl<W: World> Monitor<'_, W> {
             .flush_nodes(&archive.repository, service.now_secs().saturating_add(1))
             .await;
         let repository = service.republish(&archive.repository).await?;
-        self.find_bases(metadata, &repository).await?;
+        let damaged = self.find_bases(metadata, &repository).await?;
         let mut reader = ArchiveReader::new(&repository);
         let mut times = Vec::new();
         let mut lapse = None;
         for manifest in self.bases.values() {
             let scope = Selection::of_text(&manifest.header.scope);
-            if scope != Selection::default()
-                && !metadata
-                    .base_tables()
-                    .any(|table| scope.includes(&table.keyspace, &table.name))
-            {
+            if !is_in_use(metadata, &scope) {
                 continue;
             }
             let reach = reader.reach(manifest).await?;
@@ -172,17 +168,26 @@ impl<W: World> Monitor<'_, W> {
                 });
             }
         }
+        for backup in damaged {
+            times.push(backup.started_secs);
+            lapse.get_or_insert(Lapse {
+                scope: backup.scope,
+                limit: Limit::Damaged(backup.id),
+                precedes_archive: false,
+            });
+        }
         if let Some(secs) = times.into_iter().min() {
             lock(&service.0.archive).restorable_secs = Some(secs);
         }
         Ok(lapse)
     }
 
+    /// Updates the bases, and returns the damaged backups whose place none of them can take.
     async fn find_bases(
         &mut self,
         metadata: &Metadata,
         repository: &Repository,
-    ) -> Result<(), BackupError> {
+    ) -> Result<Vec<Summary>, BackupError> {
         let ids = repository.backup_ids().await?;
         self.scopes.retain(|id, _| ids.binary_search(id).is_ok());
         let mut previous = std::mem::take(&mut self.bases);
@@ -191,6 +196,7 @@ impl<W: World> Monitor<'_, W> {
             // The cached manifests lack their chunks.
             previous.clear();
         }
+        let mut damaged = Vec::new();
         let mut newer_scopes: Vec<Selection> = Vec::new();
         for id in ids.into_iter().rev() {
             let is_base = |scope: &Selection| !newer_scopes.iter().any(|newer| newer.covers(scope));
@@ -209,13 +215,15 @@ impl<W: World> Monitor<'_, W> {
                     read => read?,
                 },
             };
-            if !damage.tables_of(&manifest).is_empty() {
-                continue;
-            }
-            let is_own = catalog_of(&manifest)?.cluster_id == metadata.cluster_id;
-            let scope = is_own.then(|| Selection::of_text(&manifest.header.scope));
+            let is_eligible = catalog_of(&manifest)?.cluster_id == metadata.cluster_id
+                && manifest.header.has_read(&[]);
+            let scope = is_eligible.then(|| Selection::of_text(&manifest.header.scope));
             self.scopes.insert(id.clone(), scope.clone());
             if let Some(scope) = scope.filter(is_base) {
+                if !damage.tables_of(&manifest).is_empty() {
+                    damaged.push(Summary::new(&id, &manifest, &damage));
+                    continue;
+                }
                 for table in &mut manifest.tables {
                     table.parts = Vec::new();
                 }
@@ -223,6 +231,17 @@ impl<W: World> Monitor<'_, W> {
                 self.bases.insert(id, manifest);
             }
         }
-        Ok(())
+        damaged.retain(|backup| {
+            is_in_use(metadata, &backup.scope) && !is_covered(&newer_scopes, &backup.scope)
+        });
+        Ok(damaged)
     }
+}
+
+/// Returns false for a keyspace or table that has nothing left to protect.
+fn is_in_use(metadata: &Metadata, scope: &Selection) -> bool {
+    *scope == Selection::default()
+        || metadata
+            .base_tables()
+            .any(|table| scope.includes(&table.keyspace, &table.name))
 }

@@ -46,6 +46,8 @@ pub(super) enum Limit {
     Gap(String),
     #[error("the commit log archive lacks the rows of the restored table {0}")]
     Restored(String),
+    #[error("backup {0} is damaged")]
+    Damaged(String),
 }
 
 async fn read_catalog(
@@ -83,6 +85,13 @@ impl<'a> ArchiveReader<'a> {
     }
 
     pub(super) async fn reach(&mut self, manifest: &Manifest) -> Result<Reach, BackupError> {
+        // The replay starts with the backup, so it cannot supply the earlier writes of another datacenter.
+        if !manifest.header.has_read(self.datacenters) {
+            return Ok(Reach {
+                until_secs: None,
+                limit: None,
+            });
+        }
         let scope = Selection::of_text(&manifest.header.scope);
         let ended_secs = manifest.header.ended_secs;
         let found = self.continuation(manifest, &scope, u32::MAX).await?;
@@ -173,7 +182,8 @@ impl<'a> ArchiveReader<'a> {
                 Err(error) if error.is_bad_object() => continue,
                 read => read?.header,
             };
-            if Selection::of_text(&header.scope).covers(&scope) {
+            if Selection::of_text(&header.scope).covers(&scope) && header.has_read(self.datacenters)
+            {
                 return Ok(header != manifest.header);
             }
         }

@@ -46,7 +46,8 @@ impl<W: World> BackupService<W> {
             .repositories
             .get(name)
             .is_some_and(|state| state.failed.contains(RepositoryState::COVERAGE));
-        let repository = self.open(name).await?;
+        // This view includes the backup whose job is about to succeed.
+        let repository = self.open(name).await?.following(self.committed_branch());
         if !has_news && !was_lacking && repository.damage().await?.0.is_empty() {
             return Ok(());
         }

@@ -4,8 +4,9 @@ use super::commands::parse_retention;
 use super::point_in_time::KEEP_SECS_DEFAULT;
 use super::{BackupError, Worker};
 use crate::World;
+use futures_util::future::join;
 use quorate_cluster::Task;
-use quorate_repository::{Repository, VerifyTarget};
+use quorate_repository::{GRACE_SECS, Repository, VerifyTarget};
 
 impl<W: World> Worker<W> {
     pub(super) async fn verify(
@@ -39,15 +40,14 @@ impl<W: World> Worker<W> {
         let manifest = repository.manifest_to_verify(target).await?;
         self.progress
             .begin(0, manifest.raw_bytes(), self.context().now());
-        repository
-            .scrub(&manifest, is_deep, |bytes| {
-                self.progress.advance(bytes, bytes);
-            })
-            .await?;
-        let archive = self
-            .service
-            .verify_archive(name, &manifest, is_deep)
-            .await?;
+        let rows = repository.scrub(&manifest, is_deep, |bytes| {
+            self.progress.advance(bytes, bytes);
+        });
+        // Both run to their end, so that all damage is marked.
+        let (rows, archive) =
+            join(rows, self.service.verify_archive(name, &manifest, is_deep)).await;
+        rows?;
+        let archive = archive?;
         let summary = if is_deep {
             "all rows were read back"
         } else {
@@ -69,9 +69,18 @@ impl<W: World> Worker<W> {
         let report = repository
             .prune(&parse_retention(keep)?, window_start, now_secs, false)
             .await?;
-        let log_objects = repository
-            .prune_log(window_start.unwrap_or(now_secs.saturating_sub(KEEP_SECS_DEFAULT)))
-            .await?;
+        let mut oldest_secs = window_start.unwrap_or(now_secs.saturating_sub(KEEP_SECS_DEFAULT));
+        // This may be a new copy with a shorter window than its original, which has not shown itself yet.
+        if self
+            .service
+            .committed_branch()
+            .lineage
+            .last_restart(None)
+            .is_some_and(|restart| now_secs.abs_diff(restart.began_secs) < GRACE_SECS)
+        {
+            oldest_secs = oldest_secs.min(now_secs.saturating_sub(KEEP_SECS_DEFAULT));
+        }
+        let log_objects = repository.prune_log(oldest_secs).await?;
         Ok(format!(
             "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}",
             report.kept.len(),

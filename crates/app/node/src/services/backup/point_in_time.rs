@@ -144,6 +144,13 @@ impl<W: World> BackupService<W> {
                 time(at_secs)
             )));
         }
+        if !manifest.header.has_read(datacenters) {
+            return Err(BackupError::invalid(format!(
+                "the backup that started at {} was read only in {}, so it lacks earlier writes of the other datacenters; name only those that it has read with --datacenter, or choose another backup",
+                time(manifest.header.started_secs),
+                manifest.header.datacenters.join(", ")
+            )));
+        }
         self.flush_nodes(name, at_secs).await;
         let scope = Selection::of_text(&manifest.header.scope);
         let selection = if scope.covers(selection) {

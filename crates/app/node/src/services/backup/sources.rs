@@ -124,6 +124,14 @@ impl<W: World> Planner<'_, W> {
         };
         let mut draft = Draft::default();
         for (table, id) in choice.missing() {
+            // The backup has the schema as of its end, which is complete without a dropped table.
+            let is_dropped = choice
+                .layers
+                .iter()
+                .any(|layer| layer.backup.id == *id && layer.backup.dropped.contains(table));
+            if is_dropped && self.selection.table.is_empty() {
+                continue;
+            }
             if !self.allows_partial {
                 return Err(self.refusal(&format!(
                     "{}; use --allow-partial to restore without its rows, or choose another backup",
@@ -136,7 +144,7 @@ impl<W: World> Planner<'_, W> {
                 .insert(table.clone(), vec![LostRange::ALL]);
         }
         for (table, id) in &choice.omitted {
-            let consequence = if draft.provenance.lost.contains_key(table) {
+            let consequence = if choice.missing().any(|(missing, _)| missing == table) {
                 "its rows are not restored"
             } else {
                 "it is restored from an older backup"
@@ -160,16 +168,20 @@ impl<W: World> Planner<'_, W> {
         let mut backups = Vec::new();
         let mut unreadable = None;
         for id in ids.iter().rev() {
-            let backup = match self.repository.summary(id, &damage).await {
+            let manifest = match self.repository.manifest(id).await {
                 Err(error) if error.is_bad_object() => {
                     unreadable.get_or_insert(error);
                     continue;
                 }
                 read => read?,
             };
+            let backup = Summary {
+                skips_datacenters: !manifest.header.has_read(self.datacenters),
+                ..Summary::new(id, &manifest, &damage)
+            };
             if backup.ended_secs < at_secs {
                 let suffices =
-                    backup.scope.covers(self.selection) && !backup.is_damaged_in(self.selection);
+                    backup.scope.covers(self.selection) && backup.is_sound_base(self.selection);
                 backups.push(backup);
                 if suffices {
                     break;
@@ -185,9 +197,9 @@ impl<W: World> Planner<'_, W> {
             }
             // A damaged or unreadable backup may have tables that were created after the older ones.
             let may_skip = !needs_whole
-                && !backups
-                    .iter()
-                    .any(|backup| backup.is_damaged_in(self.selection) && !bases.contains(&backup));
+                && !backups.iter().any(|backup| {
+                    !backup.is_sound_base(self.selection) && !bases.contains(&backup)
+                });
             match self.plan_from(&bases, at_secs, may_skip).await {
                 Err(error) if !error.is_transient() => {
                     if failure.is_none()
@@ -289,6 +301,15 @@ impl<W: World> Planner<'_, W> {
             .filter(|(_, name)| layer.tables.contains(name))
             .collect();
         let catalog = catalog.catalog(self.selection, |table| names.contains_key(&table.id));
+        // The newer backups supply the roles, but record nothing about the tables outside their scope.
+        if draft.has_all_roles
+            && replay.is_none()
+            && !names.is_empty()
+            && !catalog.roles.is_empty()
+            && catalog.cluster_id != self.service.context().current_metadata().cluster_id
+        {
+            draft.warnings.push(format!("the tables from backup {} get the grants and masks of that time; repeat any later REVOKE or mask, which the newer backups do not record", backup.id));
+        }
         draft.catalog = Some(match draft.catalog.take() {
             Some(newer) => newer.with_older(&catalog, &layer.keyspaces, !draft.has_all_roles)?,
             None => catalog,

@@ -4,7 +4,7 @@ use super::archive::FLUSH_TIMEOUT;
 use super::{BackupError, BackupService};
 use crate::World;
 use futures_util::future::join_all;
-use quorate_cluster::{Job, Metadata, RestoreStep, Snapshot, Task};
+use quorate_cluster::{Job, Metadata, RestoreStep, Snapshot, SnapshotCause, Task};
 use quorate_engine::Engine;
 use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
 use quorate_types::sync::lock;
@@ -194,6 +194,28 @@ impl<W: World> BackupService<W> {
                 })
             });
         statuses.collect()
+    }
+
+    /// Returns a warning if a finished restore has replaced tables, and too few replicas have their snapshot.
+    pub async fn replace_warning(&self, metadata: &Metadata, job: Epoch) -> Option<String> {
+        let backups = &metadata.backups;
+        let (&epoch, snapshot) = backups
+            .snapshots
+            .range(job..)
+            .find(|(_, snapshot)| snapshot.cause == SnapshotCause::Replace)?;
+        // Only one restore runs at a time, so the last one that started before the snapshot has taken it.
+        let (&restore, _) = backups
+            .history
+            .range(..epoch)
+            .rfind(|(_, finished)| finished.kind == "restore")?;
+        if restore != job {
+            return None;
+        }
+        let state = self.ask_nodes(metadata).await.state(metadata, epoch).ok()?;
+        (state == SnapshotState::Partial).then(|| format!(
+            "warning: too few replicas have the snapshot {} of the replaced tables, so their former rows may be lost",
+            snapshot.name
+        ))
     }
 
     /// Returns the new snapshots for which no node has stored rows because `auto_snapshot` is off. The metadata records

@@ -7,16 +7,20 @@
 use super::archive_cursor::Cursor;
 use super::{BackupError, BackupService, RETRY_PAUSE};
 use crate::World;
+use futures_util::future::select;
 use quorate_backup::{Branch, LogOrigin};
 use quorate_cluster::{
-    BackupChange, Level, Lineage, Metadata, Timeline, TimelineCause, TimelineId,
+    BackupChange, Level, Lineage, Metadata, Task, Timeline, TimelineCause, TimelineId,
 };
 use quorate_repository::Repository;
 use quorate_types::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::time::Duration;
 
 const RETRY_PAUSE_MAX: Duration = Duration::from_mins(5);
+/// The interval at which an idle cluster looks for its copies. Their pruning waits a day for a sign of it.
+const COPY_CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 /// This process's part in the cluster's timelines.
 #[derive(Default)]
@@ -70,7 +74,7 @@ impl<W: World> BackupService<W> {
         state.run
     }
 
-    fn committed_branch(&self) -> Branch {
+    pub(super) fn committed_branch(&self) -> Branch {
         let metadata = self.context().current_metadata();
         Branch {
             cluster: metadata.cluster_id,
@@ -86,6 +90,19 @@ impl<W: World> BackupService<W> {
             && branch.lineage.get(run.id).is_none()
         {
             branch.lineage.push(run);
+        }
+        // Until this cluster has finished a backup that it may have inherited, a manifest can be from the original.
+        for job in self.context().current_metadata().backups.jobs.values() {
+            if let Task::Backup { backup, .. } = &job.task
+                && let Some(backup) = TimelineId::of_backup(backup)
+                && let Some(&restart) = branch.lineage.last_restart(Some(backup))
+            {
+                branch.lineage.push(Timeline {
+                    id: TimelineId::new(branch.cluster, !backup.0),
+                    cause: TimelineCause::FailedBackup { backup },
+                    ..restart
+                });
+            }
         }
         branch
     }
@@ -159,20 +176,59 @@ impl<W: World> BackupService<W> {
             if self.is_leader() {
                 for name in repositories_in_use(&metadata) {
                     // The next job or upload reports the error.
-                    must_retry |= self.open_owned(&name).await.is_err();
+                    must_retry |= self.show_to_copies(&name).await.is_err();
                 }
             }
-            if must_retry {
-                self.context().world().sleep(pause).await;
-                pause = RETRY_PAUSE_MAX.min(pause * 2);
+            let wait = if must_retry {
+                pause
             } else {
-                pause = RETRY_PAUSE;
-                self.until(|now| version(now) != version(&metadata)).await;
-            }
+                COPY_CHECK_INTERVAL
+            };
+            pause = if must_retry {
+                RETRY_PAUSE_MAX.min(pause * 2)
+            } else {
+                RETRY_PAUSE
+            };
+            // A repository that keeps failing must not delay the others.
+            let changed = self.until(|now| version(now) != version(&metadata));
+            select(pin!(changed), pin!(self.context().world().sleep(wait))).await;
         }
     }
 
-    /// Fails if the cluster was copied during a backup. Both copies resume the job, and would mix their rows.
+    /// Stores the lineage. Begins a timeline if a copy has all of it, and so takes this cluster for its own past.
+    async fn show_to_copies(&self, name: &str) -> Result<(), BackupError> {
+        let repository = self.open_owned(name).await?;
+        let others = repository.lineages_beside(&self.committed_branch()).await?;
+        let is_overtaken = || {
+            let own = self.committed_branch().lineage.head();
+            others.iter().any(|other| {
+                other.head() != own && own.is_some_and(|head| other.get(head).is_some())
+            })
+        };
+        if is_overtaken() {
+            // This node may merely be behind.
+            self.0.metadata_service.catch_up().await;
+            if is_overtaken() {
+                self.commit_mark().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit_mark(&self) -> Result<(), BackupError> {
+        if let Some(id) = self.new_timeline_id() {
+            let timeline = Timeline {
+                id,
+                began_secs: self.now_secs(),
+                cause: TimelineCause::Mark,
+            };
+            self.commit(BackupChange::BeginTimeline { timeline })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the cluster was copied during a backup. Both copies resume the job, but it can have only one manifest.
     pub(super) async fn check_sole_writer(
         &self,
         repository: &Repository,
@@ -183,17 +239,9 @@ impl<W: World> BackupService<W> {
         };
         let mut others = repository.lineages_beside(&self.committed_branch()).await?;
         others.retain(|lineage| lineage.get(start).is_some());
-        if !others.is_empty()
-            && let Some(id) = self.new_timeline_id()
-        {
+        if !others.is_empty() {
             // This node may merely be behind. After a commit it has all earlier timelines of its own branch.
-            let timeline = Timeline {
-                id,
-                began_secs: self.now_secs(),
-                cause: TimelineCause::Mark,
-            };
-            self.commit(BackupChange::BeginTimeline { timeline })
-                .await?;
+            self.commit_mark().await?;
         }
         let own = self.committed_branch().lineage;
         if others
@@ -208,8 +256,12 @@ impl<W: World> BackupService<W> {
         Ok(())
     }
 
-    /// Deletes the backups and the log of another copy of the cluster.
-    pub async fn drop_timeline(&self, repository: &str, timeline: &str) -> Result<(), BackupError> {
+    /// Deletes the backups and the log of another copy of the cluster, and returns the IDs of those backups.
+    pub async fn drop_timeline(
+        &self,
+        repository: &str,
+        timeline: &str,
+    ) -> Result<Vec<String>, BackupError> {
         self.0.metadata_service.catch_up().await;
         self.flush_nodes(repository, self.now_secs()).await;
         Ok(self

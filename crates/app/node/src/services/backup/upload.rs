@@ -1,5 +1,6 @@
 //! This node's share of a backup: the ranges of which it is the first live replica and that no part covers yet.
 
+use super::own_parts::OwnParts;
 use super::{BackupError, RETRY_PAUSE, Worker};
 use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
@@ -38,7 +39,13 @@ pub(super) struct BackupTask<'a> {
 pub(super) struct Upload {
     repository: Repository,
     previous: Option<Manifest>,
+    finished: Finished,
+}
+
+/// The finished parts that a node knows.
+struct Finished {
     parts: Parts,
+    own: OwnParts,
 }
 
 impl<W: World> Worker<W> {
@@ -54,28 +61,29 @@ impl<W: World> Worker<W> {
         };
         self.refresh_parts(task, upload).await?;
         let metadata = self.context().current_metadata();
-        let (work, mut obstacle) = self.assigned_ranges(&metadata, task, &upload.parts);
+        let (work, mut obstacle) = self.assigned_ranges(&metadata, task, &upload.finished.parts);
         let has_work = !work.is_empty();
         let repository = upload.repository.with_pack_cache();
+        let directory = upload.finished.own.directory.clone();
         for (group, ranges) in work {
             let group = (metadata.level >= Level::PACKED_BACKUPS).then_some(group);
-            let mut writer = BackupWriter::new(&repository, task.backup, group);
+            let mut writer = BackupWriter::new(&repository, &directory, group);
             for (table, range) in ranges {
                 let open = OpenRange::new(version(table), range, upload.previous.as_ref());
                 match self
-                    .upload_range(task, &mut writer, &mut upload.parts, table, range, open)
+                    .upload_range(task, &mut writer, &mut upload.finished, table, range, open)
                     .await
                 {
                     // Other ranges may have enough replicas, and the finished ones must still be stored.
                     Err(error @ BackupError::Unavailable(_)) => obstacle = Some(error),
                     Err(BackupError::Interrupted) => {
-                        writer.flush(&mut upload.parts).await?;
+                        self.flush(&mut writer, &mut upload.finished).await?;
                         return Err(BackupError::Interrupted);
                     }
                     uploaded => uploaded?,
                 }
             }
-            writer.flush(&mut upload.parts).await?;
+            self.flush(&mut writer, &mut upload.finished).await?;
         }
         if let Some(obstacle) = obstacle {
             return Err(obstacle);
@@ -87,7 +95,7 @@ impl<W: World> Worker<W> {
         let Some(manifest) = self
             .service
             .is_leader()
-            .then(|| self.manifest(&metadata, task, &upload.parts))
+            .then(|| self.manifest(&metadata, task, &upload.finished.parts))
             .flatten()
         else {
             return Ok(None);
@@ -104,6 +112,16 @@ impl<W: World> Worker<W> {
         }))
     }
 
+    async fn flush(
+        &self,
+        writer: &mut BackupWriter<'_>,
+        finished: &mut Finished,
+    ) -> Result<(), BackupError> {
+        let names = writer.flush(&mut finished.parts).await?;
+        finished.own.add(self.context().world(), names).await;
+        Ok(())
+    }
+
     /// Fetches the parts that this node needs. Only the leader needs all. Missing a part only repeats its work.
     async fn refresh_parts(
         &self,
@@ -112,15 +130,18 @@ impl<W: World> Worker<W> {
     ) -> Result<(), BackupError> {
         let metadata = self.context().current_metadata();
         let Upload {
-            repository, parts, ..
+            repository,
+            finished: Finished { parts, own },
+            ..
         } = upload;
+        own.follow_restarts(&metadata, repository, parts).await?;
         if self.service.is_leader() || metadata.level < Level::PACKED_BACKUPS {
-            return Ok(repository.refresh_parts(task.backup, parts).await?);
+            return Ok(repository.refresh_parts(&own.directory, parts).await?);
         }
         let (work, _) = self.assigned_ranges(&metadata, task, parts);
         if !work.is_empty() {
             repository
-                .refresh_groups(task.backup, parts, |group| work.contains_key(&group))
+                .refresh_groups(&own.directory, parts, |group| work.contains_key(&group))
                 .await?;
         }
         Ok(())
@@ -129,12 +150,19 @@ impl<W: World> Worker<W> {
     async fn open_upload(&self, task: &BackupTask<'_>) -> Result<Upload, BackupError> {
         let repository = self.service.open_owned(task.repository).await?;
         if !repository.has_begun(task.backup).await? {
+            // A copy that has finished the backup may have pruned the marker.
+            self.service
+                .check_sole_writer(&repository, task.backup)
+                .await?;
             return Err(BackupError::NotShared(task.repository.to_owned()));
         }
         let mut upload = Upload {
             repository,
             previous: None,
-            parts: Parts::default(),
+            finished: Finished {
+                parts: Parts::default(),
+                own: OwnParts::load(self.context().world(), task.backup),
+            },
         };
         let metadata = self.context().current_metadata();
         // After a failed verification, any reused object could be the corrupt one.
@@ -278,7 +306,7 @@ impl<W: World> Worker<W> {
         &self,
         task: &BackupTask<'_>,
         writer: &mut BackupWriter<'a>,
-        parts: &mut Parts,
+        finished: &mut Finished,
         table: &SavedTable,
         range: TokenRange,
         mut open: OpenRange<'a>,
@@ -287,7 +315,7 @@ impl<W: World> Worker<W> {
         let (mut after, mut failures) = (None::<Position>, 0);
         loop {
             if writer.needs_flush() {
-                writer.flush(parts).await?;
+                self.flush(writer, finished).await?;
                 self.progress.clear_obstacle();
             }
             let read = Box::pin(self.read_page(task, table, range, after.clone()));
@@ -374,9 +402,13 @@ impl<W: World> Worker<W> {
         parts: &Parts,
     ) -> Option<Manifest> {
         let (mut tables, mut omitted) = (Vec::new(), Vec::new());
+        let mut replaced = Vec::new();
         for table in task.tables {
             let Some(replicas) = metadata.replicas_in(table.id, quorate_types::Token::MAX) else {
                 omitted.push(table.full_name());
+                if metadata.table(&table.keyspace, &table.name).is_ok() {
+                    replaced.push(table.full_name());
+                }
                 continue;
             };
             let parts = match parts.coverage.cover(version(table)) {
@@ -408,6 +440,7 @@ impl<W: World> Worker<W> {
             started_secs: task.started_secs,
             ended_secs: self.service.now_secs(),
             omitted,
+            replaced,
             datacenters: task.datacenters.to_vec(),
             catalog: catalog.encode(),
         };

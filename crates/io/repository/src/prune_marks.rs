@@ -1,0 +1,92 @@
+//! Defers the deletion of a backup from before a restart. The cluster may be a copy whose original still needs that
+//! backup, but has written nothing since. A mark hides the backup from this branch alone.
+
+use crate::prune::GRACE_SECS;
+use crate::repository::MANIFESTS;
+use crate::{Repository, RepositoryError};
+use bytes::Bytes;
+use quorate_backup::{Summary, TimelineId};
+
+/// The name of an empty object beside the manifest of a pruned backup.
+pub(crate) struct PruneMark {
+    pub(crate) backup: String,
+    /// The last restart of the branch that pruned it.
+    pub(crate) timeline: TimelineId,
+    pub(crate) started_secs: u32,
+    pruned_secs: u32,
+}
+
+impl PruneMark {
+    pub(crate) fn parse(path: &str) -> Option<Self> {
+        let (backup, rest) = path.strip_prefix(MANIFESTS)?.split_once(".pruned-")?;
+        let mut fields = rest.split('-');
+        let mark = Self {
+            backup: backup.to_owned(),
+            timeline: TimelineId::parse(fields.next()?)?,
+            started_secs: fields.next()?.parse().ok()?,
+            pruned_secs: fields.next()?.parse().ok()?,
+        };
+        (mark.path() == path).then_some(mark)
+    }
+
+    fn path(&self) -> String {
+        format!(
+            "{MANIFESTS}{}.pruned-{}-{}-{}",
+            self.backup, self.timeline, self.started_secs, self.pruned_secs
+        )
+    }
+}
+
+impl Repository {
+    /// Deletes a manifest, or marks it if the cluster has restarted since the backup.
+    pub(crate) async fn remove_backup(
+        &self,
+        backup: &Summary,
+        now_secs: u32,
+    ) -> Result<(), RepositoryError> {
+        let Some(timeline) = self.restart_since(&backup.id) else {
+            return self.delete(&format!("{MANIFESTS}{}", backup.id)).await;
+        };
+        let mark = PruneMark {
+            backup: backup.id.clone(),
+            timeline,
+            started_secs: backup.started_secs,
+            pruned_secs: now_secs,
+        };
+        self.write(&mark.path(), Bytes::new()).await.map(drop)
+    }
+
+    /// Returns the marks of the backups that no known branch needs.
+    pub(crate) async fn released_backups(&self) -> Result<Vec<PruneMark>, RepositoryError> {
+        let paths = self.access.list(MANIFESTS).await?;
+        let mut released = Vec::new();
+        for path in &paths {
+            if let Some(mark) = PruneMark::parse(path)
+                && (!paths.contains(&format!("{MANIFESTS}{}", mark.backup))
+                    || self.follows_timeline(mark.timeline).await?
+                        && !self.is_shared(&mark.backup).await?)
+            {
+                released.push(mark);
+            }
+        }
+        Ok(released)
+    }
+
+    /// Deletes the released manifests whose grace period has ended. Returns the IDs of the others.
+    pub(crate) async fn delete_released(
+        &self,
+        now_secs: u32,
+    ) -> Result<Vec<String>, RepositoryError> {
+        let mut waiting = Vec::new();
+        for mark in self.released_backups().await? {
+            // The mark of a clock that was far ahead must expire too.
+            if now_secs.abs_diff(mark.pruned_secs) < GRACE_SECS {
+                waiting.push(mark.backup);
+            } else {
+                self.delete(&format!("{MANIFESTS}{}", mark.backup)).await?;
+                self.delete(&mark.path()).await?;
+            }
+        }
+        Ok(waiting)
+    }
+}
