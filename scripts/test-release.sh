@@ -20,7 +20,7 @@ fresh_seeds() {
     export QUORATE_SEED=${QUORATE_SEED:-$SRANDOM}
     echo "to repeat this run: QUORATE_SEED=$QUORATE_SEED make test-release PARTS=seeds"
     rust_tests seeds::every_guarantee quorate_ query:: consistency::conditional consistency::counters \
-        durability::kill cql::bad_input cql::indexes cql::random_statements
+        durability::kill cql::bad_input cql::indexes cql::random_statements backup::model
 }
 
 # Makes test nodes run the binary that is shipped.

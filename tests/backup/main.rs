@@ -6,6 +6,7 @@ mod choice;
 mod damage;
 mod datacenters;
 mod large_schema;
+mod model;
 mod point_in_time;
 mod repository;
 mod restored_schema;
