@@ -57,7 +57,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                 && plan.datacenters == 1
                 && plan.nodes > 3
                 && node >= plan.seeds
-                && is_known(&cluster, node) =>
+                && can_lose(&cluster, node) =>
             {
                 cluster.die(node);
                 dead = Some(node);
@@ -176,10 +176,14 @@ async fn change_layout(cluster: &Cluster, asked: NodeIndex, change: LayoutChange
     executor.note(format_args!("{wanted}: {answer:?}"));
 }
 
-/// Returns true if the node is in the newest metadata.
-fn is_known(cluster: &Cluster, node: NodeIndex) -> bool {
-    let metadata = cluster.newest_metadata();
-    metadata.is_some_and(|metadata| metadata.nodes.contains_key(&cluster.host(node)))
+/// Returns true if the node is in the newest metadata, and the metadata log keeps a majority without it. A
+/// decommission can leave only two metadata replicas.
+fn can_lose(cluster: &Cluster, node: NodeIndex) -> bool {
+    let host = cluster.host(node);
+    cluster.newest_metadata().is_some_and(|metadata| {
+        let replicas = &metadata.metadata_replicas;
+        metadata.nodes.contains_key(&host) && (replicas.len() > 2 || !replicas.contains(&host))
+    })
 }
 
 async fn abort(cluster: &Cluster, asked: NodeIndex) {
