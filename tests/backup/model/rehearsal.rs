@@ -190,18 +190,17 @@ impl Run<'_> {
         let covers = |name: &str| {
             backup.has(name) || scope.as_ref().is_some_and(|scope| is_in_scope(scope, name))
         };
-        let span = match at {
-            Some(at) => at..=at,
-            None => {
-                let span = self
-                    .span_of(backup)
-                    .unwrap_or(self.began_at..=self.began_at);
-                // Any newer backup can show that a table was dropped.
-                *span.start()..=if is_named {
-                    *span.end()
-                } else {
-                    Timestamp::now()
-                }
+        let span = if let Some(at) = at {
+            at..=at
+        } else {
+            let span = self
+                .span_of(backup)
+                .unwrap_or(self.began_at..=self.began_at);
+            // Any newer backup can show that a table was dropped.
+            *span.start()..=if is_named {
+                *span.end()
+            } else {
+                Timestamp::now()
             }
         };
         let mut expected = TABLES.to_vec();
