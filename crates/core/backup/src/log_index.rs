@@ -37,6 +37,9 @@ impl LogIndex {
         };
         let mut names: Vec<_> = all.iter().filter(is_needed).copied().collect();
         names.sort_unstable_by(|one, other| other.cmp(one));
+        // An upload that is repeated after a new timeline has begun stores the same object under a second name.
+        let mut spans = BTreeSet::new();
+        names.retain(|name| spans.insert((name.stream(), name.from, name.to, name.catalog)));
         // A gap before the backup may hide the deletion of an earlier write, and the backup may lack that tombstone.
         let mut starts = BTreeSet::new();
         names.retain(|name| {
@@ -330,6 +333,18 @@ mod tests {
             name(1, 90, 110, 0, 0),
         ];
         assert_eq!(LogIndex::new(&names, 100, 200).names, names[1..]);
+    }
+
+    #[test]
+    fn an_upload_that_is_repeated_on_a_later_timeline_counts_once() {
+        let names = [1, 2].map(|timeline| LogName {
+            origin: Some(crate::LogOrigin {
+                run: crate::TimelineId(1),
+                timeline: crate::TimelineId(timeline),
+            }),
+            ..name(1, 90, 110, 0, 0)
+        });
+        assert_eq!(LogIndex::new(&names, 100, 200).names.len(), 1);
     }
 
     #[test]
