@@ -13,6 +13,7 @@ use uuid::Uuid;
 /// The state files in `blobs`.
 pub const BLOBS: &[&str] = &[
     "archive",
+    "backup-parts",
     "copied",
     "counter-shard",
     "fence",

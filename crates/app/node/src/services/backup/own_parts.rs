@@ -9,7 +9,7 @@ use quorate_cluster::{Metadata, TimelineId};
 use quorate_repository::{Parts, Repository};
 
 /// The names of the objects with parts that this node has written, one on each line.
-const BLOB: &str = "backup_parts";
+const BLOB: &str = "backup-parts";
 
 /// The parts that this node has written for one backup.
 pub(super) struct OwnParts {
