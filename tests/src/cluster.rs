@@ -5,7 +5,7 @@
 
 use crate::{CertificateDefect, Direct, SUPERUSER, SUPERUSER_PASSWORD, Security, http, until};
 use anyhow::{Context, anyhow, ensure};
-use quorate_client::{Access, Client, ConsistencyLevel};
+use quorate_client::{Access, Client, ConsistencyLevel, Speculation};
 use quorate_harness::{
     CLIENT_PORT, Delay, DelayProxy, HTTP_PORT, INTERNODE_PORT, Limits, Network, Process, program,
 };
@@ -631,6 +631,8 @@ impl Cluster {
             .contact_points(points)
             .access(self.access.clone())
             .consistency(ConsistencyLevel::Quorum)
+            // Tests count writes and hints, and a node on a busy machine can seem silent.
+            .speculation(Speculation::off())
             .build();
         Ok(client.await?)
     }
