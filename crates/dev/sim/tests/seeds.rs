@@ -318,6 +318,12 @@ fn requests_pass_a_node_that_is_marked_down_before_it_falls_silent() {
 }
 
 #[test]
+fn lwt_meets_its_level_after_a_change_of_leader() {
+    let (failures, _) = run_seeds(15_598..15_599, None, true);
+    assert!(failures.is_empty(), "{failures:?}");
+}
+
+#[test]
 fn a_copy_that_is_fenced_from_its_start_hands_over_no_rows() {
     let wrong = run_scenario(Scenario::CopiesHaveWrongTimestamps, 15, None, None);
     assert_eq!(wrong, Ok(0));

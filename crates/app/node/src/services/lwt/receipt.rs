@@ -46,11 +46,9 @@ impl<W: World> LwtService<W> {
         let no_round = RoundReport::default();
         let report = report_in(answer).unwrap_or(&no_round);
         // A round may propose the changes of other requests only.
-        let wrote = report.steps.len() > 2 && !matches!(answer, Answer::Rows(..));
+        let wrote = has_proposed(report) && !matches!(answer, Answer::Rows(..));
         // The reported replicas have applied the write. Otherwise they have only promised or accepted.
-        let committed = report
-            .ballot
-            .filter(|_| report.steps.len() == LEADER_STEPS.len());
+        let committed = report.ballot.filter(|_| has_committed(report));
 
         let holders = committed
             .filter(|ballot| self.reports_holders(request, ballot.proposer))
@@ -186,6 +184,16 @@ fn requirement(
         // The consistency level for writes does not apply if nothing was written.
         _ => (request.serial_level, report.block_for.max(voters.needed())),
     }
+}
+
+/// Returns whether the request's last round made a proposal.
+pub(super) fn has_proposed(report: &RoundReport) -> bool {
+    report.steps.len() > 2
+}
+
+/// Returns whether the request's last round committed it.
+pub(super) fn has_committed(report: &RoundReport) -> bool {
+    report.steps.len() == LEADER_STEPS.len()
 }
 
 const fn report_in(answer: &Answer) -> Option<&RoundReport> {
