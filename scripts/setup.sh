@@ -9,6 +9,7 @@
 #   budget       make budget
 #   image        make image
 #   kubernetes   make kubernetes
+#   containers   the tests of the Dockerfile and the Compose file
 #   console      the browser tests
 #   drivers      the tests with the Go, Java and Node.js drivers
 #   latte        the load generator
@@ -37,12 +38,21 @@ readonly seaweedfs_sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad2
 # Cassandra 3.11 and 4.1 do not run on Debian 12's Java 17.
 readonly java8_package=openjdk-8.0.472-h4d9bdce_0
 readonly java8_sha256=e59d670ce17e1b7aefd336f183690a1782d613070b1cf00bfb2ec66761651cc8
+# For each directory in the cache: the conda-forge package, its SHA-256, and a program in it.
+declare -rA deployment_tools=(
+    [helm]="kubernetes-helm-4.2.0-h519d9b9_0 3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b helm"
+    [kubernetes-client]="kubernetes-client-1.34.3-h6950dcc_0 1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e kubectl"
+    [kubernetes-node]="kubernetes-node-1.34.3-h6950dcc_0 d1f62e267993e810823d9feecd9937b0295115d285a703e345630a9df4131c16 kubelet"
+    [kubernetes-server]="kubernetes-server-1.34.3-h6950dcc_0 631a0431adb3dde7c9599b4dc0f8b8b2c53d2c7bb3b1dc558f66adef0024c907 kube-apiserver"
+    [compose]="docker-compose-5.5.1-hfc2019e_0 3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0 docker-compose"
+)
 readonly azurite_version=3.37.0
 # These versions run on Debian 12's Node.js 18.
 readonly browser_tools=(@playwright/test@1.56.1 playwright-core@1.56.1 @axe-core/playwright@4.11.0 axe-core@4.11.0)
 
 packages=()
 reasons=()
+missing_tools=()
 needs_go=false
 needs_seaweedfs=false
 needs_java8=false
@@ -67,6 +77,13 @@ need_conda_tools() { # name of the program to install
     need_program curl curl "downloads $1"
     need_program unzip unzip "unpacks $1"
     need_program zstd zstd "unpacks $1"
+}
+
+need_deployment_tool() { # key of deployment_tools
+    if [[ ! -x $cache/$1/bin/${deployment_tools[$1]##* } ]]; then
+        missing_tools+=("$1")
+        need_conda_tools "$1"
+    fi
 }
 
 rustup_add() { # kind, names...
@@ -113,6 +130,26 @@ check() { # job
             need_program runc runc "runs the containers of pods"
             need_program ip iproute2 "creates the networks of pods"
             need_program openssl openssl "creates the certificate of pods"
+            need_program python3 python3 "runs the tests of the chart"
+            need_program etcd etcd-server "stores the objects of Kubernetes"
+            need_program containerd containerd "runs the kubelet's containers"
+            need_program catatonit catatonit "holds the namespaces of a pod"
+            [[ -x /usr/lib/cni/bridge ]] || need containernetworking-plugins "connects the kubelet's pods"
+            for tool in helm kubernetes-{client,node,server}; do
+                need_deployment_tool "$tool"
+            done
+            ;;
+        containers)
+            need_program buildah buildah "builds the image"
+            need_program podman podman "runs the containers"
+            need_program runc runc "runs the containers"
+            need_program ip iproute2 "sets up the network namespace of the test"
+            need_program iptables iptables "publishes the ports of containers"
+            need_program curl curl "asks whether a node is ready"
+            need_program python3 python3 "runs the Python driver"
+            python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the Python driver"
+            [[ -x /usr/lib/podman/netavark ]] || need netavark "connects the containers"
+            need_deployment_tool compose
             ;;
         console)
             check node
@@ -245,5 +282,9 @@ done
 ! "$needs_go" || install_go
 ! "$needs_seaweedfs" || install_from_conda seaweedfs "$seaweedfs_package" "$seaweedfs_sha256" weed
 ! "$needs_java8" || install_from_conda java8 "$java8_package" "$java8_sha256" java
+for tool in "${missing_tools[@]}"; do
+    read -r package sha256 program <<<"${deployment_tools[$tool]}"
+    install_from_conda "$tool" "$package" "$sha256" "$program"
+done
 ! "$needs_azurite" || install_from_npm azurite "azurite@$azurite_version"
 ! "$needs_browser_tools" || install_from_npm browser-tools "${browser_tools[@]}"
