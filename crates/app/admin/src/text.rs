@@ -276,7 +276,7 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
     let head = [
         ("--", Alignment::Left),
         ("Address", Alignment::Left),
-        ("Client address", Alignment::Left),
+        ("gRPC address", Alignment::Left),
         ("Load", Alignment::Right),
         ("Tokens", Alignment::Right),
         (owns, Alignment::Right),
@@ -570,7 +570,7 @@ Datacenter: dc1
 ===============
 Status=Up/Down
 |/ State=Normal/Leaving/Joining/Left (X)
---  Address         Client address       Load  Tokens  Owns (effective)  Host ID                               Rack
+--  Address         gRPC address         Load  Tokens  Owns (effective)  Host ID                               Rack
 UN  127.0.0.1:7000  127.0.0.1:9160  104.3 KiB      16             33.3%  00000000-0000-0000-0000-000000000001  r1
 DL  127.0.0.2:7000  127.0.0.2:9160  208.6 KiB      16             33.3%  00000000-0000-0000-0000-000000000002  r1
 
@@ -578,7 +578,7 @@ Datacenter: dc2
 ===============
 Status=Up/Down
 |/ State=Normal/Leaving/Joining/Left (X)
---  Address         Client address       Load  Tokens  Owns (effective)  Host ID                               Rack
+--  Address         gRPC address         Load  Tokens  Owns (effective)  Host ID                               Rack
 UJ  127.0.0.3:7000  127.0.0.3:9160  312.9 KiB      16             33.3%  00000000-0000-0000-0000-000000000003  r1
 "
         );

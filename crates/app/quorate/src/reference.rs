@@ -32,7 +32,7 @@ The node refuses to start if a name is unknown or a value is invalid. `SELECT * 
 | List | `seeds`, `audit_tables`, and lists of consistency levels | A TOML array of strings, or values separated by commas |
 | Table | `repositories` | Sections at the end of the file, or a TOML inline table |
 
-In the file, put a value with a unit in double quotes. Units are not case-sensitive, and the number may have a fraction, as in `"1.5GiB"`. Releases up to 0.3.0 do not accept units, so use plain numbers while you may still roll back to one of them.
+In the file, put a value with a unit in double quotes. Units are not case-sensitive, and the number may have a fraction, as in `"1.5GiB"`.
 "#;
 
 const CLI_INTRODUCTION: &str = "# Command line
