@@ -131,6 +131,7 @@ check() { # job
             need_program ip iproute2 "creates the networks of pods"
             need_program openssl openssl "creates the certificate of pods"
             need_program python3 python3 "runs the tests of the chart"
+            need_program zstd zstd "unpacks a support bundle"
             need_program etcd etcd-server "stores the objects of Kubernetes"
             need_program containerd containerd "runs the kubelet's containers"
             need_program catatonit catatonit "holds the namespaces of a pod"
@@ -149,6 +150,7 @@ check() { # job
             need_program python3 python3 "runs the Python driver"
             python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the Python driver"
             [[ -x /usr/lib/podman/netavark ]] || need netavark "connects the containers"
+            [[ -x /usr/lib/podman/aardvark-dns ]] || need aardvark-dns "resolves the names of containers"
             need_deployment_tool compose
             ;;
         console)

@@ -7,7 +7,7 @@
 # CONTRIBUTING.md describes the parts.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly all=(lint process storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget kubernetes install size demo cargo)
+readonly all=(lint process storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
 readonly binary_bytes_max=64000000
 
 rust_tests() { # arguments of run_tests.py
@@ -73,6 +73,7 @@ run_part() {
         seeds) fresh_seeds ;;
         driver-api) scripts/setup.sh test && scripts/env.sh scripts/driver-api.sh ;;
         fuzz | budget) make "$1" ;;
+        containers) scripts/setup.sh containers && make image && tests/containers/run.sh "$(scripts/env.sh printenv CARGO_TARGET_DIR)/dist/static/quorate" ;;
         kubernetes) QUORATE_KUBERNETES=required make kubernetes ;;
         install) make package && scripts/env.sh tests/scripts/install.sh ;;
         size) binary_size ;;

@@ -1,0 +1,38 @@
+# An image with the static binary and nothing else. Run this in the root of the repository:
+#
+#   docker build -f deploy/Dockerfile -t quorate .
+#
+# To package a binary that you have, use its directory as the context, and add --build-arg PROGRAM=prebuilt.
+# If it is dynamically linked, also name an image with its libraries: --build-arg BASE=debian:12-slim.
+ARG PROGRAM=compiled
+ARG BASE=scratch
+
+FROM rust:1.95-bookworm AS compiler
+# The text that `quorate --version` shows as the commit.
+ARG QUORATE_COMMIT=unknown
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,target=/cache \
+    export QUORATE_CACHE=/cache && make rocksdb && scripts/env.sh scripts/static.sh && \
+    cp /cache/target/dist/static/quorate /quorate
+
+FROM scratch AS compiled
+COPY --from=compiler /quorate /quorate
+
+FROM scratch AS prebuilt
+COPY --chmod=755 quorate /quorate
+
+FROM ${PROGRAM} AS program
+# Creates the directory without a shell.
+WORKDIR /empty
+
+FROM ${BASE}
+LABEL org.opencontainers.image.title=Quorate
+COPY --from=program /quorate /usr/bin/quorate
+# A new volume takes its owner from this directory.
+COPY --from=program --chown=7000:7000 /empty /var/lib/quorate
+ENV PATH=/usr/bin
+USER 7000:7000
+EXPOSE 7000 9042 9160 9180
+ENTRYPOINT ["/usr/bin/quorate"]
+CMD ["serve"]
