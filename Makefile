@@ -52,8 +52,9 @@ image: rocksdb ## a container image with the static binary alone, as an OCI layo
 	@$(RELEASE_STEP) scripts/static.sh
 	@$(IN_ENV) bash -c 'scripts/image.sh "$$CARGO_TARGET_DIR/dist/static/quorate" "$$CARGO_TARGET_DIR/dist/image"'
 
-kubernetes: image ## deploy/kubernetes under the original controllers, in containers (root, Go)
+kubernetes: image ## the Helm chart in a real cluster of one machine, and under simulated failures (root, Go)
 	@scripts/setup.sh kubernetes
+	@$(IN_ENV) bash -c 'tests/kubernetes/helm/run.sh "$$CARGO_TARGET_DIR/dist/image"'
 	@$(IN_ENV) bash -c 'tests/kubernetes/run.sh "$$CARGO_TARGET_DIR/dist/image"'
 
 upgrade: ## rolling upgrades from earlier releases, and back

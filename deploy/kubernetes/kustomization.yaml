@@ -1,4 +1,5 @@
-# Deploys three nodes in three zones. See docs/operate/kubernetes.md.
+# Deploys three nodes in three zones. See docs/operate/kubernetes-manifests.md.
+# A test compares these manifests with the chart in ../helm, so change both together.
 #
 # Create the namespace and the secrets quorate-superuser and quorate-tls first. The namespace is not listed
 # here, because `kubectl delete -k` would then delete the volumes too.

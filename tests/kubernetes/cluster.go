@@ -1,4 +1,4 @@
-// Package kubernetes runs deploy/kubernetes without a Kubernetes cluster.
+// Package kubernetes runs the rendered Helm chart without a Kubernetes cluster.
 //
 //	manifests ──▶ API in memory ◀──▶ the original StatefulSet and disruption controllers   api.go
 //	                   ▲
@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	manifests = "../../deploy/kubernetes"
+	manifests = "/run/manifests" // where run.sh has rendered the chart
 	namespace = "quorate"
 	superuser = "ada"
 	password  = "a $(password) of hers"

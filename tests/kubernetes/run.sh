@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs deploy/kubernetes without a Kubernetes cluster; cluster.go says how.
+# Runs the rendered Helm chart without a Kubernetes cluster; cluster.go says how. helm/run.sh uses a real one.
 #
 #   run.sh IMAGE_FOLDER [CASES]   with the image of scripts/image.sh; all cases, or those that match an expression
 #   run.sh --build                only compiles
@@ -11,7 +11,7 @@ set -euo pipefail
 image=$(realpath -m -- "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
 runner=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}/kubernetes/runner
-PATH=$PATH:/usr/sbin
+PATH=${runner%/*/*}/helm/bin:$PATH:/usr/sbin
 
 # Processes, addresses and mounts in these namespaces end with this script, however it ends.
 apart=(setpriv --pdeathsig KILL unshare --net --mount --pid --fork --kill-child --mount-proc)
@@ -28,7 +28,7 @@ skip() { # reason
 go list -m >/dev/null 2>&1 || skip "there is no Go $(sed -n 's/^go //p' go.mod) or newer"
 if [[ $1 != --build ]]; then
     [[ $(id -u) == 0 ]] || skip "only root can run the containers"
-    for tool in runc umoci ip openssl; do
+    for tool in runc umoci ip openssl helm; do
         command -v "$tool" >/dev/null || skip "there is no $tool (scripts/setup.sh kubernetes)"
     done
     "${apart[@]}" sh -c 'ip link add type bridge && ip link add type veth' 2>/dev/null ||
@@ -50,5 +50,9 @@ trap 'find /sys/fs/cgroup -type d -name "$QUORATE_CGROUP_PREFIX*" -delete 2>/dev
     ip link set lo up
     ip netns add first # the first one sets their folder up, which several at once would get wrong
     umoci unpack --image "$1:quorate" /run/image
+    install -D -t /run/manifests ../../deploy/kubernetes/certificate.sh
+    echo "{namespace: quorate, resources: [chart.yaml]}" >/run/manifests/kustomization.yaml
+    helm template quorate ../../deploy/helm --namespace quorate --kube-version 1.37.0 -f ../../deploy/helm/production.yaml \
+        --set tls.source=secret,superuser.generate=false,scaleGuard=false >/run/manifests/chart.yaml
     exec "$2" -test.v -test.parallel 8 -test.timeout 15m -test.run "//($3)"
 ' sh "$image" "$runner" "${2:-}"

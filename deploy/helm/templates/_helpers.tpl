@@ -1,0 +1,105 @@
+{{/* The label of all objects, which also selects the nodes' pods. */}}
+{{- define "quorate.label" -}}
+app.kubernetes.io/name: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "quorate.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.tlsSecret" -}}
+{{ .Values.tls.secretName | default (printf "%s-tls" .Release.Name) }}
+{{- end }}
+
+{{- define "quorate.superuserSecret" -}}
+{{ .Values.superuser.secretName | default (printf "%s-superuser" .Release.Name) }}
+{{- end }}
+
+{{- define "quorate.backupSecret" -}}
+{{ .Values.backup.secretName | default (printf "%s-backup" .Release.Name) }}
+{{- end }}
+
+{{/* The DNS name below which the pods have theirs. */}}
+{{- define "quorate.domain" -}}
+{{ .Release.Name }}.{{ .Release.Namespace }}.{{ .Values.dnsSuffix }}
+{{- end }}
+
+{{/* The contact point of drivers. */}}
+{{- define "quorate.clientName" -}}
+{{ .Release.Name }}-client.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* The DNS names of the certificate, separated by commas. */}}
+{{- define "quorate.certificateNames" -}}
+{{- $own := list (printf "*.%s" (include "quorate.domain" .)) (include "quorate.clientName" .) (printf "%s-client" .Release.Name) -}}
+{{ concat $own .Values.tls.extraNames | join "," }}
+{{- end }}
+
+{{/* The value of an environment variable. Kubernetes would expand $(NAME) in it. */}}
+{{- define "quorate.literal" -}}
+{{- $text := . -}}
+{{- if kindIs "slice" . }}{{ $text = join "," . }}{{ else if not (kindIs "string" .) }}{{ $text = toJson . }}{{ end -}}
+{{ $text | replace "$" "$$" | toJson }}
+{{- end }}
+
+{{/* The setting "repositories", as an inline TOML table. JSON strings and lists are valid TOML. */}}
+{{- define "quorate.repositories" -}}
+{{- $tables := list -}}
+{{- range $name, $repository := .Values.backup.repositories -}}
+  {{- $pairs := list -}}
+  {{- range $key, $value := $repository -}}
+    {{- $pairs = append $pairs (printf "%s = %s" $key (toJson $value)) -}}
+  {{- end -}}
+  {{- $tables = append $tables (printf "%s = { %s }" $name (join ", " $pairs)) -}}
+{{- end -}}
+{ {{ join ", " $tables }} }
+{{- end }}
+
+{{/* The fields that the pods of nodes and of jobs share. */}}
+{{- define "quorate.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false # service link variables would have the same QUORATE_ prefix as settings
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 7000
+  runAsGroup: 7000
+  fsGroup: 7000
+  fsGroupChangePolicy: OnRootMismatch # avoids changing the ownership of every file at each start
+  seccompProfile: {type: RuntimeDefault}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $field := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
+{{- with get $.Values $field }}
+{{ $field }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.container" -}}
+{{ include "quorate.image" . }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+terminationMessagePolicy: FallbackToLogsOnError # `kubectl describe` shows why the container failed
+{{- end }}
+
+{{/* The installed StatefulSet as JSON if this upgrade lowers its replica count, and otherwise nothing. */}}
+{{- define "quorate.shrinkingSet" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name -}}
+{{- if gt (int .spec.replicas) (int $.Values.replicas) }}{{ toJson . }}{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{/* A volume size in bytes. The API server stores 1024Gi as 1Ti. */}}
+{{- define "quorate.bytes" -}}
+{{- $units := dict "M" 1000000 "G" 1000000000 "T" 1000000000000 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{ mul (regexFind "^[0-9]+" .) (get $units (regexFind "[A-Za-z]*$" .)) }}
+{{- end }}

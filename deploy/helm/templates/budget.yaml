@@ -1,0 +1,10 @@
+# Allows one eviction at a time. The next pod is evicted only after the previous one is ready again.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: { {{- include "quorate.label" . -}} }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { {{- include "quorate.label" . -}} }

@@ -1,0 +1,53 @@
+{{- with include "quorate.shrinkingSet" . }}
+{{- $name := $.Release.Name }}
+# Decommissions the nodes whose pods this upgrade deletes. If the job fails, Helm changes nothing else.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-decommission
+  labels: { {{- include "quorate.label" $ -}} }
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: {{ $name }}-decommission}
+    spec:
+      restartPolicy: Never
+      {{- include "quorate.pod" $ | nindent 6 }}
+      volumes:
+        - name: authority
+          secret:
+            secretName: {{ include "quorate.tlsSecret" $ | quote }}
+            items: [{key: ca.crt, path: ca.crt}]
+      {{- $last := int $.Values.replicas }}
+      {{- $first := sub (int (fromJson .).spec.replicas) 1 | int }}
+      {{- /* The image has no shell, so each node gets a container. Init containers run one at a time. */}}
+      {{- range $ordinal := untilStep $first (sub $last 1 | int) -1 }}
+      {{- if eq $ordinal $last }}
+      containers:
+      {{- else if eq $ordinal $first }}
+      initContainers:
+      {{- end }}
+        - name: leave-{{ $ordinal }}
+          {{- include "quorate.container" $ | nindent 10 }}
+          args: [admin, apply, leave, {{ $name }}-{{ $ordinal }}.{{ include "quorate.domain" $ }}, --if-member]
+          env:
+            - {name: QUORATE_HOST, value: {{ $name }}-0.{{ include "quorate.domain" $ }}}
+            - {name: QUORATE_TLS_AUTHORITY, value: /etc/quorate/tls/ca.crt}
+            - name: QUORATE_USERNAME
+              valueFrom:
+                secretKeyRef: {name: {{ include "quorate.superuserSecret" $ | quote }}, key: username}
+            - name: QUORATE_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ include "quorate.superuserSecret" $ | quote }}, key: password}
+          resources:
+            requests: {cpu: 10m, memory: 64Mi}
+            limits: {memory: 256Mi}
+          volumeMounts:
+            - {name: authority, mountPath: /etc/quorate/tls, readOnly: true}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,56 @@
+{{- $labels := merge (include "quorate.label" . | fromYaml) .Values.monitoring.labels }}
+{{- if .Values.monitoring.serviceMonitor }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: { {{- include "quorate.label" . -}} }
+  endpoints:
+    - port: monitoring
+      scheme: https
+      interval: 15s
+      tlsConfig:
+        serverName: {{ include "quorate.clientName" . }}
+        ca:
+          secret: {name: {{ include "quorate.tlsSecret" . | quote }}, key: ca.crt}
+      {{- with .Values.monitoring.loginSecretName }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: quorate}
+        - action: replace
+          targetLabel: cluster
+          replacement: {{ .Values.monitoring.cluster | default (printf "%s/%s" .Release.Namespace .Release.Name) | replace "$" "$$" | quote }}
+        # The default, the pod's address, changes at each restart.
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_name, __meta_kubernetes_namespace]
+          separator: "."
+          targetLabel: instance
+{{- end }}
+{{- if .Values.monitoring.alerts }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: {{ toJson $labels }}
+spec:
+  {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
+{{- end }}
+{{- if .Values.monitoring.dashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-dashboard
+  labels:
+    {{- include "quorate.label" . | nindent 4 }}
+    grafana_dashboard: "1"
+data:
+  quorate.json: {{ .Files.Get "files/dashboard.json" | toJson }}
+{{- end }}

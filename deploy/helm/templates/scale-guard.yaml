@@ -1,0 +1,35 @@
+{{- if .Values.scaleGuard }}
+{{- $policy := printf "%s.%s.scale-guard" .Release.Name .Release.Namespace }}
+# Refuses to lower the replica count unless the same request declares the nodes decommissioned. The declaration
+# is the StatefulSet's generation, so it is valid only once, and a rollback cannot reuse it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $policy }}
+spec:
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [statefulsets, statefulsets/scale]
+        resourceNames: [{{ quote .Release.Name }}]
+  validations:
+    - expression: >-
+        object.?spec.?replicas.orValue(0) >= oldObject.?spec.?replicas.orValue(0) ||
+        request.?subResource.orValue('') == '' &&
+        object.metadata.?annotations[?'quorate/decommissioned'].orValue('') == string(oldObject.metadata.generation)
+      message: >-
+        deleting these pods would leave their nodes in the cluster as failed replicas. Lower "replicas" with
+        helm upgrade, which decommissions them first, or see "Removing nodes" in docs/operate/kubernetes-tasks.md
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $policy }}
+spec:
+  policyName: {{ $policy }}
+  validationActions: [Deny]
+{{- end }}

@@ -1,0 +1,66 @@
+{{- /*
+The secrets are hooks, and are rendered only if they are missing or outdated. Helm therefore leaves them
+alone in a rollback or an uninstallation, as it does the volumes that need them.
+*/ -}}
+{{- define "quorate.secret" }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ quote .name }}
+  labels: { {{- include "quorate.label" .top -}} }
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+    {{- with .names }}
+    quorate/names: {{ quote . }}
+    {{- end }}
+type: {{ .type }}
+data:
+  {{- range $key, $value := .data }}
+  {{ $key }}: {{ b64enc $value | quote }}
+  {{- end }}
+{{- end }}
+
+{{- $namespace := .Release.Namespace }}
+{{- $superuser := include "quorate.superuserSecret" . }}
+{{- if and .Values.superuser.generate (not (lookup "v1" "Secret" $namespace $superuser)) }}
+  {{- /* A new password would not be that of the existing role. */}}
+  {{- if or (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" .Release.Name)) .Values.join }}
+    {{- fail (printf "the cluster has its roles already: create the secret %s with the username and password of a superuser" $superuser) }}
+  {{- end }}
+  {{- $data := dict "username" .Values.superuser.name "password" (randAlphaNum 32) }}
+  {{- include "quorate.secret" (dict "top" . "name" $superuser "type" "Opaque" "data" $data) }}
+{{- end }}
+
+{{- if eq .Values.tls.source "helm" }}
+  {{- $name := include "quorate.tlsSecret" . }}
+  {{- $names := include "quorate.certificateNames" . }}
+  {{- $existing := lookup "v1" "Secret" $namespace $name }}
+  {{- $issuedFor := dig "metadata" "annotations" "quorate/names" "" $existing }}
+  {{- if and $existing (not $issuedFor) }}
+    {{- fail (printf "the chart did not create the secret %s: set tls.source to secret or cert-manager" $name) }}
+  {{- end }}
+  {{- if ne $issuedFor $names }}
+    {{- $authorityName := printf "%s-authority" .Release.Name }}
+    {{- $authority := dict }}
+    {{- with lookup "v1" "Secret" $namespace $authorityName }}
+      {{- $authority = buildCustomCert (get .data "tls.crt") (get .data "tls.key") }}
+    {{- else }}
+      {{- if $existing }}
+        {{- fail (printf "the certificate needs new names, but its CA is missing: restore the secret %s" $authorityName) }}
+      {{- end }}
+      {{- if .Values.join }}
+        {{- fail (printf "the nodes of all datacenters need the same CA: copy it into the secret %s first" $authorityName) }}
+      {{- end }}
+      {{- $authority = genCA "Quorate authority" 3650 }}
+      {{- $data := dict "tls.crt" $authority.Cert "tls.key" $authority.Key }}
+      {{- include "quorate.secret" (dict "top" . "name" $authorityName "type" "kubernetes.io/tls" "data" $data) }}
+    {{- end }}
+    {{- $dnsNames := list }}
+    {{- range splitList "," $names }}{{ $dnsNames = append $dnsNames . }}{{ end }}
+    {{- $node := genSignedCert "Quorate node" nil $dnsNames 825 $authority }}
+    {{- $data := dict "tls.crt" $node.Cert "tls.key" $node.Key "ca.crt" $authority.Cert }}
+    {{- include "quorate.secret" (dict "top" . "name" $name "type" "kubernetes.io/tls" "data" $data "names" $names) }}
+  {{- end }}
+{{- end }}

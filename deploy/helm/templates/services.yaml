@@ -1,0 +1,46 @@
+# Gives each pod a stable DNS name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: { {{- include "quorate.label" . -}} }
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # nodes must reach each other before they can become ready
+  selector: { {{- include "quorate.label" . -}} }
+  ports:
+    - {name: internode, port: 7000, targetPort: internode}
+    - {name: monitoring, port: 9180, targetPort: monitoring}
+---
+# The contact point for drivers. Its DNS name resolves to all ready pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-client
+  labels: { {{- include "quorate.label" . -}} }
+spec:
+  clusterIP: None # headless, because a driver would mistake a load-balanced cluster IP for a single node
+  selector: { {{- include "quorate.label" . -}} }
+  ports:
+    - {name: cql, port: 9042, targetPort: cql}
+    - {name: client, port: 9160, targetPort: client}
+{{- with .Values.external }}
+{{- if .enabled }}
+---
+# Omits the CQL port, because Cassandra drivers connect to the addresses of pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $.Release.Name }}-external
+  labels: { {{- include "quorate.label" $ -}} }
+  annotations: {{ toJson .annotations }}
+spec:
+  type: {{ .type }}
+  {{- with .sourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector: { {{- include "quorate.label" $ -}} }
+  ports:
+    - {name: client, port: 9160, targetPort: client}
+{{- end }}
+{{- end }}

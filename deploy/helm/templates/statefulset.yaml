@@ -1,0 +1,156 @@
+{{- $name := .Release.Name -}}
+{{- $domain := printf "%s.$(POD_NAMESPACE).%s" $name .Values.dnsSuffix -}}
+{{- $seeds := list -}}
+{{- range until (int (min 3 .Values.replicas)) -}}
+  {{- $seeds = append $seeds (printf "%s-%d.%s" $name . $domain) -}}
+{{- end -}}
+# One StatefulSet spans all zones. With one per zone, an update would restart three replicas at once.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ quote $name }}
+  labels: { {{- include "quorate.label" . -}} }
+  annotations:
+    quorate/replicas: {{ .Values.replicas | int | quote }}
+    {{- with include "quorate.shrinkingSet" . }}
+    # Helm applies this object only after the decommission job has succeeded.
+    quorate/decommissioned: {{ (fromJson .).metadata.generation | int | quote }}
+    {{- end }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ quote $name }}
+  podManagementPolicy: Parallel # creating the cluster requires all seeds; updates are still rolling
+  minReadySeconds: 0 # readiness already gates the rollout, and pods within this period would be replaced together
+  selector:
+    matchLabels: { {{- include "quorate.label" . -}} }
+  template:
+    metadata:
+      labels:
+        {{- include "quorate.label" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      terminationGracePeriodSeconds: 120 # on SIGTERM, the node drains its clients and flushes its memtables
+      {{- include "quorate.pod" . | nindent 6 }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- if .Values.zones.spread }}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          minDomains: 3 # wait for a third zone instead of permanently placing two replicas in one
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor # ignore zones whose machines are all tainted
+          labelSelector:
+            matchLabels: { {{- include "quorate.label" . -}} }
+        {{- end }}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway # a full machine must not block scheduling on the others
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: { {{- include "quorate.label" . -}} }
+      containers:
+        - name: quorate
+          {{- include "quorate.container" . | nindent 10 }}
+          ports:
+            - {name: internode, containerPort: 7000}
+            - {name: cql, containerPort: 9042}
+            - {name: client, containerPort: 9160}
+            - {name: monitoring, containerPort: 9180}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - {name: QUORATE_LISTEN_ADDRESS, value: 0.0.0.0}
+            - name: QUORATE_ADVERTISE_ADDRESS
+              value: $(POD_NAME).{{ $domain }}
+            - name: QUORATE_SEEDS
+              value: {{ .Values.join | default $seeds | join ", " | quote }}
+            - name: QUORATE_RACK
+              {{- with .Values.zones.rack }}
+              value: {{ include "quorate.literal" . }}
+              {{- else }}
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+              {{- end }}
+            - {name: QUORATE_DATA_DIRECTORY, value: /var/lib/quorate/node} # a subdirectory, because root owns the mount point
+            - {name: QUORATE_REPLACE_SAME_NAME, value: "true"}
+            - {name: QUORATE_INTERNODE_TLS_CERTIFICATE, value: /etc/quorate/tls/tls.crt}
+            - {name: QUORATE_INTERNODE_TLS_KEY, value: /etc/quorate/tls/tls.key}
+            - {name: QUORATE_INTERNODE_TLS_AUTHORITY, value: /etc/quorate/tls/ca.crt}
+            - {name: QUORATE_CLIENT_TLS_CERTIFICATE, value: /etc/quorate/tls/tls.crt}
+            - {name: QUORATE_CLIENT_TLS_KEY, value: /etc/quorate/tls/tls.key}
+            - name: QUORATE_INITIAL_SUPERUSER
+              valueFrom:
+                secretKeyRef: {name: {{ include "quorate.superuserSecret" . | quote }}, key: username}
+            - name: QUORATE_INITIAL_SUPERUSER_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ include "quorate.superuserSecret" . | quote }}, key: password}
+            - name: QUORATE_REPOSITORIES
+              {{- if .Values.backup.repositories }}
+              value: {{ include "quorate.literal" (include "quorate.repositories" .) }}
+              {{- else }}
+              valueFrom:
+                secretKeyRef: {name: {{ include "quorate.backupSecret" . | quote }}, key: repositories, optional: true}
+              {{- end }}
+            {{- $settings := deepCopy .Values.settings }}
+            {{- if ne .Values.clusterName "quorate" }}{{ $_ := set $settings "cluster_name" .Values.clusterName }}{{ end }}
+            {{- if ne .Values.datacenter "dc1" }}{{ $_ := set $settings "datacenter" .Values.datacenter }}{{ end }}
+            {{- if not .Values.console.enabled }}{{ $_ := set $settings "console" false }}{{ end }}
+            {{- range $setting, $value := $settings }}
+            - {name: QUORATE_{{ upper $setting }}, value: {{ include "quorate.literal" $value }}}
+            {{- end }}
+            # These let `kubectl exec POD -- quorate admin status` work without options.
+            - {name: QUORATE_HOST, value: $(QUORATE_ADVERTISE_ADDRESS)}
+            - {name: QUORATE_TLS_AUTHORITY, value: /etc/quorate/tls/ca.crt}
+            - {name: QUORATE_USERNAME, value: $(QUORATE_INITIAL_SUPERUSER)}
+            - {name: QUORATE_PASSWORD, value: $(QUORATE_INITIAL_SUPERUSER_PASSWORD)}
+          startupProbe: # /live also responds during commit log replay and bootstrap
+            httpGet: {scheme: HTTPS, port: monitoring, path: /live}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 60
+          livenessProbe:
+            httpGet: {scheme: HTTPS, port: monitoring, path: /live}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: monitoring, path: /ready}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 2
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/quorate}
+            - {name: tls, mountPath: /etc/quorate/tls, readOnly: true} # a subPath would not receive renewed certificates
+            - {name: backup, mountPath: /etc/quorate/backup, readOnly: true}
+            {{- if .Values.backup.claimName }}
+            - {name: repository, mountPath: /var/backups/quorate}
+            {{- end }}
+      volumes:
+        - name: backup
+          secret: {secretName: {{ include "quorate.backupSecret" . | quote }}, defaultMode: 288, optional: true} # mode 0440
+        - name: tls
+          secret: {secretName: {{ include "quorate.tlsSecret" . | quote }}, defaultMode: 288}
+        {{- with .Values.backup.claimName }}
+        - name: repository
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}

@@ -1,0 +1,118 @@
+# These defaults run three small nodes on any cluster, even on one machine. For production, add
+# production.yaml. Every object is named after the release. See docs/operate/kubernetes.md.
+
+image:
+  repository: quorate
+  tag: "" # the chart's appVersion if empty
+  pullPolicy: ""
+  pullSecrets: [] # names of secrets
+
+# The number of nodes. An upgrade that lowers it decommissions the nodes first.
+replicas: 3
+
+# Refuses every other way of lowering the replica count. This creates a ValidatingAdmissionPolicy and
+# its binding, which needs cluster-wide permissions.
+scaleGuard: true
+
+# Neither can change once the nodes have started.
+clusterName: quorate
+datacenter: dc1
+
+# Internode addresses of nodes in another datacenter. If any are given, this release joins their cluster
+# and never creates one.
+join: []
+
+# A node advertises POD.RELEASE.NAMESPACE followed by this suffix. To be reached from another Kubernetes
+# cluster, add the cluster's domain, as in svc.east.example.
+dnsSuffix: svc
+
+zones:
+  # Spreads the pods evenly over three zones, and leaves them pending if there are fewer.
+  spread: false
+  # The rack of every node. If empty, each node takes its zone, which needs Kubernetes 1.35. It cannot
+  # change once the nodes have started.
+  rack: rack1
+  # Declares that an older API server has the feature gate PodTopologyLabelsAdmission.
+  topologyLabels: false
+
+# A node sizes its caches from the memory limit. A CPU limit would stall it for up to 100 ms at a time.
+resources:
+  requests: {cpu: 100m, memory: 512Mi}
+  limits: {memory: 512Mi}
+
+storage:
+  size: 2Gi
+  className: "" # the default class if empty
+
+# Any other node setting, such as {monitor_role: monitors}. See docs/reference/settings.md.
+settings: {}
+
+# The secret RELEASE-superuser has the keys username and password. They create the first role, and the
+# commands in a pod log in with them.
+superuser:
+  generate: true # creates the secret with a random password, unless it exists
+  name: admin
+  secretName: ""
+
+# The secret RELEASE-tls has the keys tls.crt, tls.key and ca.crt.
+tls:
+  # helm: the chart issues a certificate, from the CA in the secret RELEASE-authority if that exists.
+  # cert-manager: cert-manager issues and renews it.
+  # secret: you create the secret.
+  source: helm
+  secretName: ""
+  extraNames: [] # further DNS names for the certificate
+  issuerRef: {} # for cert-manager; a new CA for this release if empty
+
+# The files of the secret RELEASE-backup, such as keys and credentials, appear in /etc/quorate/backup.
+backup:
+  # As in docs/operate/backup-stores.md. If empty, the key "repositories" of the secret is used.
+  repositories: {}
+  secretName: ""
+  claimName: "" # a ReadWriteMany volume claim to mount at /var/backups/quorate
+
+console:
+  enabled: true
+  # The Service RELEASE-console, which keeps each client on one node. It also leads to the metrics.
+  service:
+    enabled: false
+    type: ClusterIP
+    annotations: {}
+  # Creates that Service too. Use the annotations to make your controller connect with HTTPS and keep
+  # each browser on one pod.
+  ingress:
+    enabled: false
+    className: ""
+    host: ""
+    tlsSecretName: ""
+    annotations: {}
+
+# The Service RELEASE-external, for the shell, quorate admin and gRPC clients outside Kubernetes.
+external:
+  enabled: false
+  type: LoadBalancer
+  annotations: {}
+  sourceRanges: []
+
+monitoring:
+  serviceMonitor: false # needs the Prometheus Operator
+  alerts: false # a PrometheusRule; enable it in one release for each Prometheus
+  dashboard: false # a ConfigMap for Grafana's sidecar; enable it in one release for each Grafana
+  labels: {} # for the ServiceMonitor and the PrometheusRule, if your Prometheus selects by label
+  cluster: "" # the label "cluster" of the metrics; NAMESPACE/RELEASE if empty
+  loginSecretName: "" # a secret with username and password, for the setting metrics_login
+
+# Each list holds NetworkPolicy peers. An empty list admits no one besides the release's own pods.
+networkPolicy:
+  enabled: false
+  clients: [{podSelector: {}}] # ports 9042 and 9160; by default, the pods of this namespace
+  monitoring: [] # port 9180: metrics and the console
+  nodes: [] # ports 7000 and 9160: the nodes of other datacenters
+
+serviceAccountName: "" # an existing account, for example with an identity for the backup store
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+podLabels: {}
+podAnnotations: {}

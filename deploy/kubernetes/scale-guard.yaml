@@ -1,0 +1,34 @@
+# Optional: kubectl apply -f scale-guard.yaml. For another namespace, change the selector and the names.
+#
+# Refuses to lower the replica count unless the same request declares the nodes decommissioned. The declaration
+# is the StatefulSet's generation, so it is valid only once, and a rollback cannot reuse it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: quorate.quorate.scale-guard
+spec:
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: "quorate"}
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [statefulsets, statefulsets/scale]
+        resourceNames: ["quorate"]
+  validations:
+    - expression: >-
+        object.?spec.?replicas.orValue(0) >= oldObject.?spec.?replicas.orValue(0) ||
+        request.?subResource.orValue('') == '' &&
+        object.metadata.?annotations[?'quorate/decommissioned'].orValue('') == string(oldObject.metadata.generation)
+      message: >-
+        deleting these pods would leave their nodes in the cluster as failed replicas. Lower "replicas" with
+        helm upgrade, which decommissions them first, or see "Removing nodes" in docs/operate/kubernetes-tasks.md
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: quorate.quorate.scale-guard
+spec:
+  policyName: quorate.quorate.scale-guard
+  validationActions: [Deny]

@@ -1,0 +1,94 @@
+"""Tests what the chart renders, without a cluster."""
+
+import json
+import re
+import tempfile
+import tomllib
+import unittest
+from pathlib import Path
+
+from tools import CHART, PRODUCTION, REPOSITORY, CommandError, kubectl, run
+
+MANIFESTS = REPOSITORY / "deploy/kubernetes"
+
+
+def render(*arguments: str, version: str = "1.35.0") -> str:
+    return run("helm", "template", "quorate", CHART, "--namespace=quorate", f"--kube-version={version}", *arguments)
+
+
+def only(*templates: str) -> list[str]:
+    return [f"--show-only=templates/{name}.yaml" for name in templates]
+
+
+def normalized(manifests: str) -> str:
+    """Removes comments and differences of order and style."""
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "all.yaml").write_text(manifests)
+        Path(directory, "kustomization.yaml").write_text("{namespace: quorate, resources: [all.yaml]}")
+        return kubectl("kustomize", directory)
+
+
+class Rendering(unittest.TestCase):
+    maxDiff = None
+
+    def test_chart_passes_lint_and_has_the_version_of_the_program(self) -> None:
+        run("helm", "lint", "--strict", CHART)
+        version = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+        self.assertIn(f"\nversion: {version}\nappVersion: {version}\n", (CHART / "Chart.yaml").read_text())
+
+    def test_manifests_equal_the_production_values(self) -> None:
+        chart = normalized(render(PRODUCTION, "--set=image.tag=any", *only("statefulset", "services", "budget")))
+        chart = chart.replace("quorate:any", "quorate").replace('  annotations:\n    quorate/replicas: "3"\n', "")
+        self.assertEqual(kubectl("kustomize", str(MANIFESTS)), chart)
+
+    def test_optional_manifests_equal_the_chart(self) -> None:
+        certificates = render("--set=tls.source=cert-manager", *only("certificates"))
+        self.assertEqual(kubectl("kustomize", str(MANIFESTS / "cert-manager")), normalized(certificates))
+        guard = (MANIFESTS / "scale-guard.yaml").read_text()
+        self.assertEqual(normalized(guard), normalized(render(*only("scale-guard"))))
+
+    def test_defaults_need_no_zones_and_no_recent_kubernetes(self) -> None:
+        self.assertNotIn("topology.kubernetes.io/zone", render(*only("statefulset"), version="1.30.0"))
+        with self.assertRaisesRegex(CommandError, "does not tell a pod its zone"):
+            render(PRODUCTION, version="1.34.0")
+        render(PRODUCTION, "--set=zones.rack=all", version="1.34.0")
+
+    def test_bad_values_are_refused_with_the_reason(self) -> None:
+        for values, reason in [
+            ("replica=3", "replica"),
+            ("replicas=0", "replicas"),
+            ("tls.source=none", "source"),
+            ("storage.size=large", "size"),
+            ("resources.limits=null", "limits"),
+            ("backup.repositories.main.bucket=b", "bucket"),
+            ("settings.seeds=a", "managed by the chart"),
+            ("console.ingress.enabled=true", "console.ingress.host"),
+            ("zones.spread=true,replicas=6", "could share a zone"),
+            ("join={a}", "username and password of a superuser"),
+            ("join={a},superuser.generate=false", "the same CA"),
+            ("join={a},superuser.generate=false,tls.source=cert-manager", "the same CA"),
+        ]:
+            with self.subTest(values), self.assertRaisesRegex(CommandError, reason):
+                render(f"--set={values}")
+
+    def test_settings_and_repositories_stay_text(self) -> None:
+        repositories = {"main": {"url": 'file:///a "b" }', "key_files": ["/k"]}}
+        settings = {"memory_bytes": 4294967296, "audit_tables": ["a", "b"], "monitor_role": '$(POD_NAME)"\n'}
+        values = [f"--set-json=backup.repositories={json.dumps(repositories)}"]
+        values += [f"--set-json=settings={json.dumps(settings)}"]
+        rendered = render(*values, *only("statefulset"))
+        found = re.findall(r'name: QUORATE_(\w+),?\s+value: (".*")', rendered)
+        variables = {name: json.loads(value) for name, value in found}
+        self.assertEqual(tomllib.loads(f"value = {variables['REPOSITORIES']}")["value"], repositories)
+        self.assertEqual(variables["MEMORY_BYTES"], "4294967296")
+        self.assertEqual(variables["AUDIT_TABLES"], "a,b")
+        self.assertEqual(variables["MONITOR_ROLE"], '$$(POD_NAME)"\n')
+
+    def test_monitoring_objects_hold_every_alert_and_name_the_cluster(self) -> None:
+        values = "--set=monitoring.serviceMonitor=true,monitoring.alerts=true,monitoring.dashboard=true"
+        rendered = render(values, *only("monitoring"))
+        alerts = (REPOSITORY / "deploy/monitoring/alerts.yaml").read_text()
+        self.assertIn("\nspec:\n  " + alerts.strip().replace("\n", "\n  "), rendered)
+        self.assertIn('targetLabel: cluster\n          replacement: "quorate/quorate"', rendered)
+        dashboard = json.loads(rendered.partition("quorate.json: ")[2].splitlines()[0])
+        self.assertEqual(dashboard, (REPOSITORY / "deploy/monitoring/dashboard.json").read_text())
