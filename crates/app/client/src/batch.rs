@@ -5,7 +5,8 @@ use crate::{PreparedStatement, RequestOptions, Value, Values};
 use quorate_proto::v1::batch_request::Kind;
 use quorate_types::ConsistencyLevel;
 
-/// A batch of INSERT, UPDATE and DELETE statements, sent as one request.
+/// A batch of INSERT, UPDATE and DELETE statements, sent as one request. Prefer
+/// [`Client::cql_batch`](crate::Client::cql_batch), which prepares the statements.
 ///
 /// A logged batch is applied completely or not at all, even if nodes fail partway. An unlogged batch
 /// only saves round trips.

@@ -6,7 +6,7 @@ use crate::batch::EntryStatement;
 use crate::connector::Connector;
 use crate::executor::{Inner, Job};
 use crate::pages::{pages_from, rows_of};
-use crate::query::is_select;
+use crate::query::is_read_only;
 use crate::routing::Routing;
 use crate::session::{SessionPosition, SharedSession};
 use crate::statement::{Form, Overrides};
@@ -140,7 +140,7 @@ impl Client {
             options,
             overrides,
         } = query;
-        let reads = is_select(cql);
+        let reads = is_read_only(cql);
         let request = convert::execute_request(
             StatementKind::Cql(mem::take(cql)),
             mem::take(values),
@@ -433,7 +433,15 @@ impl Client {
     /// Returns the channel to the node that supplies the cluster view. It is not part of the driver's stable API.
     #[doc(hidden)]
     pub fn channel(&self) -> Option<tonic::transport::Channel> {
-        Some(self.inner.connector.subscribed.load_full()?.channel.clone())
+        Some(
+            self.inner
+                .connector
+                .subscribed
+                .load_full()?
+                .link
+                .channel
+                .clone(),
+        )
     }
 
     pub(crate) fn timeout(&self, options: &RequestOptions) -> Duration {

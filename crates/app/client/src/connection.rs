@@ -9,8 +9,9 @@
 //! * **SN2** No call is left waiting after the connection breaks.
 //! * **SN3** At most `in_flight_max` requests are queued or in flight.
 
-use crate::connector::Connector;
+use crate::connector::{Connector, Link};
 use crate::error::of_status;
+use crate::task_group::TaskGroup;
 use crate::{convert, framing, proto, watch};
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
@@ -22,16 +23,16 @@ use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::yield_now;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{self, HeaderValue};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -91,18 +92,20 @@ pub(crate) struct OpenedSession {
     queue: mpsc::UnboundedSender<Queued>,
     shared: Arc<Shared>,
     responses: Body,
+    tasks: TaskGroup,
 }
 
 impl OpenedSession {
-    pub(crate) async fn open(channel: Channel, connector: &Connector) -> Result<Self, String> {
-        let opening = Box::pin(Self::handshake(channel, connector));
+    pub(crate) async fn open(link: Link, connector: &Connector) -> Result<Self, String> {
+        let opening = Box::pin(Self::handshake(link, connector));
         match tokio::time::timeout(connector.settings.connect_timeout, opening).await {
             Ok(session) => session.map_err(|status| of_status(&status)),
             Err(_) => Err("timed out while opening a session".to_owned()),
         }
     }
 
-    async fn handshake(mut channel: Channel, connector: &Connector) -> Result<Self, Status> {
+    async fn handshake(link: Link, connector: &Connector) -> Result<Self, Status> {
+        let Link { mut channel, tasks } = link;
         let (queue, queued) = mpsc::unbounded_channel();
         let shared = Arc::<Shared>::default();
         let outgoing = Outgoing {
@@ -155,6 +158,7 @@ impl OpenedSession {
             queue,
             shared,
             responses,
+            tasks,
         })
     }
 
@@ -169,6 +173,7 @@ impl OpenedSession {
             queue,
             shared,
             responses,
+            tasks,
             ..
         } = self;
         let connection = Connection {
@@ -177,7 +182,7 @@ impl OpenedSession {
             shared: Arc::clone(&shared),
             is_silent: Arc::clone(&is_silent),
         };
-        tokio::spawn(async move {
+        tasks.spawn(Box::pin(async move {
             let message = deliver(responses, &shared, &is_silent)
                 .await
                 .err()
@@ -188,7 +193,7 @@ impl OpenedSession {
                 let _ = call.reply.send(Err(message.clone()));
             }
             on_break();
-        });
+        }));
         connection
     }
 }
@@ -276,10 +281,14 @@ impl http_body::Body for Outgoing {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
-        // Let the other runnable callers queue their requests first, which saves a system call for each.
-        if !this.has_yielded && !this.queued.is_empty() {
+        // On a busy connection, let the other runnable callers queue their requests first, which saves a system call
+        // for each. On an idle one, waiting would only cost time.
+        if !this.has_yielded
+            && !this.queued.is_empty()
+            && !lock(&this.shared.pending).is_empty()
+            && pin!(yield_now()).poll(context).is_pending()
+        {
             this.has_yielded = true;
-            context.waker().wake_by_ref();
             return Poll::Pending;
         }
         this.has_yielded = false;

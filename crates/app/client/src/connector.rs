@@ -13,6 +13,7 @@ use crate::connection::OpenedSession;
 use crate::error::with_causes;
 use crate::metrics::Counters;
 use crate::settings::Settings;
+use crate::task_group::TaskGroup;
 use crate::{Access, ClusterView};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_proto::CLUSTER_ID_HEADER;
@@ -46,7 +47,14 @@ pub(crate) struct Connector {
 pub(crate) struct Subscribed {
     pub(crate) host_id: Option<HostId>,
     pub(crate) address: String,
+    pub(crate) link: Link,
+}
+
+/// An HTTP/2 connection and the task that drives it.
+#[derive(Debug, Clone)]
+pub(crate) struct Link {
     pub(crate) channel: Channel,
+    pub(crate) tasks: TaskGroup,
 }
 
 /// The node to connect to.
@@ -114,7 +122,7 @@ impl Connector {
             && target.may_share
             && subscribed.host_id == Some(target.host_id)
             && direct.as_ref() != Ok(&subscribed.address)
-            && let Ok(session) = OpenedSession::open(subscribed.channel.clone(), self).await
+            && let Ok(session) = OpenedSession::open(subscribed.link.clone(), self).await
             && session.host_id == target.host_id
         {
             return Ok(session);
@@ -164,22 +172,24 @@ impl Connector {
         &self,
         address: &str,
         advertised: Option<&str>,
-    ) -> Result<Channel, String> {
+    ) -> Result<Link, String> {
         let access = &self.settings.access;
-        let channel = self.dial_with(address, access).await;
-        if let (Err(error), Some(advertised)) = (&channel, advertised)
+        let link = self.dial_with(address, access).await;
+        if let (Err(error), Some(advertised)) = (&link, advertised)
             && let Some(access) = access.for_advertised_name(error, advertised)
         {
             return self.dial_with(address, &access).await;
         }
-        channel
+        link
     }
 
-    async fn dial_with(&self, address: &str, access: &Access) -> Result<Channel, String> {
+    async fn dial_with(&self, address: &str, access: &Access) -> Result<Link, String> {
         let settings = &self.settings;
+        let tasks = TaskGroup::start();
         let endpoint = access
             .endpoint(address)
             .map_err(|error| with_causes(&error))?
+            .executor(tasks.clone())
             .connect_timeout(settings.connect_timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(settings.keep_alive)
@@ -189,7 +199,7 @@ impl Connector {
             .initial_stream_window_size(Some(4 << 20))
             .initial_connection_window_size(Some(8 << 20));
         match timeout(settings.connect_timeout, Box::pin(endpoint.connect())).await {
-            Ok(Ok(channel)) => Ok(channel),
+            Ok(Ok(channel)) => Ok(Link { channel, tasks }),
             Ok(Err(error)) => Err(access.explain(with_causes(&error))),
             Err(_) => Err("timed out while connecting".to_owned()),
         }

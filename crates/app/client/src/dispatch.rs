@@ -1,7 +1,8 @@
 //! Sends one request to the nodes of its query plan.
 //!
 //! An *execution* takes nodes from the plan, one after another, until it has a result. While it waits, the dispatch
-//! probes its node, and may start a speculative execution that takes from the same plan.
+//! probes its node, and may start a speculative execution that takes from the same plan. A request with an idempotency
+//! key instead gives up its silent node, and is retried.
 
 use crate::attempts::Attempts;
 use crate::connection::{CallError, Connection};
@@ -22,7 +23,7 @@ use quorate_types::sync::lock;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const EXECUTIONS_MAX: usize = 3;
 /// A larger request can delay the probe behind it, and a copy would only compete for the same link.
@@ -78,15 +79,26 @@ impl<'a> Dispatch<'a> {
         }
     }
 
-    pub(crate) async fn run(&self) -> Result<Box<Response>, ClientError> {
+    /// Runs the request until it has a result, or its timeout has passed since `started`.
+    pub(crate) async fn run(&self, started: Instant) -> Result<Box<Response>, ClientError> {
         let has_alternative = lock(&self.state).plan.len() > 1;
-        let mut first = pin!(self.execute(None));
-        let finished = if !has_alternative {
-            first.await
-        } else if let Ok(finished) = timeout(self.delay() / 2, &mut first).await {
-            finished
+        let time_left = self.job.time_left(started);
+        // Most requests end before their first probe, and so need only one timer.
+        let wait = if has_alternative {
+            time_left.min(self.delay() / 2)
         } else {
-            Box::pin(self.speculate(first.boxed())).await
+            time_left
+        };
+        let mut first = pin!(self.execute(None));
+        let finished = match timeout(wait, &mut first).await {
+            Ok(finished) => finished,
+            Err(_) if wait == time_left => return Err(ClientError::Timeout),
+            Err(_) => {
+                let speculating = Box::pin(self.speculate(first.boxed()));
+                timeout(self.job.time_left(started), speculating)
+                    .await
+                    .map_err(|_| ClientError::Timeout)?
+            }
         };
         finished.unwrap_or_else(|| {
             let mut state = lock(&self.state);
@@ -105,7 +117,8 @@ impl<'a> Dispatch<'a> {
     /// Waits for a slow execution, and starts others. A request that must not be repeated still probes its node, so
     /// that later requests avoid it.
     async fn speculate<'s>(&'s self, first: BoxFuture<'s, Finished>) -> Finished {
-        let may_speculate = self.job.may_run_late() && self.bytes <= SPECULATED_BYTES_MAX;
+        let is_small = self.bytes <= SPECULATED_BYTES_MAX;
+        let may_speculate = is_small && self.job.may_run_late();
         let mut running = FuturesUnordered::from_iter([first]);
         let mut pause = Duration::ZERO;
         loop {
@@ -121,6 +134,9 @@ impl<'a> Dispatch<'a> {
                     }
                 }
                 index = self.overdue_node(pause) => {
+                    if is_small && let Some(error) = index.and_then(|index| self.abandon(index)) {
+                        return Some(Err(error));
+                    }
                     if index.is_some() && may_speculate && running.len() < EXECUTIONS_MAX {
                         running.push(self.execute(index).boxed());
                     }
@@ -128,6 +144,34 @@ impl<'a> Dispatch<'a> {
             }
             pause = self.delay() / 2;
         }
+    }
+
+    /// Gives up the attempt of a request with an idempotency key, if its node is silent and a retry can succeed.
+    ///
+    /// RN4: the attempt must not race with its retry. It could report that the conditions do not hold, which only a
+    /// retry records, and the retry could then be applied.
+    fn abandon(&self, index: usize) -> Option<ClientError> {
+        let routing = &self.routing;
+        let node = routing.nodes.get(index)?;
+        // The retry of an increment cancels the first attempt, and may then need every replica.
+        let may_need_down_node = !self.job.prefers_leader
+            && routing
+                .view
+                .nodes
+                .iter()
+                .any(|node| !node.up && node.state != "Left");
+        let mut state = lock(&self.state);
+        let has_alternative = state.plan.iter().any(|other| {
+            routing.is_same_datacenter(index, *other) && routing.is_responsive(*other)
+        });
+        if !self.job.has_key() || !node.is_silent() || !has_alternative || may_need_down_node {
+            return None;
+        }
+        state.attempts.record_lost_response();
+        Some(ClientError::Transport {
+            address: node.address().to_owned(),
+            message: "the node did not answer a probe".to_owned(),
+        })
     }
 
     /// Probes the node of the latest attempt after `pause`. Returns it if the policy calls for another execution.
@@ -145,6 +189,7 @@ impl<'a> Dispatch<'a> {
     async fn execute(&self, overdue: Option<usize>) -> Finished {
         let counters = &self.client.connector.counters;
         let mut counter = overdue.map(|_| &counters.speculative_executions);
+        let mut reconnected = None;
         loop {
             let next = self.take_node(overdue)?;
             let connected = match self.routing.nodes.get(next)?.open_connection() {
@@ -164,7 +209,7 @@ impl<'a> Dispatch<'a> {
                 "sending the request"
             );
             lock(&self.state).latest = Some((index, Arc::clone(&connection)));
-            let failure = match self.attempt(node, connection).await {
+            let failure = match self.attempt(node, &connection).await {
                 Ok(response) => return Some(Ok(response)),
                 Err(failure) => failure,
             };
@@ -178,6 +223,11 @@ impl<'a> Dispatch<'a> {
                 (CallError::Refused(error, _), _) => return Some(Err(error.into())),
                 (CallError::Lost(message), _) if !self.job.idempotent => {
                     return Some(Err(ClientError::Transport { address, message }));
+                }
+                // The connection had broken unnoticed, but the node may still be up.
+                (CallError::NotSent(_), RetryDecision::SameNode) if reconnected != Some(index) => {
+                    reconnected = Some(index);
+                    state.plan.insert(0, index);
                 }
                 (CallError::NotSent(message) | CallError::Lost(message), _) => {
                     state.tried.push((address, message));
@@ -260,12 +310,10 @@ impl<'a> Dispatch<'a> {
     /// if the node does not know them.
     async fn attempt(
         &self,
-        node: &Arc<Node>,
-        mut connection: Arc<Connection>,
+        node: &Node,
+        connection: &Connection,
     ) -> Result<Box<Response>, (CallError, RetryDecision)> {
-        let not_sent = |message| (CallError::NotSent(message), RetryDecision::NextNode);
         let mut has_prepared = self.job.prepared.is_empty();
-        let mut has_reconnected = false;
         let mut updated: Option<Box<Request>> = None;
         loop {
             let request = updated.as_deref().unwrap_or(&self.job.request);
@@ -278,13 +326,7 @@ impl<'a> Dispatch<'a> {
                     lock(&self.state).attempts.record_error(&error, receipt);
                     error
                 }
-                CallError::NotSent(message) if has_reconnected => return Err(not_sent(message)),
-                // The connection had broken unnoticed, but the node may still be up.
-                CallError::NotSent(_) => {
-                    has_reconnected = true;
-                    connection = node.connected().await.map_err(not_sent)?;
-                    continue;
-                }
+                CallError::NotSent(_) => return Err((failure, RetryDecision::SameNode)),
                 CallError::Lost(_) => {
                     lock(&self.state).attempts.record_lost_response();
                     return Err((failure, RetryDecision::NextNode));
@@ -294,7 +336,7 @@ impl<'a> Dispatch<'a> {
             if matches!(error, RequestError::Unprepared(_)) && !has_prepared {
                 // The execution was rejected as unprepared, so it was not applied, whatever happens now.
                 is_idempotent = true;
-                error = match Box::pin(self.prepare_again(&connection)).await {
+                error = match Box::pin(self.prepare_again(connection)).await {
                     Ok(request) => {
                         has_prepared = true;
                         updated = request;
@@ -302,7 +344,7 @@ impl<'a> Dispatch<'a> {
                     }
                     Err(CallError::Refused(error, _)) => error,
                     Err(CallError::NotSent(message) | CallError::Lost(message)) => {
-                        return Err(not_sent(message));
+                        return Err((CallError::NotSent(message), RetryDecision::NextNode));
                     }
                 };
             }

@@ -1,7 +1,7 @@
 //! Executes requests: tries the nodes of the query plan in order, within the request's timeout.
 //!
-//! `Inner::run` applies the size limit and the timeout. `resolve` retries a request with an idempotency
-//! key until its outcome is known. A `Dispatch` walks the query plan.
+//! `Inner::run` applies the size limit. `resolve` retries a request with an idempotency key until its outcome
+//! is known. A `Dispatch` walks the query plan and applies the timeout.
 //!
 //! # Invariants
 //!
@@ -9,6 +9,7 @@
 //! * **RN2** All attempts of a request send the same values and the same timestamp.
 //! * **RN3** A counter update or LWT that may have been applied is resent only with its idempotency
 //!   key, and is marked as a retry.
+//! * **RN4** Once a retry with an idempotency key is sent, the responses to earlier attempts are ignored.
 
 use crate::attempts::Attempts;
 use crate::clock::Clock;
@@ -31,7 +32,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 
@@ -90,6 +91,15 @@ impl Job<'_> {
             Request::Batch(request) => request.options.as_ref(),
             Request::Prepare(_) | Request::Load(_) => None,
         }
+    }
+
+    pub(crate) fn has_key(&self) -> bool {
+        self.sent_options()
+            .is_some_and(|options| !options.operation.is_empty())
+    }
+
+    pub(crate) fn time_left(&self, started: Instant) -> Duration {
+        self.timeout.saturating_sub(started.elapsed())
     }
 
     fn is_in_session(&self) -> bool {
@@ -182,14 +192,9 @@ impl Inner {
         }
         let span = job.span();
         let started = Instant::now();
-        let result = {
-            let time_limit = job.timeout;
-            let resolving = pin!(self.resolve(job, bytes + ENVELOPE_BYTES, attempts));
-            tokio::time::timeout(time_limit, resolving)
-                .instrument(span.clone())
-                .await
-                .unwrap_or(Err(ClientError::Timeout))
-        };
+        let result = pin!(self.resolve(job, bytes + ENVELOPE_BYTES, started, attempts))
+            .instrument(span.clone())
+            .await;
         self.connector
             .counters
             .record(started.elapsed(), result.as_ref().err());
@@ -204,28 +209,34 @@ impl Inner {
         &self,
         job: &mut Job<'_>,
         bytes: usize,
+        started: Instant,
         attempts: &mut Attempts,
     ) -> Result<Box<Response>, ClientError> {
         // RN3: ignore the caller's idempotency flag, because every retry must be marked as one.
-        let has_key = job.keyed_options().is_some();
-        job.idempotent &= !has_key;
+        job.idempotent &= !job.has_key();
         let mut unresolved = None;
         loop {
-            let outcome = Dispatch::new(self, job, bytes, attempts).run().await;
+            let outcome = Dispatch::new(self, job, bytes, attempts).run(started).await;
             let (Err(error), Some(options)) = (&outcome, job.keyed_options()) else {
                 return outcome;
             };
             if !is_outcome_unknown(error, options.operation_repeated) {
                 // A rejected retry does not reveal the outcome of earlier attempts.
-                let is_known = matches!(
-                    error,
-                    ClientError::Request(RequestError::ConditionalTimeout { .. })
-                );
-                return unresolved.filter(|_| !is_known).map_or(outcome, Err);
+                return match error {
+                    ClientError::Timeout
+                    | ClientError::Request(RequestError::ConditionalTimeout { .. }) => outcome,
+                    _ => unresolved.map_or(outcome, Err),
+                };
             }
             options.operation_repeated = true;
+            // After the loss of the first node, the next one can answer at once.
+            if unresolved.is_some() || !matches!(error, ClientError::Transport { .. }) {
+                sleep(RETRY_DELAY.min(job.time_left(started))).await;
+            }
+            if job.time_left(started).is_zero() {
+                return Err(ClientError::Timeout);
+            }
             unresolved = unresolved.or(outcome.err());
-            tokio::time::sleep(RETRY_DELAY).await;
             self.connector.counters.retries.increment();
         }
     }

@@ -62,8 +62,8 @@
 //! All retries happen within the request's timeout. A [`RetryPolicy`] replaces the rules for errors
 //! from nodes, and [`Speculation`] those for nodes that do not answer.
 //!
-//! A `SELECT` counts as idempotent. A prepared statement is idempotent if the server reports it as
-//! such. That includes an `INSERT` of plain values, because the driver assigns the write timestamp
+//! `SELECT`, `DESCRIBE`, `LIST` and `USE` count as idempotent. A prepared statement is idempotent if the server
+//! reports it as such. That includes an `INSERT` of plain values, because the driver assigns the write timestamp
 //! and reuses it for retries. [`Cql::idempotent`] overrides these defaults. To make a
 //! lightweight transaction or a counter update safe to retry, attach an idempotency key with
 //! [`Operation`].
@@ -115,6 +115,7 @@ mod settings;
 mod speculation;
 mod statement;
 mod statement_cache;
+mod task_group;
 mod value;
 mod values;
 mod watch;

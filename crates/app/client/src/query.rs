@@ -34,7 +34,7 @@ pub struct RequestOptions {
     pub timestamp: Option<i64>,
     /// Whether the response should include a [`Receipt`](crate::Receipt).
     pub receipt: bool,
-    /// Whether the request is safe to retry. By default, this holds for SELECTs and for prepared
+    /// Whether the request is safe to retry. By default, this holds for reads and for prepared
     /// statements that the server reports as idempotent.
     pub idempotent: Option<bool>,
     /// The only node that may coordinate the request. By default, the driver chooses.
@@ -133,16 +133,21 @@ impl From<String> for Query {
     }
 }
 
-/// Returns whether a statement begins with SELECT, ignoring whitespace and comments. No other statement
-/// is known to be idempotent without preparing it.
-pub(crate) fn is_select(cql: &str) -> bool {
-    first_word(cql).eq_ignore_ascii_case("select")
+/// Returns whether a statement changes nothing in the cluster. No other statement is known to be idempotent without
+/// preparing it.
+pub(crate) fn is_read_only(cql: &str) -> bool {
+    begins_with(cql, &["select", "describe", "desc", "list", "use"])
 }
 
 /// Returns whether a statement reads or writes rows.
 pub(crate) fn is_dml(cql: &str) -> bool {
+    begins_with(cql, &["select", "insert", "update", "delete", "begin"])
+}
+
+/// Ignores whitespace and comments.
+fn begins_with(cql: &str, keywords: &[&str]) -> bool {
     let word = first_word(cql);
-    ["select", "insert", "update", "delete", "begin"]
+    keywords
         .iter()
         .any(|keyword| word.eq_ignore_ascii_case(keyword))
 }
@@ -169,14 +174,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_text_that_begins_with_select_reads() {
+    fn first_keyword_shows_whether_a_statement_is_read_only() {
         for reads in [
             "SELECT * FROM t",
             "  select count(*) from t",
             "-- all of them\nSELECT\n* FROM t",
             "/* one */ // two\n select(a) from t",
+            "USE shop",
+            "desc tables",
+            "LIST ROLES",
         ] {
-            assert!(is_select(reads), "{reads}");
+            assert!(is_read_only(reads), "{reads}");
         }
         for other in [
             "",
@@ -186,7 +194,7 @@ mod tests {
             "/* SELECT",
             "BEGIN BATCH",
         ] {
-            assert!(!is_select(other), "{other}");
+            assert!(!is_read_only(other), "{other}");
         }
     }
 }

@@ -14,11 +14,8 @@ use std::fmt;
 ///
 /// ```no_run
 /// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
-/// use quorate_client::{Query, RequestOptions};
-///
-/// let options = RequestOptions { receipt: true, ..Default::default() };
-/// let query = Query::new("SELECT * FROM shop.carts WHERE user = 'ada'").options(options);
-/// if let Some(receipt) = client.query(query).await?.receipt {
+/// let select = client.cql("SELECT * FROM shop.carts WHERE user = 'ada'");
+/// if let Some(receipt) = &select.with_receipt().execute().await?.receipt {
 ///     eprintln!("{receipt}");
 ///     assert!(receipt.answered >= receipt.block_for);
 /// }

@@ -68,13 +68,21 @@ impl Routing {
 
     /// Returns the indexes of the nodes to try, best first.
     pub(crate) fn plan(&self, hint: RoutingHint<'_>) -> Vec<usize> {
-        let health = |index: usize| match self.nodes.get(index) {
+        order(&self.view, |index| self.health(index), hint)
+    }
+
+    fn health(&self, index: usize) -> Health {
+        match self.nodes.get(index) {
             None => Health::Unreachable,
             Some(node) if node.is_unreachable() => Health::Unreachable,
             Some(node) if node.is_silent() => Health::Silent,
             Some(_) => Health::Good,
-        };
-        order(&self.view, health, hint)
+        }
+    }
+
+    /// Returns whether nothing suggests that a node would fail to answer.
+    pub(crate) fn is_responsive(&self, index: usize) -> bool {
+        self.view.nodes.get(index).is_some_and(|node| node.up) && self.health(index) == Health::Good
     }
 
     pub(crate) fn is_same_datacenter(&self, a: usize, b: usize) -> bool {

@@ -1,7 +1,7 @@
 //! The arguments of [`Client::send`](crate::Client::send): bound statements, and the type that accepts
 //! any kind of statement.
 
-use crate::query::is_select;
+use crate::query::is_read_only;
 use crate::{Batch, PreparedStatement, Query, RequestOptions, Values};
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
@@ -100,7 +100,7 @@ pub(crate) enum Form {
 impl Statement {
     pub(crate) fn reads(&self) -> bool {
         match &self.form {
-            Form::Query(query) => is_select(&query.cql),
+            Form::Query(query) => is_read_only(&query.cql),
             Form::Bound(bound) => bound.statement.reads(),
             Form::Batch(_) => false,
         }

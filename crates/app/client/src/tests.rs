@@ -2,6 +2,7 @@
 
 mod addresses;
 mod outcomes;
+mod paused;
 mod policies;
 mod typed;
 mod types;

@@ -1,11 +1,11 @@
 //! Keeps the cluster view up to date through a subscription to one node, and fails over to another node
-//! when the subscription breaks.
+//! when the subscription breaks or requests find its node silent.
 
 use crate::connection::CallError;
 use crate::connector::{Connector, Subscribed};
 use crate::executor::Inner;
 use crate::framing::MESSAGE_BYTES_MAX;
-use crate::{ClientError, ClusterView, proto};
+use crate::{ClientError, ClusterView, NodeView, proto};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use proto::quorate_client::QuorateClient;
@@ -20,6 +20,8 @@ use tonic::{Code, Response, Status, Streaming};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The interval at which an idle subscription checks whether its node is silent.
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 type Snapshots = Streaming<proto::ClusterSnapshot>;
 
@@ -81,12 +83,11 @@ impl Subscription {
             Self::open_any(&candidates, connector, settings.speculation.delay()).await?;
         // The node that answers determines the local datacenter, which must not depend on a race.
         if settings.datacenter.is_none()
-            && settings.contact_points.first() != Some(&subscription.source.address)
-            && view
-                .nodes
-                .chunk_by(|a, b| a.datacenter == b.datacenter)
-                .count()
-                > 1
+            && settings
+                .contact_points
+                .iter()
+                .take_while(|point| **point != subscription.source.address)
+                .any(|point| may_be_remote(point, &view))
         {
             return Self::open_any(&candidates, connector, Duration::MAX).await;
         }
@@ -135,19 +136,20 @@ impl Subscription {
     ) -> Result<(Self, ClusterView), CallError> {
         let settings = &connector.settings;
         let address = candidate.address.clone();
-        let channel = connector
+        let link = connector
             .dial(&address, candidate.advertised.as_deref())
             .await
             .map_err(CallError::NotSent)?;
         let opening = async {
-            let (headers, mut snapshots, _) =
-                snapshots(channel.clone(), connector).await?.into_parts();
+            let (headers, mut snapshots, _) = snapshots(link.channel.clone(), connector)
+                .await?
+                .into_parts();
             let view = ClusterView::from_proto(next_snapshot(&mut snapshots).await?, &address);
             let subscription = Self {
                 source: Arc::new(Subscribed {
                     host_id: view.host_id,
                     address,
-                    channel,
+                    link,
                 }),
                 cluster_id: headers.get(CLUSTER_ID_HEADER).cloned(),
                 snapshots,
@@ -198,25 +200,62 @@ impl Subscription {
     }
 }
 
+/// Returns whether a contact point may lead to another datacenter than that of the node that sent `view`.
+fn may_be_remote(point: &str, view: &ClusterView) -> bool {
+    let source = view.host_id.and_then(|host_id| view.node(host_id));
+    let is_remote =
+        |node: &NodeView| source.is_none_or(|source| source.datacenter != node.datacenter);
+    match view.nodes.iter().find(|node| node.address == point) {
+        Some(node) => is_remote(node),
+        None => view.nodes.iter().any(is_remote),
+    }
+}
+
 /// Installs each new view until the client is dropped.
 pub(crate) async fn follow(client: Weak<Inner>, mut subscription: Subscription) {
     loop {
         let address = &subscription.source.address;
-        while let Ok(snapshot) = next_snapshot(&mut subscription.snapshots).await {
-            let Some(client) = client.upgrade() else {
-                return;
-            };
-            client.install_view(ClusterView::from_proto(snapshot, address));
-        }
-        tracing::debug!(
-            address,
-            "lost the subscription to cluster events; trying another node"
-        );
-        match resubscribe(&client).await {
-            Some(found) => subscription = found,
-            None => return,
+        let next = next_snapshot(&mut subscription.snapshots);
+        match timeout(SILENCE_CHECK_INTERVAL, next).await {
+            Ok(Ok(snapshot)) => match client.upgrade() {
+                Some(client) => client.install_view(ClusterView::from_proto(snapshot, address)),
+                None => return,
+            },
+            Ok(Err(_)) => {
+                tracing::debug!(
+                    address,
+                    "lost the subscription to cluster events; trying another node"
+                );
+                match resubscribe(&client).await {
+                    Some(found) => subscription = found,
+                    None => return,
+                }
+            }
+            Err(_) => {
+                if let Some(found) = leave_silent_node(&client, &subscription.source).await {
+                    subscription = found;
+                }
+            }
         }
     }
+}
+
+/// Subscribes to another node if `source` is silent, so that the view is not stale until the keep-alive fails.
+async fn leave_silent_node(client: &Weak<Inner>, source: &Subscribed) -> Option<Subscription> {
+    let routing = client.upgrade()?.routing.load_full();
+    let silent = routing
+        .nodes
+        .iter()
+        .find(|node| Some(node.host_id()) == source.host_id && node.is_silent())?;
+    let connector = Arc::clone(&client.upgrade()?.connector);
+    let mut candidates = candidates(&connector);
+    candidates.retain(|candidate| candidate.advertised.as_deref() != Some(silent.address()));
+    let delay = connector.settings.speculation.delay();
+    let (subscription, view) = Subscription::open_any(&candidates, &connector, delay)
+        .await
+        .ok()?;
+    subscription.install(&*client.upgrade()?, view);
+    Some(subscription)
 }
 
 /// Tries each known address until a subscription succeeds. Returns `None` if the client was dropped.

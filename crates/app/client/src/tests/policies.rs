@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::time::advance;
 
 /// Opens all connections. The next request goes to node 0, and then to the others in order.
-async fn connect_all(client: &Client) {
+pub(super) async fn connect_all(client: &Client) {
     for node in &client.inner.routing.load_full().nodes {
         node.connected().await.unwrap();
     }
@@ -22,7 +22,7 @@ async fn connect_all(client: &Client) {
 }
 
 /// Moves the paused clock, while the request must keep waiting.
-async fn wait(mut request: Pin<&mut impl Future>, millis: u64) {
+pub(super) async fn wait(mut request: Pin<&mut impl Future>, millis: u64) {
     for _ in 0..millis / 10 {
         assert!(
             request.as_mut().now_or_never().is_none(),
