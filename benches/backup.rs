@@ -113,11 +113,15 @@ fn measure(cluster: &Cluster, command: &str) -> anyhow::Result<String> {
 
 fn cost_of(cluster: &Cluster, command: &str) -> anyhow::Result<Cost> {
     wait_until_idle(cluster)?;
-    let (cpu, before, begun, mut growth) =
-        (cluster.cpu()?, cluster.resident_mib()?, Instant::now(), 0);
+    let cpu = cluster.cpu()?;
+    let before = cluster.resident_mib()?;
+    let mut growth = 0;
     let mut peak_mib = 0;
-    thread::scope(|scope| {
-        let running = scope.spawn(|| cluster.admin(1, command));
+    let elapsed = thread::scope(|scope| {
+        let running = scope.spawn(|| {
+            let started_at = Instant::now();
+            cluster.admin(1, command).map(|_| started_at.elapsed())
+        });
         while !running.is_finished() {
             for (now, before) in cluster.resident_mib()?.into_iter().zip(&before) {
                 growth = now.saturating_sub(*before).max(growth);
@@ -128,7 +132,7 @@ fn cost_of(cluster: &Cluster, command: &str) -> anyhow::Result<Cost> {
         running.join().map_err(|_| anyhow!("a thread panicked"))?
     })?;
     Ok(Cost {
-        elapsed: begun.elapsed(),
+        elapsed,
         cpu: cluster.cpu()?.saturating_sub(cpu),
         growth_mib: growth,
         peak_mib,
@@ -141,12 +145,13 @@ fn latency(
     bucket: &Bucket,
     note: &mut impl FnMut(&str, String),
 ) -> anyhow::Result<()> {
-    const JOBS: [(&str, &str); 5] = [
-        ("first backup", "backup run s3"),
-        ("unchanged backup", "backup run s3"),
-        ("verification", "backup verify s3"),
-        ("deep verification", "backup verify s3 --deep"),
-        ("restore", "restore s3"),
+    // Each has its number of runs, whose median is reported. A verification of sizes takes less than a second.
+    const JOBS: [(&str, &str, usize); 5] = [
+        ("first backup", "backup run s3", 1),
+        ("unchanged backup", "backup run s3", 1),
+        ("verification", "backup verify s3", 5),
+        ("deep verification", "backup verify s3 --deep", 1),
+        ("restore", "restore s3", 1),
     ];
     connect(cluster)?.query("ALTER TABLE elastic.kv WITH allow_auto_snapshot = false")?;
     let round = |delay| {
@@ -154,13 +159,17 @@ fn latency(
         bucket.state().delay = delay;
         cluster.admin(1, "backup init s3")?;
         let mut costs = Vec::new();
-        for (job, command) in JOBS {
+        for (job, command, runs) in JOBS {
             if job == "restore" {
                 connect(cluster)?.query("DROP TABLE elastic.kv")?;
             }
             bucket.state().requests.clear();
-            let cost = cost_of(cluster, command)?;
-            costs.push((job, cost, bucket.state().requests.len()));
+            let mut samples = (0..runs)
+                .map(|_| cost_of(cluster, command))
+                .collect::<anyhow::Result<Vec<_>>>()?;
+            samples.sort_by_key(|cost| cost.elapsed);
+            let requests = bucket.state().requests.len() / runs;
+            costs.push((job, samples.swap_remove(runs / 2), requests));
         }
         anyhow::Ok(costs)
     };

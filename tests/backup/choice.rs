@@ -87,10 +87,7 @@ fn a_restore_takes_each_table_from_its_newest_backup() -> anyhow::Result<()> {
         assert_eq!(restore.pointer("/backups/0/tables"), Some(&json!(["k.t"])));
         assert_eq!(restore.pointer("/backups/1/tables"), Some(&json!(["k.u"])));
         assert_eq!(restore.pointer("/backups/2"), None);
-        ensure!(
-            restore.to_string().contains("repeat any later REVOKE"),
-            "{restore}"
-        );
+        assert_eq!(restore.pointer("/warnings/0"), None);
         assert_eq!(cql(cluster, "SELECT home.zip FROM k.u").await?.len(), 2);
         assert_eq!(cql(cluster, "LIST SELECT ON k.u OF clerk").await?.len(), 1);
         assert_eq!(cql(cluster, "LIST SELECT ON k.t OF clerk").await?.len(), 0);

@@ -20,6 +20,8 @@ use std::fs;
 const TABLES: [&str; 3] = ["a.t", "a.u", "b.t"];
 const SCOPES: [&str; 7] = ["", "", "a", "b", "a.t", "a.u", "b.t"];
 const KEYS: u64 = 12;
+/// The length of a padded value. Its chunk is too large for a pack, so it has an index and can get deltas.
+const PADDED_BYTES: usize = 270_000;
 
 #[derive(Debug, Clone, Copy)]
 enum Operation {
@@ -102,7 +104,7 @@ impl Run<'_> {
         statement: &str,
     ) -> anyhow::Result<()> {
         let sent_at = Timestamp::now();
-        eprintln!("{sent_at} {statement}");
+        eprintln!("{sent_at} {statement:.100}");
         cql(self.cluster, statement).await?;
         match table {
             Some(table) => self.history.tables.insert(name.to_owned(), table),
@@ -124,7 +126,7 @@ impl Run<'_> {
         self.change(
             name,
             Some(table.clone()),
-            &format!("CREATE TABLE {name} (k int PRIMARY KEY, v int)"),
+            &format!("CREATE TABLE {name} (k int PRIMARY KEY, v text)"),
         )
         .await?;
         Ok(table)
@@ -141,10 +143,11 @@ impl Run<'_> {
                 let column = self.pick(table.columns.split_at(1).1)?;
                 table.cells.insert((key, "k".to_owned()), key);
                 table.cells.insert((key, column.clone()), self.serial);
-                format!(
-                    "INSERT INTO {name} (k, {column}) VALUES ({key}, {})",
-                    self.serial
-                )
+                let mut value = self.serial.to_string();
+                if self.random.one_in(12) {
+                    value += &" ".repeat(PADDED_BYTES - value.len());
+                }
+                format!("INSERT INTO {name} (k, {column}) VALUES ({key}, '{value}')")
             };
             self.change(&name, Some(table), &statement).await?;
         }
@@ -159,7 +162,7 @@ impl Run<'_> {
         } else {
             self.serial += 1;
             table.columns.push(format!("w{}", self.serial));
-            format!("ADD w{} int", self.serial)
+            format!("ADD w{} text", self.serial)
         };
         self.change(name, Some(table), &format!("ALTER TABLE {name} {clause}"))
             .await

@@ -1,5 +1,7 @@
 //! The grants, masks and options in which a restored table differs from its source.
 
+use crate::point_in_time::next_second;
+use crate::repository::TestRepository;
 use crate::shop::{self, WITHIN, admin, cql, number};
 use quorate_client::proto::Consistency::One;
 use quorate_tests::{Cluster, Direct, until, with_cluster};
@@ -90,6 +92,78 @@ fn a_restore_keeps_later_revocations_and_masks() -> anyhow::Result<()> {
             .to_string();
         assert!(report.contains("role analyst does not regain"), "{report}");
         expect_read(cluster, "analyst", "k.t", "no SELECT permission").await
+    })
+}
+
+#[test]
+fn a_new_cluster_keeps_the_revocations_and_masks_of_newer_backups_and_the_archive()
+-> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    let setup = || shop::setup(1).secured().set(&repository.setting());
+    with_cluster(setup(), async |cluster| {
+        cql(cluster, KEYSPACE).await?;
+        run(
+            cluster,
+            "CREATE TABLE k.t (k int PRIMARY KEY, card text); CREATE TABLE k.u (k int PRIMARY KEY, card text);
+             INSERT INTO k.t (k, card) VALUES (1, '4111'); INSERT INTO k.u (k, card) VALUES (1, '4111');
+             CREATE ROLE former WITH LOGIN = true AND PASSWORD = 'secret';
+             CREATE ROLE analyst WITH LOGIN = true AND PASSWORD = 'secret';
+             CREATE ROLE reader; GRANT SELECT ON k.t TO reader; GRANT reader TO former;
+             GRANT SELECT ON k.t TO former; GRANT SELECT ON ALL KEYSPACES TO former;
+             GRANT SELECT ON k.t TO analyst",
+        )
+        .await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        run(
+            cluster,
+            "REVOKE SELECT ON k.t FROM former; ALTER TABLE k.t ALTER card MASKED WITH DEFAULT;
+             REVOKE SELECT ON ALL KEYSPACES FROM former",
+        )
+        .await?;
+        admin(cluster, "backup run main k.u").await?;
+        Ok(())
+    })?;
+    with_cluster(setup(), async |cluster| {
+        // The newer backup supplies nothing here, not even the roles.
+        let report = admin(cluster, "restore main k.t --roles --dry-run")
+            .await?
+            .to_string();
+        assert!(
+            report.contains("former does not regain SELECT on <all keyspaces>"),
+            "{report}"
+        );
+
+        admin(cluster, "restore main --roles").await?;
+        assert_eq!(
+            cql(cluster, "LIST SELECT OF former NORECURSIVE")
+                .await?
+                .len(),
+            0
+        );
+        expect_read(cluster, "analyst", "k.t", "****").await?;
+
+        for command in [
+            "backup init main --adopt",
+            "backup archive main --on",
+            "backup run main",
+        ] {
+            admin(cluster, command).await?;
+        }
+        run(
+            cluster,
+            "REVOKE reader FROM former; REVOKE SELECT ON k.t FROM analyst",
+        )
+        .await?;
+        next_second().await?;
+        admin(cluster, "backup archive main --off").await.map(drop)
+    })?;
+    with_cluster(setup(), async |cluster| {
+        admin(cluster, "restore main --roles").await?;
+        for role in ["former", "analyst"] {
+            expect_read(cluster, role, "k.t", "no SELECT permission").await?;
+        }
+        expect_read(cluster, "former", "k.u", "no SELECT permission").await
     })
 }
 

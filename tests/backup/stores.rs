@@ -101,6 +101,29 @@ fn every_job_keeps_several_requests_in_flight() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_verification_overlaps_the_requests_around_its_checks() -> anyhow::Result<()> {
+    let bucket = Bucket::start()?;
+    with_cluster(setup(1, &bucket), async |cluster| {
+        create(cluster, 1, 10).await?;
+        for command in [
+            "backup init main --no-encryption",
+            "backup run main",
+            "backup run main",
+        ] {
+            admin(cluster, command).await?;
+        }
+        // Each request waits long enough for all that do not depend on it to be sent.
+        bucket.state().delay = Duration::from_millis(500);
+        bucket.state().round_trips = 0;
+        admin(cluster, "backup verify main").await?;
+        // Two find the newest backup, one reads it, and two check its objects and the archive.
+        let round_trips = bucket.state().round_trips;
+        ensure!(round_trips <= 5, "{round_trips} round trips");
+        Ok(())
+    })
+}
+
+#[test]
 fn a_bucket_with_object_lock_gets_checksums() -> anyhow::Result<()> {
     let bucket = Bucket::start()?;
     bucket.state().refusal = Some(Box::new(|request| {

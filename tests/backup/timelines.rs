@@ -149,6 +149,62 @@ fn the_pruning_of_a_copy_spares_an_original_that_has_written_nothing_since() -> 
     })
 }
 
+/// Makes the prune marks in a repository older than their grace period.
+fn age_prune_marks(repository: &TestRepository) -> anyhow::Result<()> {
+    for path in paths_below(&repository.path("objects/manifests")) {
+        if path.extension().is_some()
+            && let Some((undated, _)) = path.to_string_lossy().rsplit_once('-')
+        {
+            fs::rename(&path, format!("{undated}-0"))?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_clone_keeps_the_backups_of_a_stopped_original_until_its_timeline_is_dropped()
+-> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        insert(cluster, 1).await?;
+        admin(cluster, "backup run main").await?;
+        cluster.stop(1).await?;
+        let data = cluster.data_directory(1)?;
+        let original = data.with_added_extension("spare");
+        fs::rename(&data, &original)?;
+        copy_directory(&original, &data)?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+
+        insert(cluster, 2).await?;
+        admin(cluster, "backup run main").await?;
+        let prune_for_good = async |options: &str| {
+            let command = format!("backup prune main --keep 1{options}");
+            admin(cluster, &command).await?;
+            age_prune_marks(&repository)?;
+            let summary = admin_field(cluster, "backup prune main --keep 1", "/message").await?;
+            let manifests = fs::read_dir(repository.path("objects/manifests"))?.count();
+            anyhow::Ok((manifests, summary))
+        };
+        let (manifests, summary) = prune_for_good("").await?;
+        assert_eq!(manifests, 2);
+        ensure!(
+            summary.contains("other copies of the cluster: 1"),
+            "{summary}"
+        );
+        let timeline = admin_field(cluster, "backup list main", "/other_timelines/0/id").await?;
+        assert_eq!(restored_sum(cluster, &format!("main@{timeline}")).await?, 1);
+
+        let (manifests, _) = prune_for_good(&format!(" --drop-timeline {timeline}")).await?;
+        assert_eq!(manifests, 1);
+        let list = admin(cluster, "backup list main").await?;
+        assert_eq!(list.pointer("/other_timelines/0"), None);
+        assert_eq!(restored_sum(cluster, "main").await?, 3);
+        Ok(())
+    })
+}
+
 #[test]
 fn an_inherited_backup_takes_no_parts_from_the_original() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
@@ -227,13 +283,7 @@ fn a_backup_from_before_a_restart_is_deleted_a_day_after_it_was_pruned() -> anyh
         admin(cluster, "backup prune main --keep 1").await?;
         let manifests = repository.path("objects/manifests");
         assert_eq!(fs::read_dir(&manifests)?.count(), 3);
-        for path in paths_below(&manifests) {
-            if path.extension().is_some()
-                && let Some((undated, _)) = path.to_string_lossy().rsplit_once('-')
-            {
-                fs::rename(&path, format!("{undated}-0"))?;
-            }
-        }
+        age_prune_marks(&repository)?;
         admin(cluster, "backup prune main --keep 1").await?;
         assert_eq!(fs::read_dir(&manifests)?.count(), 1);
         Ok(())

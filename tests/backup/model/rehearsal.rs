@@ -1,7 +1,7 @@
 //! Holds the cluster to the promises of `backup list` and `backup verify`.
 
 use super::history::{Span, Table};
-use super::{Run, TABLES, is_in_scope};
+use super::{PADDED_BYTES, Run, TABLES, is_in_scope};
 use crate::shop::{admin, cql};
 use anyhow::{Context, bail, ensure};
 use jiff::Timestamp;
@@ -310,7 +310,15 @@ impl Run<'_> {
             let Some(Kind::Text(json)) = &value.kind else {
                 bail!("{value:?} is not JSON");
             };
-            let row: BTreeMap<String, Option<u64>> = serde_json::from_str(json)?;
+            let mut row = BTreeMap::new();
+            for (column, value) in serde_json::from_str::<BTreeMap<String, Value>>(json)? {
+                let number = match value.as_str() {
+                    Some(text) if text.len() == PADDED_BYTES => Some(text.trim_end().parse()?),
+                    Some(text) => Some(text.parse()?),
+                    None => value.as_u64(),
+                };
+                row.insert(column, number);
+            }
             let key = row
                 .get("k")
                 .copied()

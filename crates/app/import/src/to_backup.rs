@@ -149,10 +149,8 @@ impl Backup {
             scope: only_keyspace.cloned().unwrap_or_default(),
             started_secs: self.started.as_second().try_into()?,
             ended_secs: Timestamp::now().as_second().try_into()?,
-            omitted: Vec::new(),
-            replaced: Vec::new(),
-            datacenters: Vec::new(),
             catalog: catalog.encode(),
+            ..Header::default()
         };
         let manifest = Manifest { header, tables };
         let verified = self.repository.verify(&manifest, false, |_| ()).await;

@@ -5,6 +5,7 @@ mod budget;
 mod data_directory;
 mod dev;
 mod disk_advice;
+mod disk_id;
 mod first_start;
 mod limits;
 mod logs;

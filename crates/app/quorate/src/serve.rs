@@ -405,6 +405,7 @@ async fn open(
     let world = RealWorld::new(
         engine,
         blobs,
+        crate::disk_id::disk_id(&settings.data_directory),
         peers,
         sandbox,
         settings.repositories()?,

@@ -31,6 +31,7 @@ pub(crate) struct RealWorld {
     started: Instant,
     engine: DiskEngine,
     blobs: BlobStore,
+    disk_id: Option<u32>,
     peers: Peers,
     runtime: Handle,
     sandbox: Option<Arc<dyn Sandbox>>,
@@ -43,6 +44,7 @@ impl RealWorld {
     pub(crate) fn new(
         engine: DiskEngine,
         blobs: BlobStore,
+        disk_id: Option<u32>,
         peers: Peers,
         sandbox: Option<Interpreter>,
         repositories: BTreeMap<String, RepositorySettings>,
@@ -52,6 +54,7 @@ impl RealWorld {
             started: Instant::now(),
             engine,
             blobs,
+            disk_id,
             peers,
             runtime: Handle::current(),
             sandbox: sandbox.map(|sandbox| Arc::new(sandbox) as _),
@@ -158,6 +161,10 @@ impl World for RealWorld {
         self.repositories
             .get(name)
             .map(|settings| settings.open(name))
+    }
+
+    fn disk_id(&self) -> Option<u32> {
+        self.disk_id
     }
 
     fn log_control(&self) -> Option<&dyn LogControl> {

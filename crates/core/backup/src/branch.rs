@@ -43,6 +43,7 @@ impl Ranks {
                 host,
                 uploaded,
                 is_restart,
+                ..
             } = timeline.cause
             {
                 ranks.runs.entry(host).or_default().push(Run {
@@ -85,6 +86,17 @@ impl Ranks {
 }
 
 impl Branch {
+    /// Returns whether this copy gave up a backup. Its manifest may exist nevertheless.
+    pub fn has_given_up(&self, id: &str) -> bool {
+        TimelineId::of_backup(id).is_some_and(|backup| {
+            let failure = TimelineCause::FailedBackup { backup };
+            self.lineage
+                .0
+                .iter()
+                .any(|timeline| timeline.cause == failure)
+        })
+    }
+
     /// Returns whether a backup is part of this history. Those without a timeline, and those of other clusters, are
     /// part of every history.
     pub fn has_backup(&self, id: &str) -> bool {
@@ -92,12 +104,7 @@ impl Branch {
             return true;
         };
         if self.lineage.get(backup).is_some() {
-            let failure = TimelineCause::FailedBackup { backup };
-            return self
-                .lineage
-                .0
-                .iter()
-                .all(|timeline| timeline.cause != failure);
+            return !self.has_given_up(id);
         }
         let started = id
             .split('-')
@@ -228,6 +235,39 @@ pub fn lineages_of_originals(known: &[Lineage], names: &[LogName]) -> Vec<Lineag
         .collect()
 }
 
+/// Returns the lineage as it was each time before a node started from a copied disk. The original may be stopped, and
+/// then has left no other sign of itself.
+pub fn lineages_before_copies(lineage: &Lineage) -> Vec<Lineage> {
+    let mut disks = BTreeMap::new();
+    let mut originals = Vec::new();
+    let mut previous = None;
+    for timeline in lineage.0.iter() {
+        if let TimelineCause::Run {
+            host,
+            disk: Some(disk),
+            ..
+        } = timeline.cause
+            && disks.insert(host, disk).is_some_and(|old| old != disk)
+        {
+            // The other nodes of this copy start on new disks too, which does not make them further copies.
+            disks.retain(|other, _| *other == host);
+            originals.extend(previous.and_then(|id| lineage.up_to(id)));
+        }
+        previous = Some(timeline.id);
+    }
+    originals
+}
+
+/// Returns whether a lineage continues `original` on the same disks, and not as one more copy of it.
+pub fn continues_original(lineage: &Lineage, original: &Lineage) -> bool {
+    original
+        .head()
+        .is_some_and(|head| lineage.get(head).is_some())
+        && lineages_before_copies(lineage)
+            .iter()
+            .all(|other| other.head() != original.head())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -253,6 +293,7 @@ mod tests {
                     host: host(run),
                     uploaded: Some((secs, secs.into())),
                     is_restart: true,
+                    disk: None,
                 },
             });
         Branch {
@@ -329,6 +370,31 @@ mod tests {
         upgraded.lineage = Lineage(upgraded.lineage.0[3..].into());
         let all = [old(0, 10), object(11, 11, 10, 60), old(10, 20)];
         assert_eq!(upgraded.select_log(&all), all[..2]);
+    }
+
+    #[test]
+    fn only_a_start_on_another_disk_implies_an_original() {
+        let lineage = |runs: &[(u64, u32)]| {
+            let timelines = runs.iter().map(|&(run, disk)| Timeline {
+                id: TimelineId(run),
+                began_secs: 0,
+                cause: TimelineCause::Run {
+                    host: host(run),
+                    uploaded: None,
+                    is_restart: true,
+                    disk: Some(disk),
+                },
+            });
+            Lineage(timelines.collect())
+        };
+        let original = lineage(&[(1, 1), (2, 2)]);
+        let restarted = lineage(&[(1, 1), (2, 2), (11, 1), (12, 2)]);
+        let copy = lineage(&[(1, 1), (2, 2), (21, 3), (22, 4)]);
+        let copy_of_copy = lineage(&[(1, 1), (2, 2), (21, 3), (22, 4), (32, 5), (31, 6)]);
+        assert_eq!(lineages_before_copies(&restarted), []);
+        assert!(continues_original(&restarted, &original));
+        assert!(!continues_original(&copy, &original));
+        assert_eq!(lineages_before_copies(&copy_of_copy), [original, copy]);
     }
 
     #[test]

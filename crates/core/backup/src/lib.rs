@@ -18,7 +18,7 @@ mod pack;
 mod retention;
 mod summary;
 
-pub use branch::{Branch, lineages_of_originals};
+pub use branch::{Branch, continues_original, lineages_before_copies, lineages_of_originals};
 pub use choice::{Choice, Layer, is_covered, replay_bases};
 pub use coverage::Coverage;
 pub use damage::Damage;
@@ -27,6 +27,6 @@ pub use log_index::{LogIndex, Period, REPLAY_MARGIN_SECS, restored_without_backu
 pub use log_object::{LogBuilder, LogContents, LogName, LogOrigin, LogPoint};
 pub use manifest::{Chunk, Header, Manifest, ObjectRef, Part, TableBackup, TableVersion};
 pub use pack::{PACK_BYTES, PACKED_CHUNK_BYTES_MAX, PackSlice};
-pub use quorate_cluster::{Lineage, Selection, TimelineId};
+pub use quorate_cluster::{Lineage, Selection, Timeline, TimelineCause, TimelineId};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
 pub use summary::{Summary, import_cluster_id};

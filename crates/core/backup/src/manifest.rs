@@ -38,6 +38,14 @@ pub struct Header {
     /// The schema and roles, as encoded cluster metadata.
     #[serde(with = "base64_field")]
     pub catalog: Bytes,
+    /// If the scope is not the whole cluster, the catalog of all keyspaces. A restore from an older backup takes the
+    /// revocations and masks from it. Release 0.4.0 does not record this.
+    #[serde(
+        default,
+        skip_serializing_if = "Bytes::is_empty",
+        with = "base64_field"
+    )]
+    pub cluster_catalog: Bytes,
 }
 
 /// A table between two truncations.
@@ -189,6 +197,19 @@ impl TableBackup {
             })
         });
         clipped.collect()
+    }
+
+    /// Frees the chunks that overlap none of the `ranges`, which must be in token order.
+    pub fn retain_chunks_in(&mut self, ranges: &[TokenRange]) {
+        for part in &mut self.parts {
+            part.chunks.retain(|chunk| {
+                let index = ranges.partition_point(|range| range.end().value() < chunk.first);
+                ranges
+                    .get(index)
+                    .is_some_and(|range| range.start() < chunk.last)
+            });
+            part.chunks.shrink_to_fit();
+        }
     }
 
     /// Returns the size of the table's objects.

@@ -1,6 +1,6 @@
 //! Timelines tell a cluster from the copies that were started from its disks (`docs/decisions/0063-timelines.md`).
 //!
-//! A node cannot tell a restart from a start on a copied disk, so every start begins a timeline with a random ID. The
+//! A node cannot always tell a restart from a start on a copied disk, so every start begins a timeline with a random ID. The
 //! [`Lineage`] lists the timelines that a cluster has been on. Two copies share only those from before the copy.
 
 use quorate_types::{ClusterId, HostId};
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-/// The number of timelines that are remembered, which take at most 700 KiB.
+/// The number of timelines that are remembered, which take at most 770 KiB.
 const TIMELINES_MAX: usize = 16_384;
 const RANDOM_BITS: u32 = 40;
 
@@ -38,6 +38,8 @@ pub enum TimelineCause {
         uploaded: Option<(u32, u64)>,
         /// Whether this is the first run of a process that may have been started from a copy.
         is_restart: bool,
+        /// A hash of the identity of its data directory, which a copy of the files does not share.
+        disk: Option<u32>,
     },
     /// A backup started. Its ID ends with that of the timeline.
     Backup {

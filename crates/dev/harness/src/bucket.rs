@@ -35,6 +35,8 @@ pub struct State {
     pub requests: Vec<String>,
     /// The largest number of requests that have waited at once.
     pub in_flight_max: usize,
+    /// The length of the longest series of requests of which each was sent after the previous one was answered.
+    pub round_trips: usize,
     in_flight: usize,
 }
 
@@ -60,7 +62,7 @@ pub fn write_credentials(path: &Path, token: &str) -> std::io::Result<()> {
 impl Bucket {
     /// Starts an empty bucket. Its credentials file has the session token `first`.
     pub fn start() -> anyhow::Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let listener = listen()?;
         let bucket = Self {
             address: listener.local_addr()?,
             credentials: NamedTempFile::new()?,
@@ -97,6 +99,20 @@ impl Bucket {
     }
 }
 
+/// A verification opens hundreds of connections at once. With the backlog of [`TcpListener::bind`], some would wait a
+/// second for their retransmission.
+fn listen() -> std::io::Result<TcpListener> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let _guard = runtime.enter();
+    let socket = tokio::net::TcpSocket::new_v4()?;
+    socket.bind(([127, 0, 0, 1], 0).into())?;
+    let listener = socket.listen(1_024)?.into_std()?;
+    listener.set_nonblocking(false)?;
+    Ok(listener)
+}
+
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -106,9 +122,9 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> anyhow::Result<()> {
     let mut input = BufReader::new(stream);
     loop {
         let request = read_request(&mut input)?;
-        let delay = lock(state).admit(&request);
+        let (delay, round_trip) = lock(state).admit(&request);
         thread::sleep(delay);
-        let (mut status, body) = lock(state).answer(&request)?;
+        let (mut status, body) = lock(state).answer(&request, round_trip)?;
         let mut body = &*body;
         let mut headers =
             "ETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n".to_owned();
@@ -158,15 +174,17 @@ fn read_request(input: &mut BufReader<&TcpStream>) -> anyhow::Result<Request> {
 }
 
 impl State {
-    fn admit(&mut self, request: &Request) -> Duration {
+    /// Returns the delay of a request, and the number of its round trip.
+    fn admit(&mut self, request: &Request) -> (Duration, usize) {
         self.requests
             .push(format!("{} {}", request.method, request.key));
         self.in_flight += 1;
         self.in_flight_max = self.in_flight_max.max(self.in_flight);
-        self.delay
+        (self.delay, self.round_trips + 1)
     }
 
-    fn answer(&mut self, request: &Request) -> anyhow::Result<(u16, Arc<[u8]>)> {
+    fn answer(&mut self, request: &Request, round_trip: usize) -> anyhow::Result<(u16, Arc<[u8]>)> {
+        self.round_trips = self.round_trips.max(round_trip);
         self.in_flight -= 1;
         let error = |status, code| {
             (

@@ -11,7 +11,7 @@ use quorate_backup::{Chunk, Damage, Manifest};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-const DAMAGED: &str = "damaged/";
+pub(crate) const DAMAGED: &str = "damaged/";
 /// The number of chunks that are examined at once. Each takes up to about 12 MiB.
 const CHUNKS_AT_ONCE: usize = 8;
 

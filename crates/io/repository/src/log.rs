@@ -38,6 +38,10 @@ const fn is_replayed(name: &LogName, started_secs: u32) -> bool {
     name.to.secs >= started_secs.saturating_sub(REPLAY_MARGIN_SECS)
 }
 
+pub(crate) fn directory(cluster: ClusterId) -> String {
+    format!("log/{}/", cluster.0)
+}
+
 pub(crate) fn path(cluster: ClusterId, name: &LogName) -> String {
     format!("log/{}/{name}", cluster.0)
 }
@@ -64,7 +68,7 @@ impl Repository {
 
     /// Lists the objects of all copies of a cluster.
     pub async fn list_log(&self, cluster: ClusterId) -> Result<LogListing, RepositoryError> {
-        let paths = self.access.list(&format!("log/{}/", cluster.0)).await?;
+        let paths = self.access.list(&directory(cluster)).await?;
         Ok(self
             .offload(move || {
                 let corrupt: BTreeSet<_> = paths

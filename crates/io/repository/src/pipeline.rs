@@ -10,7 +10,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-/// The number of operations, and their uncompressed size, at which a pipeline is full.
+/// The number of operations, and their uncompressed size, at which a pipeline is full by default.
 const OPERATIONS_MAX: usize = 32;
 const BYTES_MAX: u64 = 24 << 20;
 
@@ -19,27 +19,35 @@ pub struct Pipeline<'a, T> {
     running: FuturesOrdered<BoxFuture<'a, T>>,
     results: VecDeque<T>,
     sizes: VecDeque<u64>,
+    operations_max: usize,
+    bytes_max: u64,
 }
 
 impl<T> Default for Pipeline<'_, T> {
     fn default() -> Self {
-        Self {
-            running: FuturesOrdered::new(),
-            results: VecDeque::new(),
-            sizes: VecDeque::new(),
-        }
+        Self::with_limits(OPERATIONS_MAX, BYTES_MAX)
     }
 }
 
 impl<'a, T> Pipeline<'a, T> {
+    pub(crate) fn with_limits(operations_max: usize, bytes_max: u64) -> Self {
+        Self {
+            running: FuturesOrdered::new(),
+            results: VecDeque::new(),
+            sizes: VecDeque::new(),
+            operations_max,
+            bytes_max,
+        }
+    }
+
     /// Returns whether a result must be taken before another operation is added.
     pub fn is_full(&self) -> bool {
-        self.sizes.len() >= OPERATIONS_MAX || self.sizes.iter().sum::<u64>() >= BYTES_MAX
+        self.sizes.len() >= self.operations_max || self.sizes.iter().sum::<u64>() >= self.bytes_max
     }
 
     /// Adds an operation that holds `bytes` of data.
     pub fn push(&mut self, bytes: u64, operation: impl Future<Output = T> + Send + 'a) {
-        self.sizes.push_back(bytes.min(BYTES_MAX));
+        self.sizes.push_back(bytes.min(self.bytes_max));
         self.running.push_back(operation.boxed());
     }
 

@@ -18,6 +18,8 @@ const BACKUP_SECS_MAX: u32 = 7 * GRACE_SECS;
 pub struct PruneReport {
     /// The IDs of the backups that remain.
     pub kept: Vec<String>,
+    /// The number of them that remain only because another copy of the cluster can restore them.
+    pub shared: usize,
     /// The IDs of the deleted backups.
     pub removed: Vec<String>,
     /// The number of deleted objects.
@@ -40,8 +42,11 @@ impl Repository {
         let kept = retention.kept_backups(&backups, window_start_secs);
         let mut report = PruneReport::default();
         for Summary { id, .. } in &backups {
-            if kept.contains(id.as_str()) || self.is_shared(id).await? {
+            if kept.contains(id.as_str()) {
                 report.kept.push(id.clone());
+            } else if self.is_shared(id).await? {
+                report.kept.push(id.clone());
+                report.shared += 1;
             } else {
                 report.removed.push(id.clone());
             }
@@ -52,6 +57,7 @@ impl Repository {
                     self.remove_backup(backup, now_secs).await?;
                 }
             }
+            self.remove_failed_backups(now_secs).await?;
             self.delete_unreferenced(now_secs, &mut report).await?;
         }
         Ok(report)

@@ -1,11 +1,11 @@
-//! Defers the deletion of a backup from before a restart. The cluster may be a copy whose original still needs that
-//! backup, but has written nothing since. A mark hides the backup from this branch alone.
+//! Defers the deletion of a backup from before a restart. The cluster may be an undetected copy whose original still
+//! needs that backup, but has written nothing since. A mark hides the backup from this branch alone.
 
 use crate::prune::GRACE_SECS;
-use crate::repository::MANIFESTS;
+use crate::repository::{MANIFESTS, backup_ids_among};
 use crate::{Repository, RepositoryError};
 use bytes::Bytes;
-use quorate_backup::{Summary, TimelineId};
+use quorate_backup::{Damage, Summary, TimelineId};
 
 /// The name of an empty object beside the manifest of a pruned backup.
 pub(crate) struct PruneMark {
@@ -54,6 +54,30 @@ impl Repository {
             pruned_secs: now_secs,
         };
         self.write(&mark.path(), Bytes::new()).await.map(drop)
+    }
+
+    /// Removes the manifests of the backups that this cluster gave up, unless another copy has completed them. They are
+    /// not listed, so no retention policy covers them.
+    pub(crate) async fn remove_failed_backups(&self, now_secs: u32) -> Result<(), RepositoryError> {
+        let paths = self.access.list(MANIFESTS).await?;
+        let marks: Vec<_> = paths
+            .iter()
+            .filter_map(|path| PruneMark::parse(path))
+            .collect();
+        for id in backup_ids_among(&paths) {
+            if !self.has_given_up(&id) || self.is_shared(&id).await? {
+                continue;
+            }
+            let mut is_marked = false;
+            for mark in &marks {
+                is_marked |= mark.backup == id && self.follows_timeline(mark.timeline).await?;
+            }
+            if !is_marked {
+                let backup = self.summary(&id, &Damage::default()).await?;
+                self.remove_backup(&backup, now_secs).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the marks of the backups that no known branch needs.

@@ -10,6 +10,11 @@ use quorate_backup::{Chunk, Manifest, ObjectRef, blocks};
 use quorate_data::PartitionData;
 use quorate_types::Token;
 
+/// The number of chunks, and the size of the downloaded ones, that a verification checks at once. It does little work
+/// for each request, so it needs more of them in flight than other jobs to hide the latency of the store.
+const CHECKS_AT_ONCE: usize = 128;
+const CHECKED_BYTES_MAX: u64 = 40 << 20;
+
 impl Repository {
     /// Downloads, checks and decodes a chunk. Its first and last partition may continue in the adjacent chunks.
     ///
@@ -58,7 +63,7 @@ impl Repository {
             .chunk_by(|left, right| left.is_packed() && left.base.id == right.base.id)
             .collect();
         let mut groups = groups.into_iter();
-        let mut checks = Pipeline::default();
+        let mut checks = Pipeline::with_limits(CHECKS_AT_ONCE, CHECKED_BYTES_MAX);
         loop {
             checks.fill(&mut groups, |group| {
                 let bytes = group

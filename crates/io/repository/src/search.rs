@@ -62,9 +62,15 @@ impl Repository {
                 superseded: BTreeSet::new(),
             }]);
         }
-        let choice = self
-            .choose(&self.backup_ids().await?, &Selection::default())
-            .await?;
+        self.newest_targets(&self.backup_ids().await?).await
+    }
+
+    /// Returns those of the backups `ids` that a restore of all keyspaces would read, newest first.
+    pub async fn newest_targets(
+        &self,
+        ids: &[String],
+    ) -> Result<Vec<VerifyTarget>, RepositoryError> {
+        let choice = self.choose(ids, &Selection::default()).await?;
         Ok(choice
             .layers
             .into_iter()

@@ -5,7 +5,10 @@ mod scale;
 use crate::*;
 use bytes::Bytes;
 use futures_util::FutureExt;
-use quorate_backup::{Header, Manifest, TableBackup, TableVersion};
+use quorate_backup::{
+    Branch, Header, Lineage, Manifest, TableBackup, TableVersion, Timeline, TimelineCause,
+    TimelineId,
+};
 use quorate_data::key::row_suffix;
 use quorate_data::{Cell, CellState, ColumnId, Entry, PartitionData, Row};
 use quorate_random::Random;
@@ -257,6 +260,68 @@ fn pruning_waits_a_day_and_breaks_no_kept_backup() {
     assert_eq!(prune(DAY).unwrap().objects_pending, 0);
     assert!(stored_bytes(&store) < before * 2 / 3);
     assert_eq!(restore(&repository, "3"), Ok(kept));
+}
+
+#[test]
+fn pruning_deletes_the_manifest_and_objects_of_a_failed_backup() {
+    let (store, repository) = create(b"a");
+    let backup = TimelineId::new(CLUSTER, 1);
+    back_up(
+        &repository,
+        &format!("20260101T000000Z-00000000-{backup}"),
+        &rows(0..50, 50, 1),
+        0,
+    );
+    let timeline = |id, cause| Timeline {
+        id,
+        began_secs: 0,
+        cause,
+    };
+    let timelines = [
+        timeline(backup, TimelineCause::Backup { closes_gap: false }),
+        timeline(
+            TimelineId::new(CLUSTER, 2),
+            TimelineCause::FailedBackup { backup },
+        ),
+    ];
+    let repository = repository.following(Branch {
+        cluster: CLUSTER,
+        lineage: Lineage(timelines.into()),
+    });
+    for secs in [0, DAY] {
+        now(repository.prune(&"1".parse().unwrap(), None, secs, false)).unwrap();
+    }
+    let names: Vec<_> = lock(&store.0).keys().cloned().collect();
+    assert_eq!(names, ["repository.json", "unreferenced"]);
+}
+
+#[test]
+fn a_read_ahead_answers_only_the_first_request() {
+    let (store, repository) = create(b"");
+    let early = now(Repository::open(
+        access(&store, b"").reading_ahead(&[ReadAhead::Backups]),
+    ))
+    .unwrap();
+    back_up(&repository, "1", &rows(0..5, 5, 1), 0);
+    assert_eq!(now(early.backup_ids()).unwrap(), [""; 0]);
+    assert_eq!(now(early.backup_ids()).unwrap(), ["1"]);
+}
+
+#[test]
+fn a_node_keeps_exactly_the_chunks_that_overlap_its_ranges() {
+    let (_, repository) = create(b"");
+    back_up(&repository, "1", &rows(0..50, 50, 1), 0);
+    let table = now(repository.manifest("1")).unwrap().tables.remove(0);
+    let chunks = table.chunks();
+    let (_, first) = chunks.first().unwrap();
+    for (token, expected) in [(first.first - 1, 0), (first.first, 1)] {
+        let mut table = table.clone();
+        table.retain_chunks_in(&[TokenRange::only(Token::new(token))]);
+        assert_eq!(table.chunks().len(), expected);
+    }
+    let mut whole = table.clone();
+    whole.retain_chunks_in(&[TokenRange::FULL]);
+    assert_eq!(whole, table);
 }
 
 #[test]

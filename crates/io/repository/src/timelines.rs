@@ -4,7 +4,11 @@
 use crate::prune_marks::PruneMark;
 use crate::repository::{MANIFESTS, backup_ids_among};
 use crate::{Repository, RepositoryError};
-use quorate_backup::{Branch, Lineage, LogName, TimelineId, lineages_of_originals};
+use bytes::Bytes;
+use quorate_backup::{
+    Branch, Lineage, LogName, TimelineId, continues_original, lineages_before_copies,
+    lineages_of_originals,
+};
 use quorate_types::ClusterId;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -34,6 +38,8 @@ pub struct OtherBranch {
     pub branch: Branch,
     /// The time of its last timeline or log object.
     pub last_active_secs: u32,
+    /// Whether the only sign of it is that the followed branch was started from copies of its disks.
+    is_presumed: bool,
 }
 
 /// The name of a stored lineage.
@@ -66,6 +72,12 @@ impl LineageName {
     fn is_part_of(&self, lineage: &Lineage) -> bool {
         lineage.get(self.head).is_some() || Some(self.began_secs) <= lineage.horizon_secs()
     }
+}
+
+/// Returns the name of the empty object which records that an operator has dropped the original of a copy.
+fn drop_mark(cluster: ClusterId, original: &Lineage) -> String {
+    let head = original.head().unwrap_or(TimelineId(0));
+    format!("{TIMELINES}{}/{head}.dropped", cluster.0)
 }
 
 impl Repository {
@@ -152,6 +164,14 @@ impl Repository {
         Some(lineage.last_restart(TimelineId::of_backup(backup))?.id)
     }
 
+    /// Returns whether the handle's own cluster gave up a backup.
+    pub(crate) fn has_given_up(&self, backup: &str) -> bool {
+        self.viewpoint
+            .branch
+            .as_ref()
+            .is_some_and(|own| own.has_given_up(backup))
+    }
+
     async fn follows_backup(&self, id: &str) -> Result<bool, RepositoryError> {
         let Some(timeline) = TimelineId::of_backup(id) else {
             return Ok(true);
@@ -214,6 +234,7 @@ impl Repository {
         let followed = self.followed_branch(cluster).await?;
         for other in self.other_branches().await? {
             if other.branch.cluster == cluster
+                && !other.is_presumed
                 && followed
                     .forked_secs(&other.branch)
                     .is_some_and(|secs| secs <= other.last_active_secs)
@@ -286,11 +307,10 @@ impl Repository {
         if let Some(survey) = self.viewpoint.survey.get() {
             return Ok(survey);
         }
-        let mut clusters: BTreeSet<_> = self
-            .lineage_names()
-            .await?
+        let paths = self.access.list(TIMELINES).await?;
+        let mut clusters: BTreeSet<_> = paths
             .iter()
-            .map(|name| name.cluster)
+            .filter_map(|path| Some(LineageName::parse(path)?.cluster))
             .collect();
         clusters.extend(self.viewpoint.branch.as_ref().map(|own| own.cluster));
         let mut survey = Survey::default();
@@ -303,14 +323,20 @@ impl Repository {
             let mut lineages = self.lineages_beside(own.as_ref().unwrap_or(&root)).await?;
             lineages.extend(own.as_ref().map(|own| own.lineage.clone()));
             let names = self.list_log(cluster).await?.intact;
-            let mut branches = self
-                .offload(move || by_activity(cluster, lineages, &names))
+            let paths = paths.clone();
+            let (followed, others) = self
+                .offload(move || {
+                    let mut others = by_activity(cluster, lineages, &names);
+                    others.retain(|other| Some(&other.branch) != own.as_ref());
+                    let followed = own.or_else(|| Some(others.pop()?.branch));
+                    if let Some(followed) = &followed {
+                        add_stopped_originals(followed, &mut others, &names, &paths);
+                    }
+                    (followed, others)
+                })
                 .await;
-            branches.retain(|other| Some(&other.branch) != own.as_ref());
-            survey
-                .followed
-                .extend(own.or_else(|| Some(branches.pop()?.branch)));
-            survey.others.extend(branches);
+            survey.followed.extend(followed);
+            survey.others.extend(others);
         }
         Ok(self.viewpoint.survey.get_or_init(|| survey))
     }
@@ -370,6 +396,14 @@ impl Repository {
         );
         self.delete_each(paths).await?;
 
+        for branch in &survey.followed {
+            for original in lineages_before_copies(&branch.lineage) {
+                if continues_original(&dropped.lineage, &original) {
+                    self.write(&drop_mark(branch.cluster, &original), Bytes::new())
+                        .await?;
+                }
+            }
+        }
         // These go last, so that an interrupted command can be repeated.
         for name in self.lineage_names().await? {
             if dropped.lineage.get(name.head).is_some()
@@ -395,10 +429,36 @@ fn by_activity(
             let branch = Branch { cluster, lineage };
             OtherBranch {
                 last_active_secs: branch.last_active_secs(names),
+                is_presumed: false,
                 branch,
             }
         })
         .collect();
     branches.sort_by_key(|other| other.last_active_secs);
     branches
+}
+
+/// Adds the originals of a copy that have neither shown themselves nor been dropped. `paths` lists the timelines.
+fn add_stopped_originals(
+    copy: &Branch,
+    others: &mut Vec<OtherBranch>,
+    names: &[LogName],
+    paths: &[String],
+) {
+    for lineage in lineages_before_copies(&copy.lineage) {
+        let is_known = others
+            .iter()
+            .any(|other| continues_original(&other.branch.lineage, &lineage));
+        if !is_known && !paths.contains(&drop_mark(copy.cluster, &lineage)) {
+            let branch = Branch {
+                cluster: copy.cluster,
+                lineage,
+            };
+            others.push(OtherBranch {
+                last_active_secs: branch.last_active_secs(names),
+                is_presumed: true,
+                branch,
+            });
+        }
+    }
 }

@@ -7,7 +7,9 @@ use quorate_client::proto;
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
+/// The longest and the shortest pause between polls. It grows with the age of the job, so a short job returns promptly.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The maximum wait for a node that is restarting or unreachable.
 const OUTAGE_MAX: Duration = Duration::from_mins(5);
 /// The number of polls within which a node must learn of a job that another node started.
@@ -43,6 +45,7 @@ async fn until_finished(
     heading: &str,
 ) -> Result<(), Status> {
     note(heading);
+    let started_at = Instant::now();
     let (mut printed, mut printed_at) = (None, Instant::now());
     loop {
         *job = poll(service, job.id).await?;
@@ -54,7 +57,8 @@ async fn until_finished(
             note(&text::job_summary(job));
             (printed, printed_at) = (current, Instant::now());
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let pause = (started_at.elapsed() / 20).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
+        tokio::time::sleep(pause).await;
     }
 }
 

@@ -257,7 +257,7 @@ fn restorable_times(all: &[proto::list_backups_response::Backup]) -> String {
 fn other_timelines(all: &[proto::list_backups_response::Timeline]) -> String {
     let lines: Vec<_> = all.iter().map(|other| {
         format!(
-            "\nAnother copy of the cluster wrote here until {}. Add @{} to the repository's name to see its backups; pruning keeps them.",
+            "\nAnother copy of the cluster wrote here until {}. Add @{} to the repository's name to see its backups; pruning keeps them until you use --drop-timeline.",
             time(other.last_active_millis),
             printable(&other.id)
         )

@@ -147,6 +147,11 @@ pub trait World: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Returns a number that stays the same across restarts, but differs for a copy of the data directory.
+    fn disk_id(&self) -> Option<u32> {
+        None
+    }
+
     /// Returns the recent entries and the filter of the process's log, if it has one.
     fn log_control(&self) -> Option<&dyn LogControl> {
         None

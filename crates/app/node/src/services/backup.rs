@@ -13,6 +13,7 @@ mod archive_reader;
 mod commands;
 mod coverage;
 mod error;
+mod later_catalogs;
 mod maintenance;
 mod own_parts;
 mod point_in_time;
@@ -38,10 +39,12 @@ use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::RangeComparer;
 use futures_util::future::{Either, select};
 use progress::Progress;
-use quorate_cluster::{BackupChange, Change, Job, JobOutcome, Metadata, Task, Transformation};
-use quorate_repository::Repository;
+use quorate_cluster::{
+    BackupChange, Change, Job, JobOutcome, Metadata, ReplicaSet, Task, Transformation,
+};
+use quorate_repository::{ReadAhead, Repository};
 use quorate_types::sync::lock;
-use quorate_types::{Epoch, Monotonic};
+use quorate_types::{Epoch, HostId, Monotonic, TokenRange};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -197,10 +200,19 @@ impl<W: World> BackupService<W> {
 
     /// Opens a repository for reading. `NAME@TIMELINE` shows it as another copy of the cluster sees it.
     pub async fn open(&self, name: &str) -> Result<Repository, BackupError> {
+        self.open_reading(name, &[]).await
+    }
+
+    /// Like [`Self::open`], but also starts the caller's first reads.
+    async fn open_reading(
+        &self,
+        name: &str,
+        reads: &[ReadAhead<'_>],
+    ) -> Result<Repository, BackupError> {
         let (name, timeline) = name
             .split_once('@')
             .map_or((name, None), |(name, timeline)| (name, Some(timeline)));
-        let repository = Repository::open(self.access(name)?)
+        let repository = Repository::open(self.access(name)?.reading_ahead(reads))
             .await?
             .following(self.branch());
         Ok(match timeline {
@@ -216,6 +228,22 @@ impl<W: World> BackupService<W> {
         self.announce(name, &repository).await?;
         Ok(repository.following(self.branch()))
     }
+}
+
+/// Returns the ranges of which a node is a replica.
+fn ranges_of(host: HostId, placement: Vec<(TokenRange, ReplicaSet)>) -> Vec<TokenRange> {
+    let mut ranges: Vec<_> = placement
+        .into_iter()
+        .filter(|(_, replicas)| {
+            replicas
+                .natural
+                .iter()
+                .any(|replica| replica.host_id == host)
+        })
+        .map(|(range, _)| range)
+        .collect();
+    ranges.sort_by_key(|range| range.start());
+    ranges
 }
 
 impl<W: World> Worker<W> {

@@ -1,7 +1,8 @@
 //! Keeps a restore from undoing a REVOKE or removing a mask.
 //!
-//! The catalog to restore is compared with later states: the live metadata, and the snapshots that DROP took. It loses
-//! each grant that a later state lacks, and gains each mask that a later state has.
+//! The catalog to restore is compared with later states: the live metadata, the snapshots that DROP took, and the newer
+//! catalogs in the repository. It loses each grant that a later state lacks, and gains each mask that a later state
+//! has.
 
 use super::renamed_resource;
 use crate::{Column, Mask, Metadata, Refused, Resource, Selection, SnapshotCause, TableSchema};
@@ -31,7 +32,7 @@ impl Metadata {
                 .roles
                 .keys()
                 .filter(|name| !live.roles.contains_key(*name));
-            warnings.extend(dropped.map(|name| format!("--roles creates the dropped role {name} again, with its former password and grants")));
+            warnings.extend(dropped.map(|name| recreates(name)));
         }
         // The dropped objects whose last grants are unknown.
         let mut unknown: BTreeSet<Resource> = self
@@ -71,6 +72,59 @@ impl Metadata {
             }
         }
         Ok(())
+    }
+
+    /// Applies the revocations and masks of those `catalogs` that are later states of this catalog's cluster. With
+    /// `limits_roles`, the roles also lose the rights that do not concern the catalog's objects.
+    pub fn follow_later_catalogs(
+        &mut self,
+        mut catalogs: Vec<&Self>,
+        limits_roles: bool,
+        warnings: &mut Vec<String>,
+    ) {
+        catalogs.retain(|later| later.cluster_id == self.cluster_id && later.epoch > self.epoch);
+        catalogs.sort_by_key(|later| later.epoch);
+        for later in &catalogs {
+            self.follow_protection(later, later, warnings);
+        }
+        if limits_roles && let Some(newest) = catalogs.last() {
+            self.limit_roles_to(newest, warnings);
+        }
+    }
+
+    fn limit_roles_to(&mut self, later: &Self, warnings: &mut Vec<String>) {
+        for (name, role) in &mut self.roles {
+            let Some(newer) = later.roles.get(name) else {
+                warnings.push(recreates(name));
+                continue;
+            };
+            let role = Arc::make_mut(role);
+            let mut lost: Vec<_> = role
+                .member_of
+                .extract_if(.., |parent| !newer.member_of.contains(parent))
+                .map(|parent| format!("the role {parent}"))
+                .collect();
+            if role.is_superuser && !newer.is_superuser {
+                role.is_superuser = false;
+                lost.push("SUPERUSER".to_owned());
+            }
+            role.permissions.retain(|resource, permissions| {
+                // The DROP of an object also removes its grants, which is no revocation.
+                if later.exists(resource) {
+                    let held = newer.permissions.get(resource);
+                    let revoked = names(permissions.extract_if(.., |permission| {
+                        held.is_none_or(|held| !held.contains(permission))
+                    }));
+                    if !revoked.is_empty() {
+                        lost.push(format!("{revoked} on {resource}"));
+                    }
+                }
+                !permissions.is_empty()
+            });
+            warnings.extend(lost.iter().map(|right| {
+                format!("role {name} does not regain {right}, which it has lost since")
+            }));
+        }
     }
 
     fn granted_objects(&self) -> impl Iterator<Item = &Resource> {
@@ -175,6 +229,10 @@ impl Metadata {
         );
         later.exists(&original).then_some(original)
     }
+}
+
+fn recreates(role: &str) -> String {
+    format!("--roles creates the dropped role {role} again, with its former password and grants")
 }
 
 fn names(permissions: impl IntoIterator<Item = Permission>) -> String {

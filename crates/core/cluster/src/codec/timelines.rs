@@ -49,7 +49,7 @@ coded_struct!(Timeline {
 });
 
 coded_enum!(TimelineCause, "timeline cause" {
-    1 => Run { host, uploaded, is_restart },
+    1 => Run { host, uploaded, is_restart, disk },
     2 => Backup { closes_gap },
     3 => FailedBackup { backup },
     4 => Mark {},

@@ -50,7 +50,7 @@ pub(super) enum Limit {
     Damaged(String),
 }
 
-async fn read_catalog(
+pub(super) async fn read_catalog(
     repository: &Repository,
     cluster: ClusterId,
     name: LogName,

@@ -12,7 +12,7 @@ use quorate_cluster::{
     RestoreSource, RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
 };
 use quorate_gossip::ApplicationState;
-use quorate_repository::Repository;
+use quorate_repository::{ReadAhead, Repository};
 use quorate_types::{Epoch, HostId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -151,12 +151,14 @@ impl<W: World> BackupService<W> {
         backup: Option<String>,
         is_deep: bool,
     ) -> Result<Epoch, BackupError> {
-        let opened = self.open(repository).await?;
+        let opened = self
+            .open_reading(repository, &[ReadAhead::Backups, ReadAhead::Damage])
+            .await?;
         let mut ids = candidate_ids(&opened, repository, backup).await?;
         let needs_several = ids.len() > 1
             && self.context().current_metadata().level >= Level::BACKUP_CHOICE
             && !opened
-                .verify_targets(None)
+                .newest_targets(&ids)
                 .await
                 .is_ok_and(|targets| targets.len() == 1);
         let backup = match ids.pop() {
@@ -346,7 +348,12 @@ impl<W: World> BackupService<W> {
                 at_secs,
                 datacenters,
             } => {
-                let opened = self.open(&repository).await?;
+                let mut reads = vec![ReadAhead::Backups, ReadAhead::Damage];
+                // A replay lists the log only after the nodes have uploaded it.
+                if at_secs.is_none() {
+                    reads.push(ReadAhead::Log(metadata.cluster_id));
+                }
+                let opened = self.open_reading(&repository, &reads).await?;
                 let ids = candidate_ids(&opened, &repository, backup).await?;
                 let planner = Planner {
                     service: self,
@@ -357,6 +364,7 @@ impl<W: World> BackupService<W> {
                     datacenters: &datacenters,
                     shifts_ttl,
                     allows_partial,
+                    adds_roles: options.adds_roles,
                 };
                 Box::pin(planner.plan(&ids)).await
             }

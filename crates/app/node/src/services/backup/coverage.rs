@@ -3,7 +3,16 @@
 
 use super::{BackupError, BackupService};
 use crate::World;
-use quorate_cluster::{BackupChange, Level, RepositoryState, Selection, Task};
+use quorate_cluster::{BackupChange, Level, Metadata, RepositoryState, Selection, Task};
+use quorate_repository::ReadAhead;
+
+fn is_alerting(metadata: &Metadata, repository: &str) -> bool {
+    metadata
+        .backups
+        .repositories
+        .get(repository)
+        .is_some_and(|state| state.failed.contains(RepositoryState::COVERAGE))
+}
 
 impl<W: World> BackupService<W> {
     /// Records the damage that has made a job fail.
@@ -23,7 +32,10 @@ impl<W: World> BackupService<W> {
         let may_omit = matches!(task, Task::Backup { tables, .. } if tables.iter().any(|table| {
             metadata.table_by_id(table.id).is_none_or(|live| live.truncated != table.truncated)
         }));
-        if let Some(name) = task.repository() {
+        // A verification has checked while it ran. Since then, it can only have removed marks.
+        if let Some(name) = task.repository()
+            && (!matches!(task, Task::Verify { .. }) || is_alerting(&metadata, name))
+        {
             self.check_coverage(name, may_omit).await;
         }
     }
@@ -41,13 +53,12 @@ impl<W: World> BackupService<W> {
         if metadata.level < Level::BACKUP_CHOICE || name.contains('@') {
             return Ok(());
         }
-        let was_lacking = metadata
-            .backups
-            .repositories
-            .get(name)
-            .is_some_and(|state| state.failed.contains(RepositoryState::COVERAGE));
+        let was_lacking = is_alerting(&metadata, name);
         // This view includes the backup whose job is about to succeed.
-        let repository = self.open(name).await?.following(self.committed_branch());
+        let repository = self
+            .open_reading(name, &[ReadAhead::Damage])
+            .await?
+            .following(self.committed_branch());
         if !has_news && !was_lacking && repository.damage().await?.0.is_empty() {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use super::{BackupError, Worker};
 use crate::World;
 use futures_util::future::join;
 use quorate_cluster::Task;
-use quorate_repository::{GRACE_SECS, Repository, VerifyTarget};
+use quorate_repository::{GRACE_SECS, ReadAhead, Repository, VerifyTarget};
 
 impl<W: World> Worker<W> {
     pub(super) async fn verify(
@@ -15,7 +15,27 @@ impl<W: World> Worker<W> {
         backup: &str,
         is_deep: bool,
     ) -> Result<String, BackupError> {
-        let repository = self.service.open(name).await?;
+        // A verification that only checks sizes takes a few round trips, so each further one counts.
+        let (summary, ()) = join(
+            self.verify_backups(name, backup, is_deep),
+            self.service.check_coverage(name, false),
+        )
+        .await;
+        summary
+    }
+
+    async fn verify_backups(
+        &self,
+        name: &str,
+        backup: &str,
+        is_deep: bool,
+    ) -> Result<String, BackupError> {
+        let reads = if backup == Task::NEWEST {
+            vec![ReadAhead::Backups, ReadAhead::Damage]
+        } else {
+            vec![ReadAhead::Manifest(backup)]
+        };
+        let repository = self.service.open_reading(name, &reads).await?;
         let mut summaries = Vec::new();
         for target in repository
             .verify_targets((backup != Task::NEWEST).then_some(backup))
@@ -81,8 +101,14 @@ impl<W: World> Worker<W> {
             oldest_secs = oldest_secs.min(now_secs.saturating_sub(KEEP_SECS_DEFAULT));
         }
         let log_objects = repository.prune_log(oldest_secs).await?;
+        let shared = match report.shared {
+            0 => String::new(),
+            count => format!(
+                "; kept only for other copies of the cluster: {count}, see `quorate admin backup list`"
+            ),
+        };
         Ok(format!(
-            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}",
+            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}{shared}",
             report.kept.len(),
             report.removed.len(),
             report.objects_deleted + log_objects,

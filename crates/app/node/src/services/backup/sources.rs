@@ -1,5 +1,6 @@
 //! Plans a restore from a repository: chooses the backups, checks them for damage and combines their schemas.
 
+use super::later_catalogs::LaterCatalogs;
 use super::point_in_time::{catalog_of, time};
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
@@ -51,6 +52,7 @@ pub(super) struct Planner<'a, W: World> {
     pub(super) datacenters: &'a [String],
     pub(super) shifts_ttl: bool,
     pub(super) allows_partial: bool,
+    pub(super) adds_roles: bool,
 }
 
 /// A plan to which backups are added, newest first.
@@ -59,6 +61,7 @@ struct Draft {
     catalog: Option<Metadata>,
     /// Whether a backup has listed all roles, which an import need not do.
     has_all_roles: bool,
+    later_catalogs: LaterCatalogs,
     sources: Vec<BackupSource>,
     archived_until_secs: Option<u32>,
     bytes: BTreeMap<TableId, u64>,
@@ -301,15 +304,9 @@ impl<W: World> Planner<'_, W> {
             .filter(|(_, name)| layer.tables.contains(name))
             .collect();
         let catalog = catalog.catalog(self.selection, |table| names.contains_key(&table.id));
-        // The newer backups supply the roles, but record nothing about the tables outside their scope.
-        if draft.has_all_roles
-            && replay.is_none()
-            && !names.is_empty()
-            && !catalog.roles.is_empty()
-            && catalog.cluster_id != self.service.context().current_metadata().cluster_id
-        {
-            draft.warnings.push(format!("the tables from backup {} get the grants and masks of that time; repeat any later REVOKE or mask, which the newer backups do not record", backup.id));
-        }
+        let catalog = self
+            .protect(draft, backup, catalog, replay.is_some())
+            .await?;
         draft.catalog = Some(match draft.catalog.take() {
             Some(newer) => newer.with_older(&catalog, &layer.keyspaces, !draft.has_all_roles)?,
             None => catalog,
@@ -364,6 +361,43 @@ impl<W: World> Planner<'_, W> {
             tables,
         });
         Ok(())
+    }
+
+    /// Applies the revocations and masks that the repository has recorded since a backup.
+    async fn protect(
+        &self,
+        draft: &mut Draft,
+        backup: &Summary,
+        mut catalog: Metadata,
+        is_replayed: bool,
+    ) -> Result<Metadata, BackupError> {
+        // The epochs of two imports cannot be compared.
+        if backup.is_import {
+            return Ok(catalog);
+        }
+        let live = self.service.context().current_metadata();
+        let adds_roles = self.adds_roles && !draft.has_all_roles;
+        let is_current = draft
+            .later_catalogs
+            .apply(
+                self.repository,
+                &backup.id,
+                &mut catalog,
+                &live,
+                adds_roles,
+                &mut draft.warnings,
+            )
+            .await?;
+        // Newer backups of release 0.4.0 supply the roles, but record nothing about the tables outside their scope.
+        if !is_current
+            && draft.has_all_roles
+            && !is_replayed
+            && !catalog.roles.is_empty()
+            && catalog.cluster_id != live.cluster_id
+        {
+            draft.warnings.push(format!("the tables from backup {} get the grants and masks of that time; repeat any later REVOKE or mask, which the newer backups do not record", backup.id));
+        }
+        Ok(catalog)
     }
 
     fn finish(&self, mut draft: Draft) -> Result<ResolvedSource, BackupError> {

@@ -68,6 +68,7 @@ impl<W: World> BackupService<W> {
                         .uploaded
                         .map(|end| (end.secs, end.position)),
                     is_restart: !state.has_earlier_run && self.is_owner(),
+                    disk: self.context().world().disk_id(),
                 },
             });
         }

@@ -1,7 +1,7 @@
 //! This node's share of a backup: the ranges of which it is the first live replica and that no part covers yet.
 
 use super::own_parts::OwnParts;
-use super::{BackupError, RETRY_PAUSE, Worker};
+use super::{BackupError, RETRY_PAUSE, Worker, ranges_of};
 use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
@@ -186,6 +186,10 @@ impl<W: World> Worker<W> {
                 Ok(mut manifest) if manifest.header.scope == task.selection.to_string() => {
                     if upload.repository.is_reusable(&manifest).await? {
                         manifest.retain_reusable_packs(SMALL_PACKS_PER_NODE * metadata.nodes.len());
+                        for table in &mut manifest.tables {
+                            let placement = metadata.ranges_by_id(table.version.id);
+                            table.retain_chunks_in(&ranges_of(self.context().me(), placement));
+                        }
                         upload.previous = Some(manifest);
                     }
                     break;
@@ -434,6 +438,9 @@ impl<W: World> Worker<W> {
         let catalog = metadata.catalog(task.selection, |table| {
             tables.iter().any(|saved| saved.version.id == table.id)
         });
+        let everything = Selection::default();
+        let cluster_catalog = (*task.selection != everything)
+            .then(|| metadata.catalog(&everything, |_| true).encode());
         let header = Header {
             cluster_name: metadata.cluster_name.clone(),
             scope: task.selection.to_string(),
@@ -443,6 +450,7 @@ impl<W: World> Worker<W> {
             replaced,
             datacenters: task.datacenters.to_vec(),
             catalog: catalog.encode(),
+            cluster_catalog: cluster_catalog.unwrap_or_default(),
         };
         Some(Manifest { header, tables })
     }

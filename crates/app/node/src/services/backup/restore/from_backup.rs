@@ -3,13 +3,13 @@
 
 use super::Step;
 use crate::World;
-use crate::services::backup::BackupError;
+use crate::services::backup::{BackupError, ranges_of};
 use futures_util::future::join;
 use quorate_backup::{Chunk, Manifest, shift_expiry};
 use quorate_cluster::{LogReplay, LostRange};
 use quorate_data::{CorruptFragment, PartitionData};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
-use quorate_repository::{Pipeline, Repository};
+use quorate_repository::{Pipeline, ReadAhead, Repository};
 use quorate_types::{TableId, TokenRange};
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl<W: World> Step<'_, W> {
         let repository = self
             .worker
             .service
-            .open(repository)
+            .open_reading(repository, &[ReadAhead::Manifest(backup)])
             .await?
             .with_pack_cache();
         let mut manifest = repository.manifest(backup).await?;
@@ -49,6 +49,14 @@ impl<W: World> Step<'_, W> {
             if let Some(ranges) = lost.get(&table.version.id) {
                 table.exclude(ranges);
             }
+            let placement = self
+                .state
+                .tables
+                .iter()
+                .filter(|staging| staging.source == table.version.id)
+                .flat_map(|staging| self.metadata.staging_ranges(staging))
+                .collect();
+            table.retain_chunks_in(&ranges_of(self.worker.context().me(), placement));
         }
         let as_of_secs = replay.map_or(manifest.header.started_secs, |replay| replay.until_secs);
         let source = Source {

@@ -1,0 +1,130 @@
+//! Finds the catalogs in a repository that are newer than a backup. They record the revocations and masks that a new
+//! cluster cannot know, and those of tables that have been dropped since.
+
+use super::BackupError;
+use super::archive_reader::read_catalog;
+use quorate_cluster::{Metadata, Refused};
+use quorate_repository::Repository;
+use quorate_types::{ClusterId, Epoch};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+/// The catalogs that have been read for one restore. `None` stands for one that is missing or damaged.
+#[derive(Default)]
+pub(super) struct LaterCatalogs {
+    backup_ids: Option<Vec<String>>,
+    of_backups: BTreeMap<String, Option<Metadata>>,
+    /// The newest one in the commit log archive of each cluster.
+    archived: BTreeMap<ClusterId, Option<Metadata>>,
+}
+
+impl LaterCatalogs {
+    /// Applies the later revocations and masks to the `catalog` of a backup. Returns whether all its tables are in the
+    /// live cluster or in a newer backup.
+    pub(super) async fn apply(
+        &mut self,
+        repository: &Repository,
+        backup: &str,
+        catalog: &mut Metadata,
+        live: &Metadata,
+        adds_roles: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool, BackupError> {
+        let cluster = catalog.cluster_id;
+        let is_own = cluster == live.cluster_id;
+        let mut unknown: Vec<_> = catalog.base_tables().cloned().collect();
+        if is_own {
+            unknown.retain(|table| live.table(&table.keyspace, &table.name).is_err());
+            if unknown.is_empty() {
+                return Ok(true);
+            }
+        } else if let Entry::Vacant(entry) = self.archived.entry(cluster) {
+            entry.insert(newest_archived(repository, cluster, warnings).await?);
+        }
+        let ids = match self.backup_ids.take() {
+            Some(ids) => ids,
+            None => repository.backup_ids().await?,
+        };
+        let mut used = Vec::new();
+        let (_, newer) = ids.split_at(ids.partition_point(|id| id.as_str() <= backup));
+        for id in newer.iter().rev() {
+            let later = match self.of_backups.entry(id.clone()) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    entry.insert(widest_catalog(repository, id, warnings).await?)
+                }
+            };
+            let Some(later) = later.as_ref().filter(|later| later.cluster_id == cluster) else {
+                continue;
+            };
+            let count = unknown.len();
+            unknown.retain(|table| later.table(&table.keyspace, &table.name).is_err());
+            if used.is_empty() || unknown.len() < count {
+                used.push(id.clone());
+            }
+            if unknown.is_empty() {
+                break;
+            }
+        }
+        self.backup_ids = Some(ids);
+        let later = used
+            .iter()
+            .filter_map(|id| self.of_backups.get(id))
+            .chain(self.archived.get(&cluster))
+            .flatten()
+            .collect();
+        catalog.follow_later_catalogs(later, adds_roles && !is_own, warnings);
+        Ok(unknown.is_empty())
+    }
+}
+
+async fn widest_catalog(
+    repository: &Repository,
+    backup: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Metadata>, BackupError> {
+    let header = match repository.manifest(backup).await {
+        Ok(manifest) => manifest.header,
+        Err(error) => return pass_over(error.into(), warnings),
+    };
+    let encoded = if header.cluster_catalog.is_empty() {
+        &header.catalog
+    } else {
+        &header.cluster_catalog
+    };
+    match Metadata::decode(encoded) {
+        Ok(catalog) => Ok(Some(catalog)),
+        Err(error) => pass_over(Refused::from(error).into(), warnings),
+    }
+}
+
+async fn newest_archived(
+    repository: &Repository,
+    cluster: ClusterId,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Metadata>, BackupError> {
+    let names = repository.followed_log(cluster).await?.intact;
+    let newest = names
+        .into_iter()
+        .filter(|name| name.catalog != Epoch::NONE)
+        .max_by_key(|name| name.catalog);
+    let Some(newest) = newest else {
+        return Ok(None);
+    };
+    match read_catalog(repository, cluster, newest).await {
+        Ok(catalog) => Ok(Some(catalog)),
+        Err(error) => pass_over(error, warnings),
+    }
+}
+
+/// Damage to a later object must not prevent the restore of an intact backup.
+fn pass_over(
+    error: BackupError,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Metadata>, BackupError> {
+    if error.is_transient() {
+        return Err(error);
+    }
+    warnings.push(format!("repeat any REVOKE or mask that is newer than the restored backup, because a later catalog is unreadable: {error}"));
+    Ok(None)
+}
