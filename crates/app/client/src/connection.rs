@@ -21,7 +21,6 @@ use proto::session_response::Response;
 use quorate_proto::{HOST_ID_HEADER, SESSION_PATH, compression};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError};
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -74,10 +73,41 @@ struct PendingCall {
     _slot: OwnedSemaphorePermit,
 }
 
+/// The requests that were sent and await a response. An ID is reused only after its response has arrived.
+#[derive(Debug, Default)]
+struct Pending {
+    /// The call with the ID `n` is at the index `n - 1`.
+    calls: Vec<Option<PendingCall>>,
+    free: Vec<usize>,
+    /// Whether the latest frame had several responses, whose callers may be about to send again.
+    had_burst: bool,
+}
+
+impl Pending {
+    fn insert(&mut self, call: PendingCall) -> u64 {
+        let index = self.free.pop().unwrap_or(self.calls.len());
+        match self.calls.get_mut(index) {
+            Some(entry) => *entry = Some(call),
+            None => self.calls.push(Some(call)),
+        }
+        index as u64 + 1
+    }
+
+    fn remove(&mut self, id: u64) -> Option<PendingCall> {
+        let index = usize::try_from(id.checked_sub(1)?).ok()?;
+        let call = self.calls.get_mut(index)?.take()?;
+        self.free.push(index);
+        Some(call)
+    }
+
+    const fn is_busy(&self) -> bool {
+        self.had_burst || self.free.len() < self.calls.len()
+    }
+}
+
 #[derive(Debug, Default)]
 struct Shared {
-    /// The requests that were sent and await a response.
-    pending: Mutex<BTreeMap<u64, PendingCall>>,
+    pending: Mutex<Pending>,
     /// Set permanently when the connection breaks.
     is_broken: AtomicBool,
     is_compressed: AtomicBool,
@@ -111,7 +141,6 @@ impl OpenedSession {
         let outgoing = Outgoing {
             queued,
             shared: Arc::clone(&shared),
-            last_id: PROBE_ID,
             buffer: BytesMut::new(),
             has_yielded: false,
         };
@@ -189,7 +218,7 @@ impl OpenedSession {
                 .unwrap_or_else(|| "the node closed the session".to_owned());
             shared.is_broken.store(true, Ordering::Release);
             let pending = std::mem::take(&mut *lock(&shared.pending));
-            for call in pending.into_values() {
+            for call in pending.calls.into_iter().flatten() {
                 let _ = call.reply.send(Err(message.clone()));
             }
             on_break();
@@ -263,11 +292,10 @@ impl Connection {
     }
 }
 
-/// The outgoing request stream. It takes requests from the queue and assigns each a new ID.
+/// The outgoing request stream. It takes requests from the queue and assigns each a free ID.
 struct Outgoing {
     queued: mpsc::UnboundedReceiver<Queued>,
     shared: Arc<Shared>,
-    last_id: u64,
     buffer: BytesMut,
     has_yielded: bool,
 }
@@ -285,7 +313,7 @@ impl http_body::Body for Outgoing {
         // for each. On an idle one, waiting would only cost time.
         if !this.has_yielded
             && !this.queued.is_empty()
-            && !lock(&this.shared.pending).is_empty()
+            && lock(&this.shared.pending).is_busy()
             && pin!(yield_now()).poll(context).is_pending()
         {
             this.has_yielded = true;
@@ -305,10 +333,9 @@ impl http_body::Body for Outgoing {
                     if this.shared.is_broken.load(Ordering::Acquire) {
                         return Poll::Ready(None);
                     }
-                    this.last_id += 1;
-                    pending.insert(this.last_id, call);
+                    let id = pending.insert(call);
                     drop(pending);
-                    framing::put_request(this.last_id, &fields, &mut this.buffer);
+                    framing::put_request(id, &fields, &mut this.buffer);
                 }
                 _ if !this.buffer.is_empty() => break,
                 Poll::Ready(None) => return Poll::Ready(None),
@@ -339,16 +366,19 @@ async fn deliver(
         {
             return Err(of_status(&status));
         }
+        let mut pending = lock(&shared.pending);
+        let mut count = 0_usize;
         while let Some(message) = framing::take_message(&mut received)? {
+            count += 1;
             let id = framing::response_id(&message)?;
-            let call = lock(&shared.pending).remove(&id);
-            if let Some(call) = call {
+            if let Some(call) = pending.remove(id) {
                 // Sending fails only if the caller has cancelled the request.
                 let _ = call.reply.send(Ok(message));
             } else if id == PROBE_ID {
                 shared.is_probing.store(false, Ordering::SeqCst);
             }
         }
+        pending.had_burst = count > 1;
         shared.received_frames.fetch_add(1, Ordering::SeqCst);
         if is_silent.load(Ordering::SeqCst) {
             is_silent.store(false, Ordering::SeqCst);

@@ -154,7 +154,7 @@ fn begins_with(cql: &str, keywords: &[&str]) -> bool {
 
 fn first_word(cql: &str) -> &str {
     let mut rest = cql.trim_start();
-    loop {
+    while !rest.starts_with(|c: char| c.is_ascii_alphabetic()) {
         let after = if let Some(line) = rest.strip_prefix("--").or(rest.strip_prefix("//")) {
             line.split_once('\n').map(|(_, after)| after)
         } else if let Some(block) = rest.strip_prefix("/*") {
@@ -164,9 +164,11 @@ fn first_word(cql: &str) -> &str {
         };
         rest = after.unwrap_or_default().trim_start();
     }
-    rest.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
-        .next()
-        .unwrap_or_default()
+    let length = rest
+        .bytes()
+        .take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+        .count();
+    rest.get(..length).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 use crate::ClusterView;
 use crate::node::Node;
 use quorate_types::{HostId, Token};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -107,8 +108,8 @@ struct Rank {
     is_remote: bool,
     health: Health,
     is_no_replica: bool,
-    /// The position among the replicas, if ring order matters.
-    replica_position: Option<usize>,
+    /// The position among the replicas if ring order matters, and otherwise zero.
+    replica_position: usize,
     is_other_rack: bool,
 }
 
@@ -120,7 +121,7 @@ fn order(
     let replicas = hint.partition.map_or(&[][..], |(keyspace, token)| {
         view.replica_indexes(keyspace, token)
     });
-    let mut ranked: Vec<(Rank, usize)> = Vec::with_capacity(view.nodes.len());
+    let mut ranked: SmallVec<[(Rank, usize); 8]> = SmallVec::with_capacity(view.nodes.len());
     for (index, node) in view.nodes.iter().enumerate() {
         let is_remote = hint
             .datacenter
@@ -137,16 +138,22 @@ fn order(
             is_other_rack: hint.rack.is_some_and(|rack| is_remote || node.rack != rack),
             is_remote,
             is_no_replica: replica_position.is_none(),
-            replica_position: replica_position.filter(|_| hint.prefers_leader),
+            replica_position: match replica_position {
+                Some(position) if hint.prefers_leader => position,
+                _ => 0,
+            },
         };
         ranked.push((rank, index));
     }
     ranked.sort_unstable();
-    for equals in ranked.chunk_by_mut(|a, b| a.0 == b.0) {
-        let rotation = hint.rotation % equals.len();
-        equals.rotate_left(rotation);
+    let mut plan = Vec::with_capacity(ranked.len());
+    for equals in ranked.chunk_by(|a, b| a.0 == b.0) {
+        let (last, first) = equals.split_at(hint.rotation % equals.len());
+        for (_, index) in first.iter().chain(last) {
+            plan.push(*index);
+        }
     }
-    ranked.into_iter().map(|(_, index)| index).collect()
+    plan
 }
 
 #[cfg(test)]
