@@ -13,8 +13,8 @@ mod joint;
 
 use crate::Replicas;
 use joint::{JointRequirement, JointTally};
-use quorate_cluster::{Access, QuorumPolicy, Replica, ReplicaSet, ReplicationStrategy};
-use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, RequestError};
+use quorate_cluster::{Access, Metadata, QuorumPolicy, Replica, ReplicaSet, ReplicationStrategy};
+use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, RequestError, TableId, Token};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -165,6 +165,21 @@ impl BlockFor {
             replicas,
             local_datacenter,
         ))
+    }
+
+    /// Returns the requirement for a write to a partition, and the partition's replicas. Returns `None` if the table
+    /// does not exist or the level is serial.
+    pub fn write_to(
+        metadata: &Metadata,
+        (table, token): (TableId, Token),
+        level: ConsistencyLevel,
+        local_datacenter: &Arc<str>,
+    ) -> Option<(Self, ReplicaSet)> {
+        let keyspace = metadata.keyspace(&metadata.table_by_id(table)?.keyspace);
+        let strategy = &keyspace.ok()?.replication;
+        let replicas = metadata.replicas_in(table, token)?;
+        let block_for = Self::write(level, strategy, &replicas, local_datacenter).ok()?;
+        Some((block_for, replicas))
     }
 
     #[inline]

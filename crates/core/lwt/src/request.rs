@@ -19,6 +19,9 @@ const CUTS_MAX: u32 = 8;
 /// is unknown.
 const AFTERWARDS: Duration = Duration::from_secs(10);
 
+/// The steps of a round that proposes nothing: prepare and evaluate.
+const STEPS_BEFORE_PROPOSAL: usize = 2;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     /// No replica has accepted the request.
@@ -37,6 +40,8 @@ enum Stage {
 pub struct RequestState {
     stage: Stage,
     was_sent: bool,
+    /// Whether a round of this leader has proposed the request, whatever its stage is now.
+    has_proposal: bool,
     may_redirect: bool,
     begun: Monotonic,
     until: Monotonic,
@@ -54,6 +59,7 @@ impl RequestState {
         Self {
             stage: Stage::Queued,
             was_sent: request.was_sent,
+            has_proposal: false,
             may_redirect: request.may_redirect,
             begun: now,
             until: now.after(Duration::from_micros(request.timeout_micros)),
@@ -84,6 +90,7 @@ impl RequestState {
             return false;
         }
         self.stage = Stage::Proposed;
+        self.has_proposal = true;
         true
     }
 
@@ -182,6 +189,31 @@ impl RequestState {
             RoundReply::Invalid(message) => Some(self.finish(|_| Answer::Invalid(message))),
             RoundReply::Failed(error) => Some(self.finish(|report| answer_to(&error, report))),
             RoundReply::Deferred => None,
+        }
+    }
+
+    /// Ends a write that an earlier round has applied, and that `holders` are known to have. If they do not satisfy
+    /// its consistency level, `shortfall` is the number of replicas that count and the number required.
+    ///
+    /// The level binds only if this leader has proposed the write. Otherwise the request may be a client's retry,
+    /// which would never succeed. The table's policy always binds.
+    pub fn on_applied_earlier(
+        &mut self,
+        holders: Vec<HostId>,
+        shortfall: Option<(u32, u32)>,
+        is_policy_met: bool,
+    ) -> Answer {
+        // The round may have gone on to propose the changes of other requests.
+        self.report.steps.truncate(STEPS_BEFORE_PROPOSAL);
+        self.report.received = replica_count(holders.len());
+        self.report.hosts = holders;
+        match shortfall.filter(|_| self.has_proposal) {
+            Some(numbers) => {
+                (self.report.received, self.report.block_for) = numbers;
+                self.finish(Answer::AppliedLate)
+            }
+            None if is_policy_met => self.finish(Answer::Applied),
+            None => self.finish(Answer::AppliedLate),
         }
     }
 

@@ -40,12 +40,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leader::LeaderQueues;
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_coordinator::{Receipt, one_partition_only};
+use quorate_coordinator::{BlockFor, Receipt, Tally, one_partition_only};
 use quorate_data::paxos_state::{MarkerValue, PaxosInstance, RequestId, RequestKind, Statement};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::Voters;
 use quorate_query::BoundValue;
-use quorate_types::{ConsistencyLevel, Deadline, HostId, Monotonic, RequestError};
+use quorate_types::{ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -228,6 +228,24 @@ impl<W: World> LwtService<W> {
 
 fn datacenter_bytes(name: &str) -> Bytes {
     Bytes::copy_from_slice(name.as_bytes())
+}
+
+/// Returns the number of `holders` that count towards the level of a write and the number required, if they are too
+/// few.
+fn shortfall(
+    metadata: &Metadata,
+    instance: &PaxosInstance,
+    level: ConsistencyLevel,
+    datacenter: &Arc<str>,
+    holders: &[HostId],
+) -> Option<(u32, u32)> {
+    let partition = (instance.table, Token::of_key(&instance.key));
+    let (block_for, replicas) = BlockFor::write_to(metadata, partition, level, datacenter)?;
+    let mut tally = Tally::new(&block_for);
+    for replica in replicas.all().filter(|one| holders.contains(&one.host_id)) {
+        tally.count(replica);
+    }
+    (!tally.is_satisfied()).then(|| tally.numbers())
 }
 
 /// Converts statements to the form in which another node can bind them.

@@ -5,7 +5,7 @@ use crate::World;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest};
 use quorate_coordinator::{Answer, BlockFor, Guarantees, Receipt, Tally};
 use quorate_internode::PeerReply;
-use quorate_types::{Epoch, HostId, TableId, Token};
+use quorate_types::{Epoch, HostId};
 
 impl<W: World> CounterService<W> {
     /// Reports a successful increment, given the reply of its leader.
@@ -40,7 +40,10 @@ impl<W: World> CounterService<W> {
             entry.asked |= entry.alive;
         }
         if are_known {
-            let adopted = self.requirement(&request, table, token);
+            let here = &self.identity().datacenter;
+            let adopted =
+                BlockFor::write_to(&request.metadata, (table, token), request.level, here)
+                    .map(|(block_for, _)| block_for);
             let block_for = adopted.as_ref().unwrap_or(&planned.plan.block_for);
             receipt.block_for = block_for.total();
             let mut tally = Tally::new(block_for);
@@ -64,27 +67,6 @@ impl<W: World> CounterService<W> {
                 .all(|entry| self.syncs_before_ack(entry.replica.host_id));
         }
         Some(receipt)
-    }
-
-    /// Returns the acknowledgements that a request needs under its metadata, unless the table has been dropped.
-    fn requirement(
-        &self,
-        request: &WriteRequest,
-        table: TableId,
-        token: Token,
-    ) -> Option<BlockFor> {
-        let metadata = &request.metadata;
-        let keyspace = metadata
-            .keyspace(&metadata.table_by_id(table)?.keyspace)
-            .ok()?;
-        let replicas = metadata.replicas_in(table, token)?;
-        BlockFor::write(
-            request.level,
-            &keyspace.replication,
-            &replicas,
-            &self.identity().datacenter,
-        )
-        .ok()
     }
 
     /// Gives `request` metadata with the replicas that the leader planned with at `epoch`, because acknowledgements

@@ -1,19 +1,21 @@
 //! Forwards an LWT or serial read from its coordinator to the partition's leader (step C3), trying one leader after
 //! another, and converts the leader's answer to a result and a receipt (step C8).
 
-use super::receipt::{has_committed, has_proposed, record_times};
-use super::{ClientRequestId, LwtService, Outcome, SerialRequest, Statements, datacenter_bytes};
+use super::receipt::{has_committed, record_times};
+use super::{
+    ClientRequestId, LwtService, Outcome, SerialRequest, Statements, datacenter_bytes, shortfall,
+};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
-use quorate_coordinator::{BlockFor, Receipt, Tally};
+use quorate_coordinator::Receipt;
 use quorate_data::DataReply;
 use quorate_data::paxos_state::{
     Answer, LeaderRequest, Message, Reply, RequestId, RequestKind, RoundReport,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::Voters;
-use quorate_types::{Deadline, FailureReason, HostId, RequestError, Token};
+use quorate_types::{Deadline, FailureReason, HostId, RequestError};
 use std::pin::pin;
 use std::time::Duration;
 use uuid::Uuid;
@@ -53,7 +55,9 @@ impl<W: World> LwtService<W> {
         let is_settle = matches!(kind, RequestKind::Settle);
         let (answer, sent_after) = call.try_leaders(kind, statements).await?;
         let answer = match answer {
-            Answer::Applied(report) if !is_settle && !has_committed(&report) => {
+            Answer::Applied(report)
+                if !is_settle && !call.tried.is_empty() && !has_committed(&report) =>
+            {
                 call.check_level(report)
             }
             answer => answer,
@@ -272,36 +276,25 @@ impl<W: World> LwtCall<'_, W> {
         Ok(leader.map(|leader| leader.host_id))
     }
 
-    /// Returns the answer for a write that an earlier round has applied. The leader has then heard from a majority,
-    /// which may be too few for the request's level. A client's retry must succeed anyway, or it would never end.
+    /// Returns the answer for a write that a leader which failed may have applied. The last leader cannot tell this
+    /// from a client's retry, and so has not checked the level.
     #[cold]
     fn check_level(&self, mut report: RoundReport) -> Answer {
-        // A leader also omits the commit from its report if the layout has changed.
-        if self.tried.is_empty() && (self.has_client_id || has_proposed(&report)) {
-            return Answer::Applied(report);
-        }
-        match self.tally(&report.hosts) {
-            Some(tally) if !tally.is_satisfied() => {
-                (report.received, report.block_for) = tally.numbers();
+        let (request, here) = (self.request, &self.lwt.identity().datacenter);
+        let holders = &report.hosts;
+        match shortfall(
+            &request.metadata,
+            &request.instance,
+            request.level,
+            here,
+            holders,
+        ) {
+            Some(numbers) => {
+                (report.received, report.block_for) = numbers;
                 Answer::AppliedLate(report)
             }
-            _ => Answer::Applied(report),
+            None => Answer::Applied(report),
         }
-    }
-
-    /// Counts replicas towards the request's level. Returns `None` if the table does not exist.
-    fn tally(&self, hosts: &[HostId]) -> Option<Tally> {
-        let (metadata, instance) = (&self.request.metadata, &self.request.instance);
-        let table = metadata.table_by_id(instance.table)?;
-        let strategy = &metadata.keyspace(&table.keyspace).ok()?.replication;
-        let set = metadata.replicas_in(table.id, Token::of_key(&instance.key))?;
-        let here = &self.lwt.identity().datacenter;
-        let mut tally =
-            Tally::new(&BlockFor::write(self.request.level, strategy, &set, here).ok()?);
-        for replica in set.all().filter(|one| hosts.contains(&one.host_id)) {
-            tally.count(replica);
-        }
-        Some(tally)
     }
 
     // C8 Return the result.

@@ -134,7 +134,7 @@ impl<W: World> LwtService<W> {
     }
 
     /// Returns this node's plan for a statement that another node has forwarded.
-    fn plan_again(
+    pub(super) fn plan_again(
         &self,
         statement: &Statement,
         metadata: &Metadata,

@@ -187,7 +187,7 @@ fn requirement(
 }
 
 /// Returns whether the request's last round made a proposal.
-pub(super) fn has_proposed(report: &RoundReport) -> bool {
+fn has_proposed(report: &RoundReport) -> bool {
     report.steps.len() > 2
 }
 

@@ -10,8 +10,8 @@ mod evaluate;
 mod prepare;
 mod propose;
 
-use super::LwtService;
 use super::request::QueuedRequest;
+use super::{LwtService, shortfall};
 use crate::World;
 use crate::replica::acceptor::Refusal;
 use quorate_cluster::{Metadata, Replica, TableSchema};
@@ -19,7 +19,7 @@ use quorate_data::paxos_state::{Answer, PaxosInstance, RequestId, RequestKind};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
 use quorate_lwt::prepare::merge_reads;
-use quorate_lwt::{Promises, RequestState, RoundError, Voters};
+use quorate_lwt::{Promises, ReplicaPromise, RequestState, RoundError, Voters};
 use quorate_query::Conditional;
 use quorate_types::{Epoch, HostId, RequestError, Token};
 use std::sync::Arc;
@@ -256,7 +256,7 @@ impl<W: World> Rounds<W> {
         self.step_done(&items);
         let Some((evaluated, rows)) = change else {
             for (item, reply) in items.iter().zip(replies) {
-                item.reply(&round_context.metadata, reply);
+                item.reply(&round_context.metadata, &promises, reply);
             }
             self.state.on_read_only_round();
             return Ok(());
@@ -270,7 +270,7 @@ impl<W: World> Rounds<W> {
         let commit = self
             .decide(&round_context, proposal, &items, &replies)
             .await?;
-        self.reply(&round_context.metadata, commit, &items, replies)
+        self.reply(&round_context.metadata, &promises, commit, &items, replies)
             .await;
         self.state.on_committed();
         Ok(())
@@ -284,21 +284,30 @@ impl<W: World> Rounds<W> {
 }
 
 impl Item<'_> {
-    /// Sends the request its reply from a successful round that commits nothing for it. A write that an earlier round
-    /// applied is known only to be on a majority, and is not acknowledged if its table requires more (**QP2**).
-    fn reply(&self, metadata: &Metadata, reply: RoundReply) {
-        let instance = &self.queued.request.instance;
-        let needs_more = || {
-            let datacenter = instance.datacenter.as_deref().map(String::from_utf8_lossy);
-            let set = metadata.replicas_in(instance.table, Token::of_key(&instance.key));
-            set.is_some_and(|set| !set.majority_satisfies_policy(datacenter.as_deref()))
-        };
-        if reply == RoundReply::Applied && self.conditional.is_some() && needs_more() {
-            self.queued
-                .answer(|state| state.finish(Answer::AppliedLate));
+    /// Sends the request its reply from a successful round that commits nothing for it.
+    fn reply(&self, metadata: &Metadata, promises: &[ReplicaPromise], reply: RoundReply) {
+        if reply == RoundReply::Applied && self.conditional.is_some() {
+            self.reply_applied_earlier(metadata, promises);
         } else {
             self.queued.answer(|state| state.on_round_done(reply));
         }
+    }
+
+    /// Answers a write that an earlier round has applied. It is known only to be on the replicas that have promised,
+    /// and is not acknowledged if its table requires more than a majority (**QP2**).
+    #[cold]
+    fn reply_applied_earlier(&self, metadata: &Metadata, promises: &[ReplicaPromise]) {
+        let request = &self.queued.request;
+        let instance = &request.instance;
+        let serial_scope = instance.datacenter.as_deref().map(String::from_utf8_lossy);
+        let set = metadata.replicas_in(instance.table, Token::of_key(&instance.key));
+        let is_policy_met =
+            set.is_none_or(|set| set.majority_satisfies_policy(serial_scope.as_deref()));
+        let holders: Vec<HostId> = promises.iter().map(|one| one.host).collect();
+        let datacenter = Arc::from(&*String::from_utf8_lossy(&request.datacenter));
+        let shortfall = shortfall(metadata, instance, request.level, &datacenter, &holders);
+        self.queued
+            .answer(|state| state.on_applied_earlier(holders, shortfall, is_policy_met));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of LWTs on a few nodes: leaders, round trips, and outcomes when replicas do not reply.
 
+mod applied_earlier;
 mod policies;
 mod purging;
 mod restarts;

@@ -20,7 +20,7 @@ use quorate_lwt::accept::{
     AcceptPhase, AcceptPlan, commit_level, proposed_requests, view_entry_level, vote_in,
 };
 use quorate_lwt::evaluate::RoundReply;
-use quorate_lwt::{RequestState, RoundError};
+use quorate_lwt::{ReplicaPromise, RequestState, RoundError};
 use quorate_paxos::ProposeReply;
 use quorate_types::{Ballot, Deadline, Epoch, Token, WriteTimestamp, WriteType};
 use std::collections::BTreeSet;
@@ -298,6 +298,7 @@ impl<W: World> Rounds<W> {
     pub(super) async fn reply(
         &self,
         metadata: &Metadata,
+        promises: &[ReplicaPromise],
         commit: Commit<W>,
         items: &[Item<'_>],
         replies: Vec<RoundReply>,
@@ -316,7 +317,7 @@ impl<W: World> Rounds<W> {
                 RoundReply::Applied if commit.requests.contains(&item.queued.request.id) => {
                     applied.push(Arc::clone(item.queued));
                 }
-                other => item.reply(metadata, other),
+                other => item.reply(metadata, promises, other),
             }
         }
         let running = Arc::clone(&commit.running);

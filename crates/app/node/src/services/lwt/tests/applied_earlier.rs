@@ -1,0 +1,75 @@
+//! Tests of writes that a round finds already applied.
+
+use super::super::request::QueuedRequest;
+use super::super::round::Rounds;
+use super::*;
+use crate::services::prepared::CachedStatement;
+use quorate_lwt::RequestState;
+use std::sync::Arc;
+
+/// A competing leader has completed this leader's proposal at `ONE`, so nobody has waited for the third replica.
+#[test]
+fn preempted_write_is_acknowledged_only_at_its_level() {
+    for (level, is_proposed, is_acknowledged) in
+        [(All, true, false), (Quorum, true, true), (All, false, true)]
+    {
+        for shares_round in [false, true] {
+            with_nodes(3, async |cluster| {
+                cluster.create_table(3, DAY);
+                let (lwt, now) = (cluster.node(1).lwt().clone(), cluster.node(1).now());
+                let seconds = cluster.node(1).context().now_in_seconds().0;
+                let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+                let update = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
+                let first = asked(cluster, insert, seconds, false);
+                let applied = cluster.node(2).lwt().serve_as_leader(first.clone()).await;
+                assert!(matches!(applied, Answer::Applied(_)), "{applied:?}");
+
+                let queue = |mut request: LeaderRequest| {
+                    request.level = level;
+                    let RequestKind::Write { statements, .. } = &request.kind else {
+                        unreachable!()
+                    };
+                    let plan: Arc<CachedStatement> = lwt
+                        .plan_again(&statements[0], &lwt.current_metadata())
+                        .unwrap();
+                    QueuedRequest::new(request, vec![(plan, Vec::new())], now)
+                };
+                let (again, answer) = queue(first.clone());
+                if is_proposed {
+                    assert!(again.with_state(RequestState::propose));
+                }
+                let mut second = asked(cluster, update, seconds, false);
+                second.id.unique = Uuid::max();
+                let (other, other_answer) = queue(second);
+                let requests = [Some(again), shares_round.then_some(other)];
+                let requests = requests.into_iter().flatten().collect();
+                Rounds::new(lwt.clone(), first.instance)
+                    .serve(requests)
+                    .await;
+
+                let case = format!("{level}, proposed: {is_proposed}, shared: {shares_round}");
+                let (report, block_for) = match (answer.await.unwrap(), is_acknowledged) {
+                    (Answer::Applied(report), true) => (report, 2),
+                    (Answer::AppliedLate(report), false) => (report, 3),
+                    (answer, _) => panic!("{case}: {answer:?}"),
+                };
+                assert_eq!(
+                    (report.received, report.block_for),
+                    (2, block_for),
+                    "{case}"
+                );
+                assert_eq!(
+                    report.steps.len(),
+                    2,
+                    "{case}: the round has proposed nothing for this request"
+                );
+                if shares_round {
+                    assert!(
+                        matches!(other_answer.await, Ok(Answer::Applied(_))),
+                        "{case}"
+                    );
+                }
+            });
+        }
+    }
+}
