@@ -59,17 +59,48 @@ fn extend_catalog(proxy: &Proxy, extra: Vec<(&'static str, Value)>) {
     });
 }
 
+/// Returns the lower and upper bound of `c` in a statement, if it has either.
+fn slice_bounds(text: &str, values: &[WireValue]) -> Option<[i32; 2]> {
+    let mut slice = None;
+    for (condition, value) in text.split(" AND c ").skip(1).zip(values) {
+        let WireValue::Bytes(value) = value else {
+            return None;
+        };
+        let value = i32::from_be_bytes(*value.first_chunk()?);
+        let [lower, upper] = slice.get_or_insert([i32::MIN, i32::MAX]);
+        if !condition.starts_with('<') {
+            *lower = value;
+        }
+        if !condition.starts_with('>') {
+            *upper = value;
+        }
+    }
+    slice
+}
+
 /// Fails each page for which `is_dense` says that the tokens it passes, from and to, hold too many tombstones.
-fn limit_tombstones(proxy: &Proxy, is_dense: impl Fn(i64, i64) -> bool + Send + 'static) {
+/// For a slice of a partition, it also gets the bounds of `c`.
+fn limit_tombstones(
+    proxy: &Proxy,
+    mut is_dense: impl FnMut(i64, i64, Option<[i32; 2]>) -> bool + Send + 'static,
+) {
+    let mut texts = HashMap::<Bytes, String>::new();
     let mut positions = HashMap::<Bytes, i64>::new();
     proxy.rewrite(move |request, response| {
-        let (Request::Execute { parameters, .. }, Response::Rows(page)) = (request, &*response)
+        if let (Request::Prepare { text, .. }, Response::Prepared(prepared)) =
+            (&request, &*response)
+        {
+            texts.insert(prepared.id.clone(), text.clone());
+        }
+        let (Request::Execute { id, parameters, .. }, Response::Rows(page)) = (request, &*response)
         else {
             return;
         };
-        let [WireValue::Bytes(start), WireValue::Bytes(end)] = &parameters.values[..] else {
+        let [WireValue::Bytes(start), WireValue::Bytes(end), bounds @ ..] = &parameters.values[..]
+        else {
             return;
         };
+        let slice = texts.get(&id).and_then(|text| slice_bounds(text, bounds));
         let [Some(mut start), Some(mut end)] =
             [start, end].map(|bound| bound.first_chunk().copied().map(i64::from_be_bytes))
         else {
@@ -80,7 +111,7 @@ fn limit_tombstones(proxy: &Proxy, is_dense: impl Fn(i64, i64) -> bool + Send + 
             .and_then(|state| positions.get(&state))
         {
             assert!(*position <= end, "Cassandra would wrap around the ring");
-            start = *position;
+            start = *position - 1;
         }
         if let Some(state) = &page.metadata.paging_state
             && let Some(key) = page.rows.last().and_then(|row| row.get(1)?.as_ref())
@@ -88,7 +119,7 @@ fn limit_tombstones(proxy: &Proxy, is_dense: impl Fn(i64, i64) -> bool + Send + 
             end = Token::of_key(key).value();
             positions.insert(state.clone(), end);
         }
-        if is_dense(start, end) {
+        if is_dense(start, end, slice) {
             let acks = Acks {
                 level: ConsistencyLevel::LocalQuorum,
                 received: 0,
@@ -119,18 +150,52 @@ fn runs_of_tombstones_are_passed_and_an_unreadable_partition_is_named() -> anyho
             .await?;
         }
         let bad = Token::of_key(&7_i32.to_be_bytes()).value();
-        limit_tombstones(&proxy, move |start, end| start < bad && bad <= end);
+        limit_tombstones(&proxy, move |start, end, _| start < bad && bad <= end);
         importer
             .run(&[], 1)
             .await?
             .mentions(&[&format!(r#"partition {{"k": 7}} with token {bad}"#)])?;
 
-        limit_tombstones(&proxy, |start, end| end.abs_diff(start) > 1 << 59);
+        limit_tombstones(&proxy, |start, end, _| end.abs_diff(start) > 1 << 59);
         let resumed = importer.run(&["--json"], 0).await?;
         let count = |name| anyhow::Ok(resumed.json(name)?.as_u64().unwrap_or(0));
         assert_eq!(count("/copy/rows")? + count("/copy/earlier_rows")?, 30);
         assert_eq!(count("/verify/rows")?, 30);
         assert_eq!(same_rows(source, target, "SELECT * FROM ks.t").await?, 30);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_partition_with_a_run_of_tombstones_is_read_in_slices() -> anyhow::Result<()> {
+    with_pair(async |source, target| {
+        let (proxy, importer) = prepare(source, target).await?;
+        for c in [i32::MIN, -1, 0, 1, 2, 3, 4, 5_000, 5_001, 5_002, i32::MAX] {
+            for k in 6..9 {
+                execute(
+                    source,
+                    &format!("INSERT INTO ks.t (k, c, v) VALUES ({k}, {c}, 'a')"),
+                )
+                .await?;
+            }
+        }
+        // Two pages of the partition are readable. Its slices fail if they span 1,000 of the keys from 5 to 4,999.
+        let bad = Token::of_key(&7_i32.to_be_bytes()).value();
+        let mut pages = 0;
+        limit_tombstones(&proxy, move |start, end, slice| {
+            if let Some([lower, upper]) = slice {
+                return i64::from(upper.min(5_000)) - i64::from(lower.max(5)) >= 1_000;
+            }
+            let has_partition = start < bad && bad <= end;
+            pages += u32::from(has_partition);
+            has_partition && pages > 2
+        });
+        let report = importer
+            .run(&["--json", "--retry-for=1", "--page-size=2"], 0)
+            .await?;
+        assert_eq!(report.json("/copy/rows")?, 34);
+        assert_eq!(report.json("/verify/rows")?, 34);
+        assert_eq!(same_rows(source, target, "SELECT * FROM ks.t").await?, 34);
         Ok(())
     })
 }

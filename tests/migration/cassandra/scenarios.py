@@ -147,6 +147,28 @@ def runs_of_tombstones_are_passed():
     assert run("graves", "--concurrency=1")["copy"]["rows"] == 988
 
 
+def runs_of_tombstones_within_a_partition_are_passed():
+    source = create_keyspace("queues")
+    columns = [f"v{number}" for number in range(100)]
+    definitions = f"k int, s int STATIC, {' int, '.join(columns)} int"
+    source.query(f"CREATE TABLE a ({definitions}, c int, PRIMARY KEY (k, c))")
+    source.query(f"CREATE TABLE b ({definitions}, g text, c int, PRIMARY KEY (k, g, c)) WITH CLUSTERING ORDER BY (g DESC, c DESC)")
+    # Rows 100 to 1,299 get 120,000 tombstones. The partition of `a` begins with them, and that of `b` has them inside.
+    for table, names, values, where, live in [
+        ("a", "", "", "", range(1300, 1310)),
+        ("b", "g, ", "'é1', ", "g = 'é1' AND ", [*range(90, 100), *range(1300, 1310)]),
+    ]:
+        for c in live:
+            source.query(f"INSERT INTO {table} (k, s, {names}c, v0) VALUES (1, 1, {values}{c}, 1)")
+        for first in range(100, 1300, 100):
+            keys = tuple(range(first, first + 100))
+            source.query(f"DELETE {', '.join(columns)} FROM {table} WHERE k = 1 AND {where}c IN {keys}")
+    report = run("queues", "--concurrency=1", "--page-size=4")
+    assert report["copy"]["rows"] == 30, report
+    target = connect(TARGET)
+    assert [len(target.query(f"SELECT c FROM queues.{table}")[1]) for table in "ab"] == [10, 20]
+
+
 def check_lists_findings_and_roles_keep_their_passwords():
     source, target = create_keyspace("shop"), connect(TARGET)
     script = """
@@ -257,6 +279,7 @@ if __name__ == "__main__":
     verify_finds_and_fixes_each_kind_of_difference()
     check_lists_findings_and_roles_keep_their_passwords()
     runs_of_tombstones_are_passed()
+    runs_of_tombstones_within_a_partition_are_passed()
     import_beside_dual_writes_ends_equal()
     schema_change_stops_the_import()
     partition_of_a_million_rows_survives_faults()

@@ -11,6 +11,8 @@ use quorate_migrate::scan::{RangeCursor, ScanLimits, split_ring};
 use quorate_migrate::schema::SourceTable;
 use quorate_types::TokenRange;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -33,7 +35,9 @@ pub(crate) struct Scanner<'a> {
     cx: &'a Context,
     table: &'a SourceTable,
     layout: Layout,
-    statement: Statement,
+    statement: Rc<Statement>,
+    /// The statements that read slices of a partition, by their text.
+    slice_statements: RefCell<BTreeMap<String, Rc<Statement>>>,
     limits: Cell<ScanLimits>,
     /// One permit per concurrent reader. After timeouts, each request takes several.
     requests: Semaphore,
@@ -61,7 +65,8 @@ impl<'a> Scanner<'a> {
             cx,
             table,
             layout,
-            statement: explain_schema_change(cx, table, statement).await?,
+            statement: Rc::new(explain_schema_change(cx, table, statement).await?),
+            slice_statements: RefCell::default(),
             limits: Cell::new(ScanLimits::new(cx.page_size, page_bytes as usize)),
             requests: Semaphore::new(cx.concurrency),
             large_row: Arc::new(Semaphore::new(1)),
@@ -146,7 +151,7 @@ impl<'a> Scanner<'a> {
         has_ttls: impl Fn(&Page) -> bool,
     ) -> anyhow::Result<Page> {
         let mut rereads = 0;
-        let page = loop {
+        let mut page = loop {
             let limits = self.limits.get();
             let (page, latency) = Box::pin(self.fetch(cursor)).await?;
             self.cx.throttle.consume(page.bytes).await;
@@ -156,12 +161,9 @@ impl<'a> Scanner<'a> {
             self.limits.update(|current| current.after_timeout(limits));
             rereads += 1;
         };
-        let last_token = page.rows.last().and_then(|row| self.layout.token(row));
         // A slice would keep the whole page in memory.
-        cursor.advance(
-            last_token,
-            page.paging_state.as_deref().map(Bytes::copy_from_slice),
-        );
+        let paging_state = page.paging_state.as_deref().map(Bytes::copy_from_slice);
+        cursor.accept(&self.layout, &mut page.rows, paging_state);
         self.cx
             .progress
             .advance(cursor.range(), cursor.token(), page.rows.len(), page.bytes);
@@ -175,7 +177,7 @@ impl<'a> Scanner<'a> {
         let mut request = PageRequest {
             values: Vec::new(),
             page_size: u32::MAX,
-            paging_state: cursor.paging_state().cloned(),
+            paging_state: None,
             token: Some(range.end()),
             bytes_max: RESPONSE_BYTES_MAX,
         };
@@ -185,6 +187,10 @@ impl<'a> Scanner<'a> {
         }
         let mut backoff = self.cx.backoff();
         loop {
+            let next = cursor.request(&self.layout);
+            let statement = self.statement_for(next.query).await?;
+            request.values = next.values;
+            request.paging_state = next.paging_state;
             let permits = self
                 .limits
                 .get()
@@ -193,11 +199,7 @@ impl<'a> Scanner<'a> {
             let permits = self.requests.acquire_many(permits).await?;
             let (used, started) = (self.limits.get(), Instant::now());
             request.page_size = request.page_size.clamp(1, used.page_rows());
-            request.values = cursor
-                .window()
-                .map(|token| Bytes::copy_from_slice(&token.to_be_bytes()))
-                .into();
-            let result = self.cx.source.page(&self.statement, &request).await;
+            let result = self.cx.source.page(&statement, &request).await;
             drop(permits);
             match result {
                 Ok(page) => {
@@ -216,13 +218,21 @@ impl<'a> Scanner<'a> {
                     self.fit_response(range, &mut request).await?;
                 }
                 Err(error) => {
+                    let is_aborted = error.kind == ErrorKind::ReadFailure;
+                    // Slices take many failures to find the tombstones, which say nothing about the source's load.
+                    if is_aborted && cursor.is_slicing() && cursor.split_partition(&self.layout) {
+                        continue;
+                    }
                     if matches!(error.kind, ErrorKind::Timeout | ErrorKind::ReadFailure) {
                         self.limits.update(|limits| limits.after_timeout(used));
                         // Other ranges can raise the shared limit again before the retry.
                         request.page_size /= 2;
                     }
-                    let is_aborted = error.kind == ErrorKind::ReadFailure;
-                    if is_aborted && (cursor.narrow() || request.page_size > 0) {
+                    if is_aborted
+                        && (cursor.narrow()
+                            || request.page_size > 0
+                            || cursor.split_partition(&self.layout))
+                    {
                         continue;
                     }
                     if error.kind == ErrorKind::Timeout && request.page_size == 0 {
@@ -242,6 +252,32 @@ impl<'a> Scanner<'a> {
                 }
             }
         }
+    }
+
+    async fn statement_for(&self, query: Option<String>) -> anyhow::Result<Rc<Statement>> {
+        let Some(query) = query else {
+            return Ok(self.statement.clone());
+        };
+        if let Some(statement) = self.slice_statements.borrow().get(&query) {
+            return Ok(statement.clone());
+        }
+        let schema = &self.table.schema;
+        let statement = self
+            .cx
+            .source
+            .prepare(&schema.keyspace, &query)
+            .await
+            .with_context(|| {
+                format!(
+                    "cannot read a partition of {} in slices, which its tombstones require",
+                    schema.full_name()
+                )
+            })?;
+        let statement = Rc::new(statement);
+        self.slice_statements
+            .borrow_mut()
+            .insert(query, statement.clone());
+        Ok(statement)
     }
 
     /// Names the partition at which a cursor is stuck, and the remedy.

@@ -153,7 +153,7 @@ impl Layout {
         Some(self.ring_position(&self.key_of(values))?.0)
     }
 
-    fn ring_position(&self, key: &[Bytes]) -> Option<(i64, Bytes)> {
+    pub(crate) fn ring_position(&self, key: &[Bytes]) -> Option<(i64, Bytes)> {
         let components = key.get(..self.partition_key_len)?;
         let components: Vec<&[u8]> = components.iter().map(AsRef::as_ref).collect();
         let key = partition_key(&components).ok()?;

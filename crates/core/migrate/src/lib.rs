@@ -12,6 +12,7 @@ mod layout;
 pub mod recopy;
 pub mod scan;
 pub mod schema;
+mod slices;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,9 @@
 //! Divides a table scan into token ranges, and adapts its requests to the rows and to the source's load.
 
+use crate::Layout;
+use crate::slices::Slice;
 use bytes::Bytes;
+use quorate_cluster::ColumnKind;
 use quorate_types::{Token, TokenRange};
 
 /// The number of token ranges above which adjacent ones are merged, to keep checkpoints small.
@@ -29,7 +32,7 @@ pub fn split_ring(ring: &[TokenRange], parts: usize) -> Vec<TokenRange> {
 ///
 /// Cassandra fails a read at its limit on tombstones, but counts only live rows toward a page. No page is therefore
 /// small enough to pass a long run of deleted rows. The cursor passes it by reading a *window* of the range at a time,
-/// which is halved after a failure and doubled once it has been read.
+/// which is halved after a failure and doubled once it has been read. If a single partition fails, it is read in slices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeCursor {
     range: TokenRange,
@@ -40,6 +43,23 @@ pub struct RangeCursor {
     /// The last token that was read. With a paging state, its partition may have more rows.
     token: i64,
     paging_state: Option<Bytes>,
+    /// The key of the last row that was read, if known.
+    last_key: Vec<Bytes>,
+    partition: PartitionRead,
+}
+
+/// The way in which the partition at the end of the window is read. The other fields of the cursor stay as they are
+/// meanwhile, so a resumed scan reads it again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum PartitionRead {
+    Whole,
+    Sliced {
+        /// The unread slices, the next one last.
+        pending: Vec<Slice>,
+        paging_state: Option<Bytes>,
+    },
+    /// The slices had no rows, and only a read of the whole partition returns its static columns without a row.
+    StaticRow,
 }
 
 impl RangeCursor {
@@ -60,6 +80,8 @@ impl RangeCursor {
             end: range.end().value(),
             token,
             paging_state,
+            last_key: Vec::new(),
+            partition: PartitionRead::Whole,
         }
     }
 
@@ -78,9 +100,123 @@ impl RangeCursor {
         self.token
     }
 
-    /// Returns the paging state for the next request.
+    /// Returns the paging state at which [`Self::resume`] continues.
     pub const fn paging_state(&self) -> Option<&Bytes> {
         self.paging_state.as_ref()
+    }
+
+    /// Returns the next request.
+    pub fn request(&self, layout: &Layout) -> ScanRequest {
+        let bounds =
+            |window: [i64; 2]| window.map(|token| Bytes::copy_from_slice(&token.to_be_bytes()));
+        if let PartitionRead::Sliced {
+            pending,
+            paging_state,
+        } = &self.partition
+            && let Some(slice) = pending.last()
+        {
+            let (query, values) = slice.query(layout);
+            return ScanRequest {
+                query: Some(query),
+                values: bounds([self.end - 1, self.end])
+                    .into_iter()
+                    .chain(values)
+                    .collect(),
+                paging_state: paging_state.clone(),
+            };
+        }
+        ScanRequest {
+            query: None,
+            values: bounds(self.window()).into(),
+            paging_state: self.paging_state.clone(),
+        }
+    }
+
+    /// Moves past the answer to [`Self::request`], and removes the rows that earlier answers had.
+    pub fn accept(
+        &mut self,
+        layout: &Layout,
+        rows: &mut Vec<Vec<Option<Bytes>>>,
+        next: Option<Bytes>,
+    ) {
+        if self.partition != PartitionRead::Whole && !self.last_key.is_empty() {
+            rows.retain(|row| {
+                layout
+                    .compare_keys(&layout.key_of(row), &self.last_key)
+                    .is_gt()
+            });
+        }
+        if let Some(row) = rows.last() {
+            // A slice would keep the whole page in memory.
+            self.last_key = layout
+                .key_of(row)
+                .iter()
+                .map(|value| Bytes::copy_from_slice(value))
+                .collect();
+        }
+        let PartitionRead::Sliced {
+            pending,
+            paging_state,
+        } = &mut self.partition
+        else {
+            self.advance(rows.last().and_then(|row| layout.token(row)), next);
+            return;
+        };
+        *paging_state = next;
+        if paging_state.is_none() {
+            pending.pop();
+        }
+        if pending.is_empty() {
+            let has_statics = layout
+                .columns
+                .iter()
+                .any(|column| column.kind == ColumnKind::Static);
+            if has_statics && self.last_clustering(layout).is_empty() {
+                self.partition = PartitionRead::StaticRow;
+            } else {
+                self.advance(None, None);
+            }
+        }
+    }
+
+    /// Returns the clustering key of the last row, if that belongs to the partition at the end of the window.
+    fn last_clustering(&self, layout: &Layout) -> &[Bytes] {
+        match layout.ring_position(&self.last_key) {
+            Some((token, _)) if token == self.end => self
+                .last_key
+                .get(layout.partition_key_len..)
+                .unwrap_or_default(),
+            _ => &[],
+        }
+    }
+
+    /// Returns whether a partition is being read in slices.
+    pub const fn is_slicing(&self) -> bool {
+        matches!(self.partition, PartitionRead::Sliced { .. })
+    }
+
+    /// Divides the partition or its current slice, after [`Self::narrow`] has failed. Returns whether that is possible.
+    pub fn split_partition(&mut self, layout: &Layout) -> bool {
+        let mut pending = match &self.partition {
+            PartitionRead::Whole => vec![Slice::whole(layout, Vec::new())],
+            PartitionRead::Sliced { pending, .. } => pending.clone(),
+            PartitionRead::StaticRow => return false,
+        };
+        let Some(pieces) = pending
+            .pop()
+            .and_then(|slice| slice.split(layout, self.last_clustering(layout)))
+        else {
+            return false;
+        };
+        pending.extend(pieces.into_iter().rev());
+        if pending.is_empty() {
+            return false;
+        }
+        self.partition = PartitionRead::Sliced {
+            pending,
+            paging_state: None,
+        };
+        true
     }
 
     /// Returns whether the whole range has been read.
@@ -89,7 +225,8 @@ impl RangeCursor {
     }
 
     /// Moves past a page, whose last row has `last_token`.
-    pub fn advance(&mut self, last_token: Option<i64>, paging_state: Option<Bytes>) {
+    fn advance(&mut self, last_token: Option<i64>, paging_state: Option<Bytes>) {
+        self.partition = PartitionRead::Whole;
         self.paging_state = paging_state;
         if self.paging_state.is_some() {
             self.token = last_token.unwrap_or(self.token);
@@ -116,6 +253,17 @@ impl RangeCursor {
         }
         is_narrower
     }
+}
+
+/// A request for the next page of a scan.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScanRequest {
+    /// The statement, unless it is [`Layout::range_query`].
+    pub query: Option<String>,
+    /// The values of its markers.
+    pub values: Vec<Bytes>,
+    /// The paging state.
+    pub paging_state: Option<Bytes>,
 }
 
 /// The page size and concurrency of a scan.

@@ -17,7 +17,7 @@ const RULES: Rules = Rules {
 const OBSERVED_AT: i64 = 5_000;
 
 /// Returns a table with the key `(k, c DESC)` and columns `v0`, `v1` and so on of these types.
-fn table(types: &[&str]) -> Layout {
+pub(crate) fn table(types: &[&str]) -> Layout {
     let fields = ["a", "b"]
         .map(|name| (name.to_owned(), Scalar::Int.into()))
         .to_vec();
