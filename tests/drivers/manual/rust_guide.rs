@@ -17,7 +17,9 @@ fn samples_of_the_rust_guide_run() -> anyhow::Result<()> {
     with_ordinary_role(Setup::nodes(1).secured(), async |cluster| {
         let ca_pem = std::fs::read(cluster.security()?.authority())?;
         let client = connect(&cluster.client_address(1)?, &ca_pem).await?;
-        for block in blocks("docs/develop/rust.md", cluster)? {
+        let guide = blocks("docs/develop/rust.md", cluster)?;
+        let settings = blocks("docs/develop/rust-settings.md", cluster)?;
+        for block in guide.into_iter().chain(settings) {
             if block.language == "sql" {
                 for statement in block.text.lines() {
                     client.cql(statement).execute().await?;
