@@ -108,7 +108,7 @@ fn a_new_cluster_keeps_the_revocations_and_masks_of_newer_backups_and_the_archiv
              INSERT INTO k.t (k, card) VALUES (1, '4111'); INSERT INTO k.u (k, card) VALUES (1, '4111');
              CREATE ROLE former WITH LOGIN = true AND PASSWORD = 'secret';
              CREATE ROLE analyst WITH LOGIN = true AND PASSWORD = 'secret';
-             CREATE ROLE reader; GRANT SELECT ON k.t TO reader; GRANT reader TO former;
+             CREATE ROLE reader; GRANT SELECT ON k.u TO reader; GRANT reader TO former;
              GRANT SELECT ON k.t TO former; GRANT SELECT ON ALL KEYSPACES TO former;
              GRANT SELECT ON k.t TO analyst",
         )
@@ -135,12 +135,8 @@ fn a_new_cluster_keeps_the_revocations_and_masks_of_newer_backups_and_the_archiv
         );
 
         admin(cluster, "restore main --roles").await?;
-        assert_eq!(
-            cql(cluster, "LIST SELECT OF former NORECURSIVE")
-                .await?
-                .len(),
-            0
-        );
+        expect_read(cluster, "former", "k.t", "no SELECT permission").await?;
+        expect_read(cluster, "former", "k.u", "4111").await?;
         expect_read(cluster, "analyst", "k.t", "****").await?;
 
         for command in [
@@ -160,9 +156,7 @@ fn a_new_cluster_keeps_the_revocations_and_masks_of_newer_backups_and_the_archiv
     })?;
     with_cluster(setup(), async |cluster| {
         admin(cluster, "restore main --roles").await?;
-        for role in ["former", "analyst"] {
-            expect_read(cluster, role, "k.t", "no SELECT permission").await?;
-        }
+        expect_read(cluster, "analyst", "k.t", "no SELECT permission").await?;
         expect_read(cluster, "former", "k.u", "no SELECT permission").await
     })
 }
