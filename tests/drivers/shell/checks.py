@@ -60,13 +60,18 @@ def check_scripts():
     assert output.startswith("<-e 2>:1:") and output.endswith("Did you mean SELECT?\n"), output
     assert script("@test", "-e", ONE_ROW, "-e", "WATCH 1ms 2").count("(1 rows)") == 3
     assert "use --tls-ca" in script("--ssl", code=2)
+    assert "use --host" in script("-h", HOST, "-e", ONE_ROW, code=2)
+    assert "carts" in script("@test", "-e", "\\dt shop.*")
+    assert "begins a comment" in script("@test", "-e", "DEFINE url = http://host", code=2)
+    output = script("@test", "-f", write("two.cql", f"{ONE_ROW}\\G\n{ONE_ROW};\n"))
+    assert output.count("@ Row 1") == 1 and output.count("(1 rows)") == 2, output
 
 
 def check_connections():
     other = {"QUORATE_HOST": f"{HOST}:9042", "QUORATE_USERNAME": "other", "QUORATE_PASSWORD": "other"}
     assert ADDRESS in script("--connection", "test", "-e", "SHOW HOST", **other)
     assert "other needs a password" in script("@test", "-u", "other", code=1)
-    assert "it has [test]" in script("@tset", code=1)
+    assert "its connections: test" in script("@tset", code=1)
     assert "chmod 600" in script("--config", write("open.toml", CONFIG, 0o644), code=1)
     assert "bad.toml:5:" in script("--config", write("bad.toml", CONFIG.replace(f'"{PASSWORD}"', PASSWORD)), code=1)
     misnamed = write("misnamed.toml", CONFIG + 'tls_server_name = "other.invalid"')
@@ -87,6 +92,13 @@ def check_cqlshrc():
         f"[authentication]\nkeyspace: shop\n[ssl]\ncertfile = {CA}\n",
     )
     script("--cqlshrc", cqlshrc, "-e", "SELECT * FROM carts LIMIT 1")
+    # The node refuses plaintext, so each of these has found its CA.
+    by_host = write(".cassandra/by_host", f"[connection]\nhostname = {HOST}\ntimeout = 60\n[certfiles]\n{HOST} = {CA}\n")
+    script("--cqlshrc", by_host, "-e", ONE_ROW, QUORATE_HOST="other.invalid")
+    script("--cqlshrc", by_host, "--host", ADDRESS, "-e", ONE_ROW)
+    without_ca = write(".cassandra/without_ca", f"[connection]\nhostname = {HOST}\ntimeout = 60\n")
+    script("--cqlshrc", without_ca, "-e", ONE_ROW, SSL_CERTFILE=CA)
+    assert "without a CA" in script("--cqlshrc", by_host, "--host", "other.invalid", "-e", ONE_ROW, code=1)
     assert "TLS is required" in script(HOST, "-e", ONE_ROW, code=1)
     with Terminal([*SHELL, HOST], ENVIRONMENT) as shell:
         assert "cqlsh's settings" in shell.expect(PROMPT)

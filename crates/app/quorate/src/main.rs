@@ -121,7 +121,7 @@ fn refuse(error: &clap::Error) -> ExitCode {
         return ExitCode::FAILURE;
     }
     if command == "shell"
-        && let Some(message) = quorate_shell::option_equivalent(error)
+        && let Some(message) = quorate_shell::option_equivalent(error, &words)
     {
         eprintln!("{FAILURE}{message}");
         return ExitCode::from(2);

@@ -93,9 +93,13 @@ pub(crate) fn apply(args: &mut ShellArgs, is_interactive: bool) -> anyhow::Resul
         let connection = config.connections.remove(&name).with_context(|| {
             let names: Vec<&str> = config.connections.keys().map(String::as_str).collect();
             format!(
-                "{} has no connection '{name}'; it has [{}]",
+                "{} has no connection '{name}'; its connections: {}",
                 path.display(),
-                names.join(", ")
+                if names.is_empty() {
+                    "none".to_owned()
+                } else {
+                    names.join(", ")
+                }
             )
         })?;
         let origin = format!("the connection '{name}' in {}", path.display());

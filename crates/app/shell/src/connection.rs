@@ -106,7 +106,24 @@ impl Connection {
         }
     }
 
-    async fn connect(&self, access: &Access) -> Result<Client, ClientError> {
+    /// Moves to the node that the only contact point leads to now, as a load balancer's does after a failure. Returns
+    /// that node's address if it is another one.
+    pub(crate) async fn follow_contact_point(&self) -> Option<String> {
+        let access = self.access.lock().await;
+        let connected = self.connected.load_full()?;
+        let previous = connected.node?;
+        let view = self.open(&access).await.ok()?.cluster();
+        let node = view.node(view.host_id.filter(|node| *node != previous)?)?;
+        self.connected.store(Some(Arc::new(Connected {
+            client: connected.client.clone(),
+            node: Some(node.host_id),
+            address: connected.address.clone(),
+        })));
+        Some(node.address.clone())
+    }
+
+    /// Opens a client, and checks that it has reached the same cluster as the earlier ones.
+    async fn open(&self, access: &Access) -> Result<Client, ClientError> {
         let client = Client::builder()
             .contact_points(self.contact_points.iter().cloned())
             .access(access.clone())
@@ -114,6 +131,25 @@ impl Connection {
             .request_timeout(self.request_timeout)
             .build()
             .await?;
+        // Host IDs are random, so different clusters have none in common.
+        let view = client.cluster();
+        if let Some(known) = self.view()
+            && !view
+                .nodes
+                .iter()
+                .any(|node| known.node(node.host_id).is_some())
+        {
+            let address = client.contact_address().unwrap_or_default();
+            let reason = "another cluster answers at this address".to_owned();
+            return Err(ClientError::NoHostAvailable {
+                tried: vec![(address, reason)],
+            });
+        }
+        Ok(client)
+    }
+
+    async fn connect(&self, access: &Access) -> Result<Client, ClientError> {
+        let client = self.open(access).await?;
         if let Some(keyspace) = self.keyspace() {
             client.use_keyspace(&keyspace).await?;
         }

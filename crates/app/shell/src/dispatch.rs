@@ -8,15 +8,16 @@
 use crate::command::{Command, is_command_word, parse_command};
 use crate::copy::discard_inline_data;
 use crate::errors::ShellError;
+use crate::format::escape_controls;
 use crate::habits::{first_word, split_at_backslash, translate};
 use crate::piped::STDIN_NAME;
 use crate::script::{
-    COMMAND_BYTES_MAX, SCRIPT_BYTES_MAX, Unit, UnitKind, incomplete_statement, line_of,
-    read_script, units,
+    COMMAND_BYTES_MAX, SCRIPT_BYTES_MAX, Unit, UnitKind, check_comment, incomplete_statement,
+    line_of, read_script, units,
 };
 use crate::session::{Flow, Session};
 use crate::variables::substitute;
-use quorate_client::REQUEST_BYTES_MAX;
+use quorate_client::{ClientError, REQUEST_BYTES_MAX};
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 use std::pin::Pin;
@@ -43,6 +44,16 @@ impl Session {
             outcome => outcome,
         };
         self.output.close_pager()?;
+        if matches!(
+            outcome,
+            Err(ShellError::Request(ClientError::NoHostAvailable { .. }))
+        ) && (self.is_interactive || self.continue_on_error)
+            && let Some(node) = self.connection.follow_contact_point().await
+        {
+            self.output.note(&escape_controls(&format!(
+                "The contact point now leads to {node}, which coordinates the next statements."
+            )))?;
+        }
         let flow = outcome?;
         self.print_timing()?;
         self.output.flush()?;
@@ -59,6 +70,7 @@ impl Session {
             let rest = text.get(unit.range.start..).unwrap_or_default();
             return Err(ShellError::Command(incomplete_statement(rest)));
         }
+        check_comment(text, unit).map_err(ShellError::Command)?;
         let body = text.get(unit.range.clone()).unwrap_or_default();
         let body = substitute(body, &self.variables).map_err(ShellError::Command)?;
         let translated = match unit.kind {

@@ -18,6 +18,11 @@ pub(crate) fn translate(
     let Some(name) = word.strip_prefix('\\') else {
         return Ok(None);
     };
+    if name.trim_end_matches('+') == "dt"
+        && let Some(keyspace) = rest.strip_suffix(".*")
+    {
+        return Ok(show(&format!("TABLES FROM {keyspace}")));
+    }
     let start = match (name.trim_end_matches('+'), rest) {
         ("q" | "quit", _) => "EXIT",
         ("?", "") => "HELP PSQL",
@@ -154,6 +159,7 @@ pub(crate) fn sql_hint(before: &[&str], rest: &[&str]) -> Option<&'static str> {
         ("DELETE", "") if had("FROM") && !had("WHERE") => {
             "DELETE needs the key in WHERE. TRUNCATE removes all rows."
         }
+        ("UPDATE", "") if had("SET") && !had("WHERE") => "UPDATE needs the primary key in WHERE.",
         ("CREATE" | "ALTER", "(") if follows("varchar char decimal numeric int bigint") => {
             "Types have no length or precision. Write text, int or decimal."
         }
@@ -188,7 +194,14 @@ pub(crate) fn cql_type_for(name: &str) -> Option<&'static str> {
 }
 
 /// Returns a message for an option of cqlsh, psql or MySQL that `quorate shell` does not have.
-pub fn option_equivalent(error: &clap::Error) -> Option<String> {
+pub fn option_equivalent(error: &clap::Error, words: &[String]) -> Option<String> {
+    // Printing the help would let a script succeed without running anything.
+    let mut from_flag = words.iter().skip_while(|word| *word != "-h");
+    if error.kind() == ErrorKind::DisplayHelp
+        && from_flag.nth(1).is_some_and(|next| !next.starts_with('-'))
+    {
+        return Some("-h prints the help; use --host HOST".to_owned());
+    }
     if error.kind() != ErrorKind::UnknownArgument {
         return None;
     }

@@ -12,6 +12,7 @@ use crate::habits::{first_word, split_at_backslash};
 use crate::script::{Unit, UnitKind, is_complete, line_of, units};
 use crate::session::{Flow, Session};
 use crate::vocabulary::is_among;
+use crate::words::may_have_password;
 use anyhow::Context as _;
 use quorate_cql::tokenize;
 use rustyline::error::ReadlineError;
@@ -127,6 +128,7 @@ pub(crate) async fn run(
             match first_word(command).0 {
                 "\\q" => break,
                 "\\c" | "\\r" => pending.clear(),
+                // A batch has semicolons inside, and so does not end at these by itself.
                 "\\g" | "\\G" => pending.push(';'),
                 "\\watch" => pending = format!("{statement}\n; {command}"),
                 "\\e" => {
@@ -247,12 +249,22 @@ fn is_safe_for_history(line: &str) -> bool {
         let word = line.get(token.range.clone()).unwrap_or_default();
         word.eq_ignore_ascii_case("password")
     });
-    let logs_in = units(line).any(|unit| {
+    let holds_one = units(line).any(|unit| {
         let body = line.get(unit.range).unwrap_or_default();
-        let word = body.split_whitespace().next();
-        word.is_some_and(|word| word.eq_ignore_ascii_case("login"))
+        let (word, rest) = first_word(body);
+        let name = rest
+            .split([' ', '='])
+            .next()
+            .unwrap_or_default()
+            .to_lowercase();
+        let is_secret = ["pass", "pw", "secret"]
+            .iter()
+            .any(|part| name.contains(part));
+        is_among(word, "LOGIN")
+            || is_among(word, "DEFINE \\set") && is_secret
+            || may_have_password(body)
     });
-    !names_one && !logs_in && !line.trim().is_empty()
+    !names_one && !holds_one && !line.trim().is_empty()
 }
 
 /// Returns the unit as a command, if it is a valid one.
@@ -315,12 +327,17 @@ mod tests {
             "CREATE ROLE ann WITH PASSWORD = 's3cret' AND LOGIN = true;",
             "alter user ann with\npassword 's3cret",
             "LOGIN ann 's3cret'",
+            "CREATE USER ann IDENTIFIED BY 's3cret';",
+            "SELECT 1; ALTER ROLE ann WITH PASWORD = 's3cret';",
+            "\\set pw 's3cret'",
+            "DEFINE admin_pass='s3cret'",
             "SELECT 1; ALTER ROLE ann WITH HASHED PASSWORD = '$2a$10$x'",
             "  ",
         ] {
             assert!(!is_safe_for_history(line), "{line}");
         }
         assert!(is_safe_for_history("SELECT password_hint FROM users;"));
+        assert!(is_safe_for_history("DEFINE who = 'compass'"));
         assert!(is_safe_for_history("SELECT login FROM users;"));
     }
 }

@@ -1,6 +1,6 @@
 //! Splits input into units: CQL statements and shell commands.
 //!
-//! A CQL statement ends at a semicolon. A shell command ends at a semicolon or at the end of the line.
+//! A CQL statement ends at a semicolon, `\g` or `\G`. A shell command ends at a semicolon or at the end of the line.
 //! COPY continues while it is incomplete, and while the next line begins with WITH or AND.
 //!
 //! # Invariants
@@ -14,6 +14,8 @@ pub(crate) use text::{SCRIPT_BYTES_MAX, normalize, read_script, utf8};
 
 use crate::command::is_command_word;
 use crate::copy;
+use crate::habits::first_word;
+use crate::vocabulary::is_among;
 use quorate_cql::{Ending, Token, TokenKind, Unterminated, next_statement, tokens};
 use std::ops::Range;
 
@@ -61,6 +63,14 @@ fn next_unit(text: &str, offset: usize) -> Option<Unit> {
     if is_command_word(slice(text, &first)) {
         return Some(command(text, &first));
     }
+    if let Some(end) = backslash_ending(text, first.range.start) {
+        return Some(Unit {
+            range: first.range.start..end,
+            end,
+            kind: UnitKind::Statement,
+            is_complete: true,
+        });
+    }
     let statement = next_statement(text, first.range.start)?;
     Some(Unit {
         range: statement.range,
@@ -68,6 +78,48 @@ fn next_unit(text: &str, offset: usize) -> Option<Unit> {
         kind: UnitKind::Statement,
         is_complete: statement.ending == Ending::Semicolon,
     })
+}
+
+/// Returns the offset after the `\g` or `\G` that ends the statement at `start`, if one precedes the first semicolon.
+fn backslash_ending(text: &str, start: usize) -> Option<usize> {
+    tokens_from(text, start)
+        .take_while(|token| slice(text, token) != ";")
+        .find(|token| {
+            let before = text.get(start..token.range.start).unwrap_or_default();
+            matches!(slice(text, token), "g" | "G") && before.ends_with('\\')
+        })
+        .map(|token| token.range.end)
+}
+
+/// Rejects a command whose path, value or command line is cut short by what CQL takes for a comment, as in a URL.
+pub(crate) fn check_comment(text: &str, unit: &Unit) -> Result<(), String> {
+    const TAKES_TEXT: &str = r"DEFINE PAGER \set \P \pset";
+    const TAKES_PATH: &str = r"SOURCE CAPTURE EDIT RECEIPT \i \include \o \e \edit";
+    let body = text.get(unit.range.clone()).unwrap_or_default();
+    let after = text.get(unit.range.end..).unwrap_or_default();
+    let rest = after.trim_start_matches([' ', '\t']);
+    let Some(marker) = ["--", "//"]
+        .into_iter()
+        .find(|marker| rest.starts_with(marker))
+    else {
+        return Ok(());
+    };
+    let (word, argument) = first_word(body);
+    let is_in_word = rest.len() == after.len()
+        && !argument.is_empty()
+        && !argument.ends_with(['\'', '"'])
+        && !is_among(argument, "ON OFF");
+    let is_option = rest
+        .get(marker.len()..)
+        .is_some_and(|name| name.starts_with(char::is_alphabetic));
+    if is_among(word, TAKES_TEXT) && (is_in_word || is_option)
+        || is_among(word, TAKES_PATH) && is_in_word
+    {
+        return Err(format!(
+            "{marker} begins a comment. Put the value in single quotes, or spaces around {marker}."
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the tokens from an offset on, without comments.
@@ -197,6 +249,42 @@ mod tests {
                 "C:EXIT"
             ]
         );
+    }
+
+    #[test]
+    fn backslash_g_ends_a_statement() {
+        assert_eq!(
+            cut("SELECT 1\\G\nHELP\nSELECT '\\g', g \\g; SELECT 2;"),
+            [
+                "S:SELECT 1\\G",
+                "C:HELP",
+                "S:SELECT '\\g', g \\g",
+                "S:SELECT 2"
+            ]
+        );
+    }
+
+    #[test]
+    fn argument_is_not_cut_short_by_a_comment() {
+        let is_accepted = |text| check_comment(text, &units(text).next().unwrap()).is_ok();
+        for text in [
+            "DEFINE u = http://host",
+            "\\set u a--b",
+            "PAGER tail --lines=2",
+            "CAPTURE out--1.txt",
+        ] {
+            assert!(!is_accepted(text), "{text}");
+        }
+        for text in [
+            "DEFINE u = 'http://host'",
+            "DEFINE n = 1 -- one",
+            "SOURCE 'a'--first",
+            "SOURCE a --first",
+            "CAPTURE OFF--done",
+            "CONSISTENCY ONE--fast",
+        ] {
+            assert!(is_accepted(text), "{text}");
+        }
     }
 
     #[test]

@@ -97,8 +97,10 @@ fn merge(args: &mut ShellArgs, path: &Path, is_requested: bool) -> anyhow::Resul
         .positional_host
         .clone()
         .unwrap_or_else(|| args.nodes.host.join(","));
+    // The file's host overrides one in the environment.
+    let is_host_typed = args.positional_host.is_some() || args.sources.is_on_command_line("host");
     let host = match &saved_host {
-        Some(host) if !args.names_host() => host,
+        Some(host) if !is_host_typed => host,
         Some(host) if !is_requested && *host != given_host => return Ok(false),
         _ => &given_host,
     };
@@ -124,15 +126,19 @@ fn merge(args: &mut ShellArgs, path: &Path, is_requested: bool) -> anyhow::Resul
         connect_timeout: ini.seconds("connection.timeout")?,
         ..SavedConnection::default()
     };
+    let name = host
+        .rsplit_once(':')
+        .map_or(host.as_str(), |(name, _)| name);
     let certfile = ini
-        .get(&format!("certfiles.{}", host.to_lowercase()))
+        .get(&format!("certfiles.{}", name.to_lowercase()))
         .or_else(|| ini.get("ssl.certfile"));
+    let has_any_ca =
+        variable("SSL_CERTFILE").is_some() || ini.0.keys().any(|key| key.starts_with("certfiles."));
+    let expects_tls = certfile.is_some() || has_any_ca && connection.password.is_some();
     // A file with a CA but without `ssl` is meant for `cqlsh --ssl`. Its password must not travel in plaintext.
     let uses_tls = ini
         .get("connection.ssl")
-        .map_or(certfile.is_some(), |value| {
-            !is_among(&value, "false no off 0")
-        });
+        .map_or(expects_tls, |value| !is_among(&value, "false no off 0"));
     if uses_tls {
         let from_environment = variable("SSL_CERTFILE")
             .map(std::path::absolute)
