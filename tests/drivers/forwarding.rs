@@ -3,12 +3,14 @@
 use anyhow::{Context, ensure};
 use quorate_client::Client;
 use quorate_tests::{Cluster, Setup, program, until, with_cluster};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::watch;
 
 const WITHIN: Duration = Duration::from_mins(1);
@@ -111,6 +113,53 @@ async fn expect(
     Ok(())
 }
 
+/// A shell that reads statements from a pipe, and goes on after an error.
+struct Shell {
+    _process: Child,
+    input: ChildStdin,
+    output: Lines<BufReader<ChildStdout>>,
+}
+
+impl Shell {
+    fn start(cluster: &Cluster, host: &str) -> anyhow::Result<Self> {
+        let shell = command(cluster, "shell", host, &["--continue-on-error"])?;
+        let shell = shell.as_std();
+        let mut process = tokio::process::Command::new("sh")
+            .args(["-c", r#"exec "$@" 2>&1"#, "sh"])
+            .arg(shell.get_program())
+            .args(shell.get_args())
+            .envs(
+                shell
+                    .get_envs()
+                    .filter_map(|(name, value)| Some((name, value?))),
+            )
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        Ok(Self {
+            input: process.stdin.take().context("no input")?,
+            output: BufReader::new(process.stdout.take().context("no output")?).lines(),
+            _process: process,
+        })
+    }
+
+    /// Returns the output and the errors of a statement.
+    async fn run(&mut self, statement: &str) -> anyhow::Result<String> {
+        self.input
+            .write_all(format!("{statement};\nCONSISTENCY\n").as_bytes())
+            .await?;
+        let mut printed = String::new();
+        loop {
+            let line = self.output.next_line().await?;
+            match line.with_context(|| format!("the shell has ended: {printed}"))? {
+                line if line.starts_with("Current consistency level") => return Ok(printed),
+                line => printed += &line,
+            }
+        }
+    }
+}
+
 /// Starts a cluster whose node advertises the address of `other`, as two nodes with default settings do.
 async fn staging(other: &Cluster) -> anyhow::Result<Cluster> {
     let host = other.host(1);
@@ -144,6 +193,20 @@ fn statements_run_only_in_the_cluster_behind_the_forwarded_port() -> anyhow::Res
             )
             .await?;
         }
+
+        let mut shell = Shell::start(&staging, &tunnel.address)?;
+        assert!(shell.run(NAME).await?.contains("staging"));
+        tunnel.targets.send_replace(vec![other.client_address(1)?]);
+        for statement in ["LOGIN ada 'secret'", NAME] {
+            let printed = shell.run(statement).await?;
+            assert!(
+                printed.contains("NoHostAvailable"),
+                "{statement}: {printed}"
+            );
+        }
+        tunnel
+            .targets
+            .send_replace(vec![staging.client_address(1)?]);
 
         let client = Client::connect(&tunnel.address).await?;
         let name = async || {
@@ -222,8 +285,14 @@ fn tls_works_through_a_forwarded_port_with_the_server_name() -> anyhow::Result<(
 #[test]
 fn every_node_is_found_behind_a_load_balancer_and_traffic_is_compressed() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2), async |cluster| {
-        let balancer =
-            Forwarder::start(vec![cluster.client_address(1)?, cluster.client_address(2)?]).await?;
+        // Nothing listens at the second target.
+        let dead = format!("{}:9160", cluster.host(3));
+        let balancer = Forwarder::start(vec![
+            cluster.client_address(1)?,
+            dead,
+            cluster.client_address(2)?,
+        ])
+        .await?;
         let client = Client::builder()
             .contact_points([&balancer.address])
             .contact_points_only(true)
@@ -248,5 +317,58 @@ fn every_node_is_found_behind_a_load_balancer_and_traffic_is_compressed() -> any
             select().execute().await?;
         }
         Ok(())
+    })
+}
+
+#[test]
+fn tools_name_their_node_behind_a_load_balancer() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(2), async |cluster| {
+        let (first, second) = (cluster.client_address(1)?, cluster.client_address(2)?);
+        let balancer = Forwarder::start(vec![first]).await?;
+        let flushed = command(cluster, "admin", &balancer.address, &["flush"])?
+            .output()
+            .await?;
+        let note = String::from_utf8_lossy(&flushed.stderr);
+        assert!(
+            note.contains(&format!("leads to the node {}:", cluster.host(1))),
+            "{note}"
+        );
+        for (arguments, suggestion) in [
+            (
+                &["plan", "leave"][..],
+                format!("apply leave {}:", cluster.host(1)),
+            ),
+            (
+                &["plan", "rack", "b"],
+                format!("apply rack b --node {}:", cluster.host(1)),
+            ),
+            (
+                &["plan", "leave", &cluster.host(2)],
+                format!("apply leave {}:", cluster.host(2)),
+            ),
+        ] {
+            let expected = format!("--host {} {suggestion}", balancer.address);
+            expect(
+                command(cluster, "admin", &balancer.address, arguments)?,
+                true,
+                &expected,
+            )
+            .await?;
+        }
+
+        let select = "SELECT listen_address FROM system.local";
+        let mut shell = Shell::start(cluster, &balancer.address)?;
+        assert!(shell.run(select).await?.contains(&cluster.host(1)));
+        balancer.targets.send_replace(vec![second]);
+        cluster.kill(1)?;
+        until("the shell follows the load balancer", WITHIN, async || {
+            let printed = shell.run(select).await?;
+            ensure!(
+                printed.contains(&cluster.host(2)) && printed.contains("(1 rows)"),
+                "{printed}"
+            );
+            Ok(())
+        })
+        .await
     })
 }

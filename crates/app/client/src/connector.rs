@@ -30,6 +30,8 @@ use tonic::{Request, Status};
 const SEARCH_CONNECTIONS_MAX: usize = 32;
 /// After this many connections to one node, a contact point is taken to lead to no other.
 const SAME_NODE_CONNECTIONS_MAX: usize = 4;
+/// After this many failed connections in a row, a contact point is taken to lead to no node.
+const FAILURES_IN_A_ROW_MAX: usize = 3;
 
 /// The state that all connections of a client share.
 #[derive(Debug)]
@@ -149,14 +151,22 @@ impl Connector {
     }
 
     async fn search(&self, address: &str, target: Target<'_>) -> Option<OpenedSession> {
-        let mut others = BTreeSet::new();
+        let (mut others, mut failures) = (BTreeSet::new(), 0);
         for connections in 1..=SEARCH_CONNECTIONS_MAX {
-            let session = self.open_at(address, target).await.ok()?;
+            let Ok(session) = self.open_at(address, target).await else {
+                // A load balancer may still have a dead node in its rotation.
+                failures += 1;
+                if failures == FAILURES_IN_A_ROW_MAX {
+                    break;
+                }
+                continue;
+            };
+            failures = 0;
             if session.host_id == target.host_id {
                 return Some(session);
             }
             others.insert(session.host_id);
-            if others.len() == 1 && connections == SAME_NODE_CONNECTIONS_MAX {
+            if others.len() == 1 && connections >= SAME_NODE_CONNECTIONS_MAX {
                 break;
             }
         }

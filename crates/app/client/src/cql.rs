@@ -10,6 +10,7 @@ pub use batch::CqlBatch;
 pub use stream::RowStream;
 
 use crate::from_row::{at_most_one, exactly_one};
+use crate::params::values_for;
 use crate::query::is_dml;
 use crate::statement::Overrides;
 use crate::{
@@ -78,7 +79,7 @@ impl Client {
         // The values may fit a schema of which this client has not heard yet.
         let is_suspect = cached.is_some();
         if let Some(statement) = cached
-            && let Ok(values) = params.to_values(statement.markers())
+            && let Ok(values) = values_for(params, text, statement.markers())
         {
             return Ok((statement, Values::Positional(values)));
         }
@@ -91,9 +92,8 @@ impl Client {
             .await
             .map_err(|_| ClientError::Timeout)??;
         *spent += started.elapsed();
-        let values = params
-            .to_values(statement.markers())
-            .map_err(ClientError::InvalidArgument)?;
+        let values =
+            values_for(params, text, statement.markers()).map_err(ClientError::InvalidArgument)?;
         Ok((statement.clone(), Values::Positional(values)))
     }
 }

@@ -13,6 +13,38 @@ pub trait Params {
     /// # Errors
     /// A value is missing, unused or of the wrong type.
     fn to_values(&self, markers: &[ColumnSpec]) -> Result<Vec<Value>, String>;
+
+    /// Returns whether the values are matched to markers by name.
+    fn is_by_name(&self) -> bool {
+        false
+    }
+}
+
+/// Returns the values for the markers of the statement `text`. A `?` has the name of its column, so binding by name
+/// would give both markers of `SET v = ? ... IF v = ?` the same value.
+pub(crate) fn values_for(
+    params: &dyn Params,
+    text: &str,
+    markers: &[ColumnSpec],
+) -> Result<Vec<Value>, String> {
+    if params.is_by_name() && text.contains('?') {
+        for (index, ColumnSpec { name, .. }) in markers.iter().enumerate() {
+            if markers
+                .iter()
+                .take(index)
+                .any(|earlier| earlier.name == *name)
+                && !text
+                    .to_lowercase()
+                    .replace('"', "")
+                    .contains(&format!(":{}", name.to_lowercase()))
+            {
+                return Err(format!(
+                    "several ? markers have the name '{name}'; write :name for each, or bind a tuple"
+                ));
+            }
+        }
+    }
+    params.to_values(markers)
 }
 
 pub(crate) fn bind(value: &dyn ToValue, marker: &ColumnSpec) -> Result<Value, String> {
@@ -40,6 +72,10 @@ impl<P: Params + ?Sized> Params for &P {
     fn to_values(&self, markers: &[ColumnSpec]) -> Result<Vec<Value>, String> {
         P::to_values(self, markers)
     }
+
+    fn is_by_name(&self) -> bool {
+        P::is_by_name(self)
+    }
 }
 
 impl Params for Values {
@@ -57,6 +93,10 @@ impl Params for Values {
                 bind_named(&fields, markers)
             }
         }
+    }
+
+    fn is_by_name(&self) -> bool {
+        matches!(self, Self::Named(_))
     }
 }
 
@@ -76,3 +116,51 @@ macro_rules! tuple {
     };
 }
 for_tuples!(tuple);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_value::Scalar;
+
+    #[derive(crate::Params)]
+    struct Update {
+        v: f64,
+    }
+
+    fn markers(scalar: Scalar, count: usize) -> Vec<ColumnSpec> {
+        let marker = ColumnSpec {
+            keyspace: String::new(),
+            table: String::new(),
+            name: "v".to_owned(),
+            cql_type: scalar.into(),
+        };
+        vec![marker; count]
+    }
+
+    #[test]
+    fn one_field_is_bound_to_two_markers_only_if_the_statement_names_them() {
+        let (update, markers) = (Update { v: 1.0 }, markers(Scalar::Double, 2));
+        let error = values_for(&&update, "SET v = ? IF v = ?", &markers).unwrap_err();
+        assert!(
+            error.starts_with("several ? markers have the name 'v'"),
+            "{error}"
+        );
+        assert!(values_for(&update, "SET v = :V, w = '?' IF v != :v", &markers).is_ok());
+        assert!(values_for(&(1.0, 2.0), "SET v = ? IF v = ?", &markers).is_ok());
+    }
+
+    #[test]
+    fn finite_number_does_not_overflow_a_float() {
+        let bind = |v, scalar| Update { v }.to_values(&markers(scalar, 1));
+        assert!(
+            bind(-1e300, Scalar::Float)
+                .unwrap_err()
+                .ends_with("is out of range")
+        );
+        assert!(
+            bind(f64::INFINITY, Scalar::Float).is_ok()
+                && bind(0.1, Scalar::Float).is_ok()
+                && bind(1e300, Scalar::Double).is_ok()
+        );
+    }
+}

@@ -54,6 +54,10 @@ pub fn derive_params(input: proc_macro::TokenStream) -> proc_macro::TokenStream 
                 ) -> ::std::result::Result<::std::vec::Vec<::quorate_client::Value>, ::std::string::String> {
                     ::quorate_client::derive_support::bind_named(&[#((#names, &self.#members)),*], markers)
                 }
+
+                fn is_by_name(&self) -> bool {
+                    true
+                }
             }
         }
     })

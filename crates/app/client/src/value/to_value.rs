@@ -39,12 +39,27 @@ macro_rules! scalar {
     )+};
 }
 scalar!(bool => Scalar::Boolean, |value| Value::from(*value));
-scalar!(f32, f64 => Scalar::Float | Scalar::Double, |number| Value::from(*number));
+scalar!(f32 => Scalar::Float | Scalar::Double, |number| Value::from(*number));
 scalar!(str, String => Scalar::Text | Scalar::Ascii, |text| Value::Text(text.into()));
 scalar!([u8], Vec<u8> => Scalar::Blob, |bytes| Value::Wire(Bytes::copy_from_slice(bytes)));
 scalar!(Bytes => Scalar::Blob, |bytes| Value::Wire(bytes.clone()));
 scalar!(Uuid => Scalar::Uuid | Scalar::Timeuuid, |uuid| Value::from(*uuid));
 scalar!(IpAddr => Scalar::Inet, |address| Value::from(*address));
+
+impl ToValue for f64 {
+    fn to_cql_value(&self, cql_type: &CqlType) -> Result<Value, String> {
+        match cql_type.scalar() {
+            Some(Scalar::Float) if self.is_finite() && (*self as f32).is_infinite() => {
+                Err(format!(
+                    "{}: {self:e} is out of range",
+                    cannot_bind::<Self>(cql_type)
+                ))
+            }
+            Some(Scalar::Float | Scalar::Double) => Ok(Value::from(*self)),
+            _ => Err(cannot_bind::<Self>(cql_type)),
+        }
+    }
+}
 
 fn integer<T>(number: i128, cql_type: &CqlType) -> Result<Value, String> {
     let converted = match cql_type.scalar() {
