@@ -14,6 +14,8 @@ use uuid::Uuid;
 const SEARCH_CONNECTIONS_MAX: usize = 64;
 /// After this many connections to one node, the address is taken to lead to no other.
 const SAME_NODE_CONNECTIONS_MAX: usize = 8;
+/// After this many failed connections in a row, the address is taken to lead to no node.
+const FAILURES_IN_A_ROW_MAX: usize = 3;
 
 type StatusResponse = Response<proto::StatusResponse>;
 
@@ -77,20 +79,39 @@ impl Member {
 
     async fn search(&self, host: &str, access: &Access) -> Option<Service> {
         let expected = self.host_id.as_ref()?;
-        let mut others = BTreeSet::new();
+        let (mut others, mut failures) = (BTreeSet::new(), 0);
         for connections in 1..=SEARCH_CONNECTIONS_MAX {
-            let (service, status) = identify(host, access).await.ok()?;
+            let Ok((service, status)) = identify(host, access).await else {
+                // A load balancer may still have a dead node in its rotation.
+                failures += 1;
+                if failures == FAILURES_IN_A_ROW_MAX {
+                    break;
+                }
+                continue;
+            };
+            failures = 0;
             let host_id = sender(&status)?;
             if host_id == expected {
                 return Some(service);
             }
             others.insert(host_id);
-            if others.len() == 1 && connections == SAME_NODE_CONNECTIONS_MAX {
+            if others.len() == 1 && connections >= SAME_NODE_CONNECTIONS_MAX {
                 break;
             }
         }
         None
     }
+}
+
+/// Returns the node that `service` is connected to, unless it does not identify itself or refuses the question.
+pub(crate) async fn answering(service: &mut Service) -> Option<proto::status_response::Node> {
+    let status = service.status(proto::StatusRequest::default()).await.ok()?;
+    let host_id = sender(&status)?;
+    status
+        .into_inner()
+        .nodes
+        .into_iter()
+        .find(|node| node.host_id == host_id)
 }
 
 async fn identify(address: &str, access: &Access) -> anyhow::Result<(Service, StatusResponse)> {

@@ -2,7 +2,7 @@
 //! such as repair and range movements, print their progress to standard error.
 
 use crate::channel::Channel;
-use crate::member::Member;
+use crate::member::{self, Member};
 use crate::report::Report;
 use crate::{LayoutChange, MovementAction, REFUSED, Tables, Verb, terminal, text};
 use anyhow::Context;
@@ -17,7 +17,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-const PORT: u16 = 9160;
+pub(crate) const PORT: u16 = 9160;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The keep-alive interval and timeout. RPCs have no deadline, because a compaction may take hours,
 /// and a backup store reports its error only after its own retries.
@@ -151,7 +151,7 @@ fn wire(change: &LayoutChange) -> proto::LayoutChange {
             host_ids: bytes_of(&host_ids),
             are_dead: true,
         }),
-        LayoutChange::Rack { rack } => wire::Change::Rack(rack),
+        LayoutChange::Rack { rack, .. } => wire::Change::Rack(rack),
         LayoutChange::Rebalance => wire::Change::Rebalance(wire::Rebalance {}),
         LayoutChange::Replication { keyspace, factors } => {
             let factors = factors.into_iter();
@@ -201,7 +201,7 @@ async fn apply(
     let done = match change {
         LayoutChange::Remove { host_ids } => return Ok(Report::Removed { removed: host_ids }),
         LayoutChange::Leave { .. } => return Ok(Report::movement(now)),
-        LayoutChange::Rack { rack } => {
+        LayoutChange::Rack { rack, .. } => {
             format!("Done. Set rack to {rack} in the node's configuration before its next start")
         }
         _ => "Done: all data has been moved to its new replicas".to_owned(),
@@ -283,16 +283,22 @@ async fn movement(service: &mut Service, action: Option<MovementAction>) -> Resu
 }
 
 /// Looks up the node called `name` through `service`, and runs the command on that node.
+/// With `if_member`, it is not an error if there is no such node.
 pub(crate) async fn execute_on_node(
     service: &mut Service,
     contact_point: &str,
     access: &Access,
     name: &str,
+    if_member: bool,
     verb: &Verb,
 ) -> Result<Report, Status> {
     let known = service.status(proto::StatusRequest::default()).await?;
     let mut nodes = known.into_inner().nodes;
     nodes.retain(|node| node.state != "Left" && matches_node_name(&node.address, name));
+    if if_member && nodes.is_empty() {
+        let done = format!("Nothing to do: '{name}' is not a member of the cluster");
+        return Ok(movement(service, None).await?.with_final_message(done));
+    }
     let [node] = &nodes[..] else {
         return Err(Status::not_found(format!(
             "{} nodes match '{name}', expected exactly one; use an address from `quorate admin status`",
@@ -305,7 +311,7 @@ pub(crate) async fn execute_on_node(
         .connect(contact_point, access)
         .await
         .map_err(unreached)?;
-    execute(&mut service, host, verb).await
+    execute(&mut service, contact_point, verb).await
 }
 
 /// Returns whether `name` is the address, its host, or the leading labels of its DNS name.
@@ -395,12 +401,28 @@ pub(crate) async fn execute(
                 repair(service, request).await?
             }
         }
-        Verb::Leave => apply(service, LayoutChange::Leave { node: None }, None).await?,
+        Verb::Leave => {
+            apply(
+                service,
+                LayoutChange::Leave {
+                    node: None,
+                    if_member: false,
+                },
+                None,
+            )
+            .await?
+        }
         Verb::Remove { host_ids } => {
             apply(service, LayoutChange::Remove { host_ids }, None).await?
         }
-        Verb::Plan { change } => {
+        Verb::Plan { mut change } => {
             let answer = service.plan(wire(&change)).await?;
+            // The suggested command names the node, because a load balancer may send it to another one.
+            if let LayoutChange::Leave { node, .. } | LayoutChange::Rack { node, .. } = &mut change
+                && let Some(answering) = member::answering(service).await
+            {
+                *node = Some(answering.address);
+            }
             Report::plan(answer.into_inner(), host, &change)
         }
         Verb::Apply { change, epoch } => apply(service, change, epoch).await?,

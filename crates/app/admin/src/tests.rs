@@ -82,6 +82,7 @@ fn plan_quotes_names_in_the_suggested_command() {
     let rack = "it's $(one); rack";
     let change = crate::LayoutChange::Rack {
         rack: rack.to_owned(),
+        node: Some("db 1".to_owned()),
     };
     let output = text::of(&Report::plan(
         proto::PlanResponse::default(),
@@ -91,7 +92,7 @@ fn plan_quotes_names_in_the_suggested_command() {
     let (_, arguments) = output.split_once("--host 127.0.0.1:9160 apply ").unwrap();
     assert_eq!(
         shlex::split(arguments).unwrap(),
-        ["rack", rack, "--epoch", "0"]
+        ["rack", rack, "--node", "db 1", "--epoch", "0"]
     );
 }
 
