@@ -108,12 +108,26 @@ impl Job<'_> {
     }
 
     /// Returns whether a copy of the request is harmless even if it runs after the request has succeeded. A write that
-    /// gets its timestamp from the node, as every LWT does, would then overwrite later writes.
+    /// gets its timestamp from the node, as an LWT or TRUNCATE does, would then overwrite later writes. The caller's
+    /// idempotency flag does not rule that out, so the node must have described every statement.
     pub(crate) fn may_run_late(&self) -> bool {
+        use proto::batch_request::statement::Statement as EntryKind;
         let has_timestamp = self
             .sent_options()
             .is_some_and(|options| options.timestamp.is_some());
-        self.idempotent && (self.reads || has_timestamp && !self.prefers_leader)
+        let is_prepared = match &self.request {
+            Request::Batch(batch) => batch
+                .statements
+                .iter()
+                .all(|entry| matches!(entry.statement, Some(EntryKind::PreparedId(_)))),
+            _ => !self.prepared.is_empty(),
+        };
+        let is_plain_write = |statement: &&PreparedStatement| {
+            statement.is_idempotent() && !statement.is_conditional() && is_dml(statement.cql())
+        };
+        self.idempotent
+            && (self.reads
+                || has_timestamp && is_prepared && self.prepared.iter().all(is_plain_write))
     }
 
     fn span(&self) -> Span {

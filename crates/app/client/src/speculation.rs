@@ -4,9 +4,9 @@ use std::time::Duration;
 
 /// Decides when a request that has no response yet also goes to the next node. The first response counts.
 ///
-/// This applies to reads, and to idempotent writes that have a client timestamp and are smaller than 1 MiB. A request
-/// runs on at most three nodes at once, all in one datacenter. A request with an idempotency key is retried on the next
-/// node, but only if its node does not answer the probe.
+/// This applies to reads, and to prepared idempotent writes that have a client timestamp and are smaller than 1 MiB.
+/// A request runs on at most three nodes at once, all in one datacenter. A request with an idempotency key is retried
+/// on the next node, but only if its node does not answer the probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Speculation {
     delay: Duration,

@@ -1,6 +1,6 @@
 //! Each kind of request leaves a paused node.
 
-use super::policies::{connect_all, wait};
+use super::policies::{WITHOUT_KEY, connect_all, wait};
 use super::{answer, rows, speculating};
 use crate::{Client, Operation, Outcome, RequestError, Speculation};
 use futures_util::FutureExt;
@@ -40,7 +40,7 @@ async fn keyed_request_is_retried_on_the_next_node_and_marked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn preparation_use_and_batch_go_to_the_next_node() {
+async fn preparation_and_use_go_to_the_next_node() {
     let _clock = hold_clock();
     assert_answered_in_200_ms(|client| {
         let insert = client.cql("INSERT").bind((1, 2));
@@ -52,11 +52,26 @@ async fn preparation_use_and_batch_go_to_the_next_node() {
         change.map(|result| result.is_ok()).boxed_local()
     })
     .await;
-    assert_answered_in_200_ms(|client| {
-        let batch = client.cql_batch().statement("WRITE", ()).idempotent(true);
-        batch.execute().map(|result| result.is_ok()).boxed_local()
-    })
-    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn batch_goes_to_the_next_node() {
+    let _clock = hold_clock();
+    let cluster = MockCluster::start(2, |_, request| answer(request));
+    let client = speculating(&cluster).build().await.unwrap();
+    let batch = || {
+        client
+            .cql_batch()
+            .statement("INSERT", WITHOUT_KEY)
+            .execute()
+    };
+    batch().await.unwrap();
+    connect_all(&client).await;
+    cluster.pause(&[0]);
+    let mut second = pin!(batch());
+    wait(second.as_mut(), 200).await;
+    second.await.unwrap();
+    assert_eq!(client.metrics().speculative_executions, 1);
 }
 
 #[tokio::test(start_paused = true)]

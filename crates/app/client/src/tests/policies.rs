@@ -1,9 +1,9 @@
 //! Speculative execution, retry policies, connection pools and spans.
 
-use super::{answer, builder, client, speculating};
+use super::{answer, builder, client, insert, speculating};
 use crate::{
-    Client, ClientError, Outcome, RequestError, RetryContext, RetryDecision, RetryPolicy,
-    Speculation,
+    Batch, Client, ClientError, Outcome, Query, RequestError, RequestOptions, RetryContext,
+    RetryDecision, RetryPolicy, Speculation, Statement,
 };
 use futures_util::FutureExt;
 use quorate_mock::{Action, HANG_LIMIT, MockCluster, hold_clock, void};
@@ -12,6 +12,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::time::advance;
+
+/// The values of an INSERT that is not routed by token.
+pub(super) const WITHOUT_KEY: (Option<i32>, i32) = (None, 2);
 
 /// Opens all connections. The next request goes to node 0, and then to the others in order.
 pub(super) async fn connect_all(client: &Client) {
@@ -67,10 +70,11 @@ async fn read_leaves_two_paused_nodes_in_400_ms_and_they_are_avoided_until_they_
 #[tokio::test(start_paused = true)]
 async fn request_stays_on_a_paused_node_if_a_copy_would_be_unsafe() {
     let _clock = hold_clock();
-    for (is_idempotent, has_timestamp, datacenter) in [
-        (false, true, "dc1"),
-        (true, false, "dc1"),
-        (true, true, "dc2"),
+    for (text, is_idempotent, has_timestamp, datacenter) in [
+        ("INSERT", false, true, "dc1"),
+        ("INSERT", true, false, "dc1"),
+        ("INSERT", true, true, "dc2"),
+        ("TRUNCATE t", true, true, "dc1"),
     ] {
         let cluster = MockCluster::start(2, |_, request| answer(request));
         cluster.change(|snapshot| datacenter.clone_into(&mut snapshot.nodes[1].datacenter));
@@ -79,9 +83,36 @@ async fn request_stays_on_a_paused_node_if_a_copy_would_be_unsafe() {
             .build()
             .await
             .unwrap();
+        let statement = client.prepare(text).await.unwrap();
         connect_all(&client).await;
         cluster.pause(&[0]);
-        let mut write = pin!(client.cql("WRITE").idempotent(is_idempotent).execute());
+        let options = RequestOptions {
+            idempotent: Some(is_idempotent),
+            ..RequestOptions::default()
+        };
+        let mut write = pin!(client.send(statement.bind(WITHOUT_KEY).options(options)));
+        wait(write.as_mut(), 1_000).await;
+        cluster.pause(&[]);
+        write.await.unwrap();
+        assert_eq!(client.metrics().speculative_executions, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unprepared_write_stays_on_a_paused_node_because_it_may_be_an_lwt() {
+    let _clock = hold_clock();
+    let options = RequestOptions {
+        idempotent: Some(true),
+        ..RequestOptions::default()
+    };
+    let query = Query::new("INSERT").options(options.clone());
+    let batch = Batch::logged().statement("INSERT", ()).options(options);
+    for statement in [Statement::from(query), batch.into()] {
+        let cluster = MockCluster::start(2, |_, request| answer(request));
+        let client = speculating(&cluster).build().await.unwrap();
+        connect_all(&client).await;
+        cluster.pause(&[0]);
+        let mut write = pin!(client.send(statement));
         wait(write.as_mut(), 1_000).await;
         cluster.pause(&[]);
         write.await.unwrap();
@@ -115,25 +146,19 @@ async fn slow_statement_on_a_node_that_answers_runs_once() {
 async fn write_is_indeterminate_if_only_its_speculative_copy_is_rejected() {
     let error = RequestError::Unauthorized("no".to_owned());
     let refusal = Action::Refuse(error.clone());
-    let cluster = MockCluster::start(2, move |node, _| {
-        if node == 0 {
-            Action::Hang
-        } else {
-            refusal.clone()
-        }
+    let cluster = MockCluster::start(2, move |node, request| match request {
+        super::Request::Prepare(_) => answer(request),
+        _ if node == 0 => Action::Hang,
+        _ => refusal.clone(),
     });
     let client = builder(&cluster)
         .speculation(Speculation::after(Duration::from_millis(5)))
         .build()
         .await
         .unwrap();
+    let statement = insert(&client).await;
     connect_all(&client).await;
-    let failure = client
-        .cql("WRITE")
-        .idempotent(true)
-        .execute()
-        .await
-        .unwrap_err();
+    let failure = client.send(statement.bind(WITHOUT_KEY)).await.unwrap_err();
     assert_eq!(failure.error(), &ClientError::Request(error));
     assert_eq!(failure.outcome(), Outcome::Indeterminate, "ATT1");
 }
