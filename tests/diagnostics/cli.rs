@@ -81,6 +81,8 @@ fn commands_print_their_views_and_reject_bad_input() -> anyhow::Result<()> {
             ("tablestats shop --output json", 0, r"v\u001b[2J\u202e"),
             ("top", 0, second.as_str()),
             ("top tables --once", 0, "shop.carts"),
+            ("events", 0, "created table shop.carts"),
+            ("events --limit 1", 0, "Earlier events are not shown"),
             ("info", 0, "Block cache:"),
             ("tpstats", 0, "worker 0"),
             ("tablehistograms shop.carts", 0, "shop.carts  write"),
@@ -182,6 +184,7 @@ fn bundle_and_monitor_role_get_no_keys_literals_or_passwords() -> anyhow::Result
                     ("/statements.json", "INSERT INTO", 1),
                     ("/schema.cql", "CREATE TABLE", 1),
                     ("/settings.json", "slow_query_ms", 1),
+                    ("/events.json", "created role watcher", 1),
                     ("/logs/", "INFO", 2),
                     ("/metrics/", "quorate_", 2),
                 ] {
@@ -195,6 +198,11 @@ fn bundle_and_monitor_role_get_no_keys_literals_or_passwords() -> anyhow::Result
         )
         .await?;
         ensure!(!hidden.contains(MARKER), "{hidden}");
+        let events = admin(cluster, watcher, "events", 0).await?;
+        ensure!(
+            events.contains(&format!("created role watcher (by {SUPERUSER})")),
+            "{events}"
+        );
         for (name, text) in &files {
             for secret in [MARKER, SUPERUSER_PASSWORD, "\u{1b}"] {
                 let leak = text.lines().find(|line| line.contains(secret));
@@ -213,6 +221,38 @@ fn bundle_and_monitor_role_get_no_keys_literals_or_passwords() -> anyhow::Result
             let text = admin(cluster, watcher, line, 2).await?;
             ensure!(text.contains("superusers"), "{line}: {text}");
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn bundle_named_dash_goes_to_standard_output() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("piped");
+        let mut command = program()?;
+        command.args([
+            "admin",
+            "--host",
+            &cluster.client_address(1)?,
+            "bundle",
+            "-",
+        ]);
+        let output = command
+            .current_dir(&directory)
+            .stdout(File::create(&path)?)
+            .output()?;
+        let notes = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            output.status.success() && notes.contains("to standard output"),
+            "{output:?}"
+        );
+        ensure!(
+            unpack(&path)?
+                .keys()
+                .any(|name| name.ends_with("/doctor.txt"))
+        );
+        ensure!(!directory.path().join("-").exists());
         Ok(())
     })
 }

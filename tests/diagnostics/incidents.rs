@@ -94,7 +94,7 @@ async fn inject(cluster: &mut Cluster, code: &str) -> anyhow::Result<TempDir> {
 }
 
 /// Returns a report as the console receives it.
-async fn report(cluster: &Cluster, node: u8, name: &str) -> anyhow::Result<Report> {
+pub(crate) async fn report(cluster: &Cluster, node: u8, name: &str) -> anyhow::Result<Report> {
     let (status, text) = cluster.page(node, &format!("/api/v1/{name}")).await?;
     ensure!(status == 200, "{text}");
     Ok(serde_json::from_str(&text)?)
@@ -263,6 +263,112 @@ fn filtering_scan_is_traced_to_its_statement() -> anyhow::Result<()> {
         );
         follow(cluster, &finding, "filtering").await
     })
+}
+
+#[test]
+fn queue_with_tombstones_is_named_and_ranked_by_its_work() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).set("slow_query_ms=1"), async |cluster| {
+        let client = create_table(cluster, 1).await?;
+        for start in (0..6_000).step_by(200) {
+            let rows: Vec<_> = (start..start + 200).map(|c: i32| c.to_string()).collect();
+            let delete = format!(
+                "DELETE FROM shop.events WHERE k = 0 AND c IN ({})",
+                rows.join(", ")
+            );
+            client.execute(&delete, ()).await?;
+        }
+        insert(&client, [(0, 6_000)].into_iter(), 8).await?;
+        let poll = async || {
+            client
+                .execute("SELECT c FROM shop.events WHERE k = 0 LIMIT 1", ())
+                .await?;
+            anyhow::Ok(())
+        };
+        let finding = during(poll, diagnose(cluster, 1, "tombstone_scan", "shop.events")).await?;
+        ensure!(
+            finding.message.contains("up to 6000 tombstones"),
+            "{finding:?}"
+        );
+        follow(cluster, &finding, "6000").await?;
+        let queries = report(cluster, 1, "slow_queries").await?.slow_queries;
+        ensure!(
+            queries
+                .iter()
+                .any(|query| query.tombstones == 6_000 && query.waiting_micros == 0),
+            "{queries:?}"
+        );
+
+        cluster
+            .admin(1, &["settings", "set", "tombstone_warn_threshold", "6000"])
+            .await?;
+        until_healthy(cluster).await
+    })
+}
+
+#[test]
+fn paused_node_is_healthy_in_no_view_and_reports_its_pause() -> anyhow::Result<()> {
+    // With this threshold, a paused node is never marked down.
+    with_cluster(
+        Setup::nodes(3).set("phi_threshold=10000"),
+        async |cluster| {
+            create_table(cluster, 3).await?;
+            let paused = cluster.internode_address(3)?;
+            cluster.pause(3)?;
+            // No view may call the cluster healthy, however early it is asked.
+            let overview = report(cluster, 1, "overview").await?;
+            let checks: Vec<_> = overview
+                .findings
+                .iter()
+                .map(|finding| finding.check.as_str())
+                .collect();
+            ensure!(checks == ["node_silent", "quorum_at_risk"], "{checks:?}");
+            ensure!(overview.findings[0].subject == paused);
+            ensure!(
+                overview.cluster.context("no summary")?.keyspaces[0]
+                    .quorum
+                    .spare_nodes
+                    == 0
+            );
+            let doctor = cluster.admin(2, &["doctor"]).await;
+            ensure!(
+                format!("{doctor:?}").contains("[node_silent]") && doctor.is_err(),
+                "{doctor:?}"
+            );
+            until("status marks the node", TWO_MINUTES, async || {
+                let status = cluster.admin(1, &["status"]).await?;
+                ensure!(
+                    status.contains(&format!("?N  {paused}")) && status.contains("is silent"),
+                    "{status}"
+                );
+                Ok(())
+            })
+            .await?;
+            let cluster_view = cluster
+                .admin(1, &["describecluster", "--output", "json"])
+                .await?;
+            ensure!(
+                cluster_view.contains(&format!(r#""unreachable":["{paused}"]"#)),
+                "{cluster_view}"
+            );
+
+            // Only a pause of five seconds is a fault.
+            until("the pause is long", TWO_MINUTES, async || {
+                let history = report(cluster, 1, "events").await?;
+                let silent = history
+                    .events
+                    .iter()
+                    .find(|event| event.kind == "silent" && event.subject == paused);
+                ensure!(history.collected_millis > silent.context("no event")?.time_millis + 4_000);
+                Ok(())
+            })
+            .await?;
+            cluster.resume(3)?;
+            let finding = diagnose(cluster, 1, "node_paused", &paused).await?;
+            follow(cluster, &finding, "resumed after a pause of").await?;
+            ensure!(cluster.log(3)?.contains("this node was paused"));
+            Ok(())
+        },
+    )
 }
 
 /// A partition is hot only above a request rate, which a loaded machine may not reach.

@@ -3,6 +3,7 @@
 mod audit;
 mod cli;
 mod console_server;
+mod events;
 mod explain;
 mod guardrails;
 mod incidents;

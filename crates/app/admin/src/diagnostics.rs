@@ -1,4 +1,4 @@
-//! The `doctor`, `top`, `tasks`, `settings`, `log-level` and `bundle` commands, and nodetool's views.
+//! The `doctor`, `events`, `top`, `tasks`, `settings`, `log-level` and `bundle` commands, and nodetool's views.
 //!
 //! `args.rs` parses a command, and `client.rs` requests its report. The JSON output is the node's reply. The text
 //! comes from the module for the report's subject.
@@ -7,6 +7,7 @@ mod args;
 mod bundle;
 mod client;
 mod doctor;
+mod events;
 mod format;
 mod nodes;
 mod requests;
@@ -53,6 +54,9 @@ async fn execute(
 ) -> anyhow::Result<ExitCode> {
     let (query, text): (Query, fn(&Report) -> String) = match verb {
         DiagnosticsVerb::Doctor => return examine(client, output).await,
+        DiagnosticsVerb::Events { limit } => {
+            (Query::new("events").with("limit", &limit), events::list)
+        }
         DiagnosticsVerb::Top(args) => {
             let reply = client.report(top::query(&args, output)).await?;
             if args.once || output == Output::Json || !top::can_redraw() {
@@ -114,6 +118,15 @@ async fn execute(
             }
             return print(output, &settings::log_filters(&reply.value), &reply.json);
         }
+        DiagnosticsVerb::Bundle { file: Some(file) } if file.as_os_str() == "-" => {
+            let summary = bundle::write_to_stdout(client).await?;
+            let text = match output {
+                Output::Text => summary.text(),
+                Output::Json => serde_json::to_string(&summary)?,
+            };
+            text.lines().for_each(terminal::note);
+            return Ok(ExitCode::SUCCESS);
+        }
         DiagnosticsVerb::Bundle { file } => {
             let summary = bundle::write(client, file).await?;
             return print(output, &summary.text(), &serde_json::to_string(&summary)?);
@@ -137,11 +150,12 @@ async fn execute(
 async fn examine(client: &mut Client, output: Output) -> anyhow::Result<ExitCode> {
     let reply = client.report(Query::new("doctor")).await?;
     show(&reply, output, doctor::findings)?;
-    if !reply.value.findings.is_empty() {
+    // A node of release 0.4.0 has no finding for a peer that does not reply.
+    if !reply.value.findings.is_empty() || !reply.value.missing.is_empty() {
         return Ok(ExitCode::from(FAULTY));
     }
     // A cron job gets no output from a healthy cluster.
-    if output == Output::Text && reply.value.missing.is_empty() && io::stderr().is_terminal() {
+    if output == Output::Text && io::stderr().is_terminal() {
         terminal::note("No faults found");
     }
     Ok(ExitCode::SUCCESS)

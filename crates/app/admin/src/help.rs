@@ -6,7 +6,10 @@ use std::fmt::Write;
 
 /// The title and the commands of each group.
 const GROUPS: [(&str, &str); 7] = [
-    ("Health and activity", "status doctor top tasks bundle"),
+    (
+        "Health and activity",
+        "status doctor events top tasks bundle",
+    ),
     (
         "Statistics",
         "info tpstats tablestats tablehistograms toppartitions",

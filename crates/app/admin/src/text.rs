@@ -246,15 +246,24 @@ pub(crate) fn now_millis() -> u64 {
 }
 
 /// Returns a status code such as `UN`: Up or Down, then the state, with `X` for nodes that have left.
-fn letters(up: bool, state: &str) -> String {
-    let state = match state {
+fn letters(node: &Node) -> String {
+    let is_silent = node
+        .conditions
+        .iter()
+        .any(|condition| condition == quorate_diagnostics::SILENT);
+    let status = match (node.up, is_silent) {
+        (false, _) => 'D',
+        (true, true) => '?',
+        (true, false) => 'U',
+    };
+    let state = match node.state.as_str() {
         "Normal" => 'N',
         "Leaving" => 'L',
         "Joining" => 'J',
         "Left" => 'X',
         _ => '?',
     };
-    format!("{}{state}", if up { 'U' } else { 'D' })
+    format!("{status}{state}")
 }
 
 fn up_or_down(up: bool) -> String {
@@ -295,7 +304,7 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
         out.push_str("Status=Up/Down\n|/ State=Normal/Leaving/Joining/Left (X)\n");
         let rows = members.iter().map(|node| {
             [
-                letters(node.up, &node.state),
+                letters(node),
                 node.address.clone(),
                 node.client_address.clone(),
                 Size(node.load_bytes).to_string(),
@@ -331,6 +340,7 @@ fn explain(condition: &str) -> &str {
         "forked" => {
             "has forked metadata: nodes with different histories treat each other as down; see --adopt-metadata in `quorate serve --help`"
         }
+        "silent" => "is silent: it is not marked down yet, but does not answer",
         "disk_stalled" => "has a stalled disk: requests avoid it",
         "corrupt_file" => {
             "has a corrupt table file: it rebuilds the table once enough healthy replicas are up"

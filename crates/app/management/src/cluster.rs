@@ -3,6 +3,7 @@
 use crate::hosts::{hosts_of, id_bytes};
 use crate::{AdminApi, AdminError};
 use quorate_cluster::{Level, create_keyspace_cql};
+use quorate_diagnostics::SILENT;
 use quorate_gossip::ApplicationState;
 use quorate_node::{NodeStatus, World};
 use quorate_proto::v1 as proto;
@@ -41,12 +42,14 @@ impl<W: World> AdminApi<W> {
     fn status_node(&self, status: NodeStatus) -> proto::status_response::Node {
         let node = status.node;
         let conditions = self.node.conditions_of(node.host_id).into_iter();
+        let is_silent = self.node.reports().is_silent(node.host_id);
         proto::status_response::Node {
             up: status.up,
             ready: self.node.is_ready(node.host_id),
             full: self.node.is_full(node.host_id),
             conditions: conditions
                 .map(|condition| condition.name().to_owned())
+                .chain(is_silent.then(|| SILENT.to_owned()))
                 .collect(),
             state: node.state.name().to_owned(),
             address: node.internode.to_string(),
@@ -59,6 +62,11 @@ impl<W: World> AdminApi<W> {
             rack: node.rack,
             build: node.build,
         }
+    }
+
+    /// Returns whether a node is up and is known to answer requests.
+    fn answers(&self, host: HostId) -> bool {
+        self.node.is_peer_up(host) && !self.node.reports().is_silent(host)
     }
 
     /// Returns every token of the ring, with its owner.
@@ -78,7 +86,7 @@ impl<W: World> AdminApi<W> {
                 host_id: id_bytes(*owner),
                 datacenter: node.datacenter.clone(),
                 rack: node.rack.clone(),
-                up: self.node.is_peer_up(*owner),
+                up: self.answers(*owner),
                 state: node.state.name().to_owned(),
                 owns: share,
             });
@@ -102,7 +110,7 @@ impl<W: World> AdminApi<W> {
         };
         let down = metadata
             .present_nodes()
-            .filter(|node| !self.node.is_peer_up(node.host_id));
+            .filter(|node| !self.answers(node.host_id));
         proto::DescribeClusterResponse {
             name: metadata.cluster_name.clone(),
             partitioner: "org.apache.cassandra.dht.Murmur3Partitioner".to_owned(),

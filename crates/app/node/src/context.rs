@@ -10,6 +10,7 @@ pub(crate) mod config;
 pub(crate) mod detach_on_drop;
 mod disk_space;
 mod evaluation;
+pub(crate) mod events;
 pub(crate) mod fence;
 pub(crate) mod forks;
 pub(crate) mod history;

@@ -8,6 +8,7 @@ use crate::world::RealWorld;
 use crate::{monitoring, systemd};
 use quorate_cluster::Level;
 use quorate_console::Console;
+use quorate_diagnostics::Supervisor;
 use quorate_http::{HttpRequest, Page, StatusCode, header};
 use quorate_net::{Cores, Identity};
 use quorate_node::metrics::Samples;
@@ -52,6 +53,8 @@ pub(crate) struct Monitor {
     /// The TLS identities, each with its metric label.
     certificates: OnceLock<[(&'static str, Option<Identity>); 2]>,
     workers: OnceLock<Vec<RuntimeMetrics>>,
+    cpu_waits: Arc<process::CpuWaits>,
+    supervisor: Supervisor,
     started: Instant,
     started_at: SystemTime,
     stage: Mutex<Stage>,
@@ -84,8 +87,11 @@ impl Monitor {
         lock(&self.stage)
     }
 
-    pub(crate) fn new(settings: &Settings) -> Self {
+    /// Creates the monitor. `is_dev` tells whether `quorate dev` has started the process.
+    pub(crate) fn new(settings: &Settings, is_dev: bool) -> Self {
         Self {
+            supervisor: process::supervisor(is_dev),
+            cpu_waits: Arc::default(),
             data_directory: settings.data_directory.clone(),
             memory_limit: settings.budget().limit,
             cache_capacity: settings.budget().engine.block_cache_bytes,
@@ -141,7 +147,9 @@ impl Monitor {
         let heartbeats = cores.runtimes().map(|runtime| {
             let beat = Arc::new(AtomicU64::new(started.elapsed().as_secs()));
             let beating = Arc::clone(&beat);
+            let cpu_waits = Arc::clone(&self.cpu_waits);
             runtime.spawn(async move {
+                cpu_waits.add_current_thread();
                 loop {
                     beating.store(started.elapsed().as_secs(), Relaxed);
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -118,7 +118,7 @@ async fn serve(
     log: ProcessLog,
     started: Instant,
 ) -> anyhow::Result<()> {
-    let monitor = Arc::new(Monitor::new(settings));
+    let monitor = Arc::new(Monitor::new(settings, args.report_status));
     if args.report_status {
         crate::dev::answer_status_requests(Arc::clone(&monitor))
             .context("cannot start the status thread")?;
@@ -253,6 +253,9 @@ async fn run_until_stopped(
         let _ = done.send(servers.drain(node, delay).await);
     };
     systemd::notify("STOPPING=1");
+    if ended.is_ok() {
+        node.reports().record_stop().await;
+    }
     if let Err(failure) = servers.drain(node, delay).await {
         tracing::error!(%failure, "the storage engine did not shut down cleanly; the next start will replay the commit log");
     }

@@ -550,6 +550,7 @@ impl Settings {
             barrier_interval_min: NodeConfig::default().barrier_interval_min,
             log_syncs_before_ack: !matches!(self.sync_mode()?, SyncMode::Periodic { .. }),
             shown_settings: self.shown()?,
+            shown_descriptions: input::descriptions(),
             shown_defaults: Self::default().shown()?.into_iter().collect(),
             live: self.live.clone(),
             monitor_role: (!self.monitor_role.is_empty()).then(|| self.monitor_role.clone()),

@@ -1,12 +1,13 @@
 //! The health checks behind `quorate admin doctor` and the console's overview.
 //!
-//! A check reports a fault, never advice, so a healthy cluster has no findings even if it is new, small or busy. A
-//! measurement that is missing or uncertain causes no finding. A finding quotes a partition key if the report has it,
-//! so keys must be hidden before the checks run.
+//! A check reports a fault, never advice, so a healthy cluster has no findings even if it is new, small or busy. An
+//! uncertain measurement causes no finding, but a node that could not be examined does. A finding quotes a partition
+//! key if the report has it, so keys must be hidden before the checks run.
 
 mod cluster;
 mod maintenance;
 mod nodes;
+mod outages;
 mod text;
 mod workload;
 
@@ -82,6 +83,7 @@ pub struct Finding {
 pub fn examine(report: &Report) -> Vec<Finding> {
     let mut findings = Findings::default();
     cluster::check(report, &mut findings);
+    outages::check(report, &mut findings);
     nodes::check(report, &mut findings);
     workload::check(report, &mut findings);
     maintenance::check(report, &mut findings);
@@ -120,9 +122,11 @@ impl Findings {
     }
 
     fn finish(mut self) -> Vec<Finding> {
-        // A node that is down often causes the other warnings.
-        self.0
-            .sort_by_cached_key(|it| (it.severity, it.check != "node_down", it.check.clone()));
+        // A node that is down or silent often causes the other warnings.
+        self.0.sort_by_cached_key(|finding| {
+            let is_outage = matches!(finding.check.as_str(), "node_down" | "node_silent");
+            (finding.severity, !is_outage, finding.check.clone())
+        });
         let mut kept = Vec::new();
         for group in self
             .0
@@ -163,4 +167,17 @@ fn measured(report: &Report) -> impl Iterator<Item = (&NodeReport, &NodeStats)> 
         .nodes
         .iter()
         .filter_map(|node| Some((node, node.stats.as_ref()?)))
+}
+
+fn has_condition(node: &NodeReport, name: &str) -> bool {
+    node.conditions.iter().any(|condition| condition == name)
+}
+
+/// Returns the value of a setting on the reporting node.
+fn setting<'a>(report: &'a Report, name: &str) -> Option<&'a str> {
+    let setting = report
+        .settings
+        .iter()
+        .find(|setting| setting.name == name)?;
+    Some(&setting.value)
 }

@@ -2,6 +2,12 @@
 //!
 //! Samples carry monotonic times, and a query places them on the reporting node's time axis by their age. The lines
 //! of all nodes therefore align even if their wall clocks differ.
+//!
+//! A node also keeps shorter series of its busy tables (`tables.rs`), and copies of the series of two peers
+//! (`copies.rs`).
+
+pub use copies::{COPY_INTERVAL, HistoryCopies, keepers};
+pub use tables::{TABLE_SERIES, TableHistories};
 
 use crate::{Activity, History, Latency, ReportQuery, Series};
 use quorate_types::Monotonic;
@@ -71,6 +77,10 @@ macro_rules! percentile {
         }
     };
 }
+
+// These follow the macro, which they use.
+mod copies;
+mod tables;
 
 fn millis(latency: &Latency, micros: u64) -> Option<f64> {
     (latency.count > 0).then(|| micros as f64 / 1e3)
@@ -205,7 +215,23 @@ pub const SERIES: [SeriesDefinition; 19] = [
     }),
 ];
 
-type Values = [Option<f32>; SERIES.len()];
+type Values = Box<[Option<f32>]>;
+
+/// The series of a store, and the numbers of samples that it keeps.
+#[derive(Debug)]
+struct Layout {
+    series: &'static [SeriesDefinition],
+    fine_samples: usize,
+    coarse_samples: usize,
+    fine_per_coarse: usize,
+}
+
+static NODE_LAYOUT: Layout = Layout {
+    series: &SERIES,
+    fine_samples: FINE_SAMPLES,
+    coarse_samples: COARSE_SAMPLES,
+    fine_per_coarse: FINE_PER_COARSE,
+};
 
 /// The values of all series during an interval, in milliseconds of the monotonic clock.
 #[derive(Debug)]
@@ -215,31 +241,60 @@ struct Sample {
     values: Values,
 }
 
-/// The recorded samples of one node.
-#[derive(Debug, Default)]
+/// The recorded samples of one node or table.
+#[derive(Debug)]
 pub struct HistoryStore {
+    layout: &'static Layout,
     fine: VecDeque<Sample>,
     coarse: VecDeque<Sample>,
     /// The number of fine samples since the last coarse one.
     pending: usize,
 }
 
+impl Default for HistoryStore {
+    fn default() -> Self {
+        Self::new(&NODE_LAYOUT)
+    }
+}
+
 impl HistoryStore {
+    const fn new(layout: &'static Layout) -> Self {
+        Self {
+            layout,
+            fine: VecDeque::new(),
+            coarse: VecDeque::new(),
+            pending: 0,
+        }
+    }
+
     /// Records the measurements of the interval from `start` to `end`.
     pub fn record(&mut self, start: Monotonic, end: Monotonic, measurements: &Measurements) {
-        let (start, end) = (millis_of(start), millis_of(end));
-        let values = SERIES.map(|series| (series.value)(measurements).map(|value| value as f32));
-        push(&mut self.fine, Sample { start, end, values }, FINE_SAMPLES);
-        self.pending = (self.pending + 1) % FINE_PER_COARSE;
+        let values = self
+            .layout
+            .series
+            .iter()
+            .map(|series| (series.value)(measurements).map(|value| value as f32));
+        self.add(Sample {
+            start: millis_of(start),
+            end: millis_of(end),
+            values: values.collect(),
+        });
+    }
+
+    fn add(&mut self, sample: Sample) {
+        let layout = self.layout;
+        let end = sample.end;
+        push(&mut self.fine, sample, layout.fine_samples);
+        self.pending = (self.pending + 1) % layout.fine_per_coarse;
         if self.pending == 0
-            && let Some(first) = self.fine.iter().nth_back(FINE_PER_COARSE - 1)
+            && let Some(first) = self.fine.iter().nth_back(layout.fine_per_coarse - 1)
         {
             let start = first.start;
-            let values = aggregate(&self.fine, start, end);
+            let values = aggregate(layout, &self.fine, start, end);
             push(
                 &mut self.coarse,
                 Sample { start, end, values },
-                COARSE_SAMPLES,
+                layout.coarse_samples,
             );
         }
     }
@@ -262,10 +317,10 @@ impl HistoryStore {
         let points: Vec<Values> = (0..count)
             .map(|point| self.point(first + (point * step) as i64, step as i64))
             .collect();
-        let selected = SERIES
-            .iter()
-            .enumerate()
-            .filter(|(_, series)| query.series.is_empty() || query.series.contains(series.name));
+        let selected =
+            self.layout.series.iter().enumerate().filter(|(_, series)| {
+                query.series.is_empty() || query.series.contains(series.name)
+            });
         let series = selected.map(|(index, series)| {
             let values: Vec<_> = points.iter().map(|point| *point.get(index)?).collect();
             let mut nodes = BTreeMap::new();
@@ -282,13 +337,15 @@ impl HistoryStore {
             start_millis,
             step_millis: step,
             series: series.collect(),
+            copied: Vec::new(),
         }
     }
 
     fn point(&self, start: i64, length: i64) -> Values {
-        let has_expired = self.fine.len() == FINE_SAMPLES
+        let has_expired = self.fine.len() == self.layout.fine_samples
             && self.fine.front().is_some_and(|oldest| start < oldest.start);
         aggregate(
+            self.layout,
             if has_expired {
                 &self.coarse
             } else {
@@ -312,9 +369,9 @@ fn push(samples: &mut VecDeque<Sample>, sample: Sample, capacity: usize) {
 }
 
 /// Combines the samples that overlap an interval: durations by their maximum, other values by their mean over time.
-fn aggregate(samples: &VecDeque<Sample>, start: i64, end: i64) -> Values {
+fn aggregate(layout: &Layout, samples: &VecDeque<Sample>, start: i64, end: i64) -> Values {
     let first = samples.partition_point(|sample| sample.end <= start);
-    std::array::from_fn(|index| {
+    let values = layout.series.iter().enumerate().map(|(index, series)| {
         let (mut sum, mut weight, mut highest) = (0.0, 0.0, 0.0_f32);
         for sample in samples
             .range(first..)
@@ -327,7 +384,7 @@ fn aggregate(samples: &VecDeque<Sample>, start: i64, end: i64) -> Values {
                 highest = highest.max(*value);
             }
         }
-        let is_duration = SERIES.get(index)?.unit == MILLISECONDS;
+        let is_duration = series.unit == MILLISECONDS;
         (weight > 0.0).then(|| {
             if is_duration {
                 highest
@@ -335,7 +392,8 @@ fn aggregate(samples: &VecDeque<Sample>, start: i64, end: i64) -> Values {
                 (sum / weight) as f32
             }
         })
-    })
+    });
+    values.collect()
 }
 
 #[cfg(test)]

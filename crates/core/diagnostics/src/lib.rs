@@ -5,8 +5,10 @@
 
 pub mod audit;
 pub mod doctor;
+pub mod events;
 pub mod history;
 pub mod logs;
+pub mod members;
 pub mod rate_limit;
 mod report;
 pub mod requests;

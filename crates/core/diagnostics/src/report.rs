@@ -23,7 +23,7 @@ pub use history::{History, Series};
 pub use latency::Latency;
 pub use node::{
     Activity, CertificateExpiry, ClientReport, HintBacklog, NodeLog, NodeLogFilter, NodeMetrics,
-    NodeReport, NodeStats, ProcessStats, StorageStats, WorkerStats,
+    NodeReport, NodeStats, ProcessStats, SILENT, StorageStats, Supervisor, WorkerStats,
 };
 pub use partition::{LargePartition, Partition};
 pub use peer::{PartRequest, PeerCall};
@@ -33,6 +33,7 @@ pub use table::TableReport;
 pub use task::Task;
 
 use crate::doctor::Finding;
+use crate::events::Event;
 use crate::requests::{HotPartition, RunningQuery, SlowQuery, StatementStats};
 use crate::settings::SettingReport;
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,10 @@ pub struct Report {
     pub differing_settings: Vec<SettingValues>,
     /// The time series.
     pub history: Option<History>,
+    /// The time series of the table that the query names.
+    pub table_history: Option<History>,
+    /// The event history, newest first.
+    pub events: Vec<Event>,
     /// The faults that the health checks found, most severe first.
     pub findings: Vec<Finding>,
     /// The log filter of each node.

@@ -6,9 +6,11 @@ mod slow_queries;
 mod statements;
 mod timeline;
 mod windows;
+mod work;
 
 pub use hot_partitions::{HotKey, HotPartition, HotPartitions, PartitionSample};
 pub use sampler::RequestSampler;
 pub use slow_queries::{ReplicaTime, RunningQuery, SlowQuery, SlowQueryLog};
 pub use statements::{StatementSample, StatementStats, Statements};
 pub use timeline::{StepTime, Timeline};
+pub use work::waiting_micros;

@@ -46,6 +46,6 @@ pub struct SettingReport {
     pub changed_at_ms: Option<u64>,
     /// Whether the setting can be changed without a restart.
     pub live: bool,
-    /// A short description of a live setting.
+    /// A short description.
     pub description: String,
 }

@@ -16,6 +16,7 @@ pub const BLOBS: &[&str] = &[
     "backup-parts",
     "copied",
     "counter-shard",
+    "events",
     "fence",
     "generation",
     "host-id",

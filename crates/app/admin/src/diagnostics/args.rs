@@ -11,6 +11,12 @@ use std::path::PathBuf;
 pub enum DiagnosticsVerb {
     /// Check the cluster, and print each fault with its fix; exits with 3 if there is one
     Doctor,
+    /// List recent restarts, outages, pauses, and changes of schema, topology and settings
+    Events {
+        /// Maximum number of events
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+        limit: u16,
+    },
     /// Show the busiest nodes, statements, partitions and clients, updated every 2 seconds
     Top(TopArgs),
     /// List the background work of all nodes, or cancel a task
@@ -43,7 +49,7 @@ pub enum DiagnosticsVerb {
     },
     /// Save reports, metrics and logs of all nodes in one archive, without secrets, keys or values
     Bundle {
-        /// Archive to create (default: quorate-bundle-TIME.tar.zst)
+        /// Archive to create, or - for standard output (default: quorate-bundle-TIME.tar.zst)
         file: Option<PathBuf>,
     },
     /// Show the node's identity, uptime, memory, disk and cache
@@ -83,7 +89,7 @@ pub(super) enum View {
     Nodes,
     /// Load, latency and size of each table
     Tables,
-    /// The statements that take the most time
+    /// The statements that do the most work
     Statements,
     /// Hot and large partitions
     Partitions,

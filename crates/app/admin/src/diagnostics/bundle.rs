@@ -10,7 +10,7 @@ use quorate_diagnostics::{Report, Section};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 const BYTES_MAX: usize = 20_000_000;
@@ -20,8 +20,9 @@ const OMISSIONS_BYTES_MAX: usize = 1 << 20;
 const TAR_END: [u8; 1024] = [0; 1024];
 
 /// The sections, in the order in which they get space. Clients are left out because they choose their own descriptions.
-const SECTIONS: [Section; 17] = [
+const SECTIONS: [Section; 18] = [
     Section::Findings,
+    Section::Events,
     Section::Cluster,
     Section::Nodes,
     Section::Settings,
@@ -50,7 +51,12 @@ pub(super) struct Summary {
 
 impl Summary {
     pub(super) fn text(&self) -> String {
-        let written = format!("Wrote {} ({})", self.file, Size(self.bytes));
+        let file = if self.file == "-" {
+            "the bundle to standard output"
+        } else {
+            &self.file
+        };
+        let written = format!("Wrote {file} ({})", Size(self.bytes));
         let omitted = self.omitted.iter().map(|part| format!("Omitted {part}"));
         format::lines(omitted.chain([written]))
     }
@@ -82,6 +88,27 @@ pub(super) async fn write(client: &mut Client, path: Option<PathBuf>) -> anyhow:
     file.persist_noclobber(&path).with_context(failure)?;
     Ok(Summary {
         file: path.display().to_string(),
+        bytes: bytes.len() as u64,
+        omitted,
+    })
+}
+
+/// Collects a bundle and writes it to standard output.
+pub(super) async fn write_to_stdout(client: &mut Client) -> anyhow::Result<Summary> {
+    ensure!(
+        !io::stdout().is_terminal(),
+        "cannot write a bundle to a terminal: redirect standard output, and do not pass -t to kubectl or docker"
+    );
+    let mut archive = Archive::new(now_millis());
+    let omitted = collect(client, &mut archive).await?;
+    let bytes = archive.finish()?;
+    let mut stdout = io::stdout();
+    stdout
+        .write_all(&bytes)
+        .and_then(|()| stdout.flush())
+        .context("cannot write to standard output")?;
+    Ok(Summary {
+        file: "-".to_owned(),
         bytes: bytes.len() as u64,
         omitted,
     })

@@ -20,6 +20,7 @@ pub(super) fn list(report: &Report, limit: usize) -> String {
         ("Write p99", Right),
         ("Sync p99", Right),
         ("CPU", Right),
+        ("CPU wait", Right),
         ("Memory", Right),
         ("Disk free", Right),
         ("Hints", Right),
@@ -45,6 +46,7 @@ pub(super) fn list(report: &Report, limit: usize) -> String {
             cell(|stats| {
                 Percent(ratio(stats.recent.cpu_cores, stats.process.cores as f64)).to_string()
             }),
+            cell(|stats| or_dash(stats.recent.cpu_wait_share.map(Percent))),
             cell(|stats| Size(stats.process.resident_bytes).to_string()),
             cell(|stats| Size(stats.process.disk_free_bytes).to_string()),
             cell(|stats| hints(stats).to_string()),

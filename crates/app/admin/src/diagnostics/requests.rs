@@ -7,10 +7,12 @@ use crate::units::Percent;
 use quorate_diagnostics::requests::{ReplicaTime, SlowQuery};
 use quorate_diagnostics::{Report, ratio};
 use quorate_table::Alignment::{Left, Right};
+use std::cmp::Reverse;
 
 pub(super) fn statements(report: &Report, limit: usize) -> String {
     let header = [
-        ("Time", Right),
+        ("Work", Right),
+        ("Waiting", Right),
         ("Calls/s", Right),
         ("p99", Right),
         ("Rows", Right),
@@ -25,28 +27,35 @@ pub(super) fn statements(report: &Report, limit: usize) -> String {
 /// Like [`statements`], with fewer columns before the text, so that it fits a narrow screen.
 pub(super) fn brief_statements(report: &Report, limit: usize) -> String {
     let header = [
-        ("Time", Right),
+        ("Work", Right),
         ("Calls/s", Right),
         ("p99", Right),
         ("Rows", Right),
+        ("Tombstones", Right),
         ("Statement", Left),
     ];
-    let rows = statement_rows(report)
-        .take(limit)
-        .map(|[share, rate, latency, rows, .., text]| [share, rate, latency, rows, text]);
+    let rows = statement_rows(report).take(limit).map(
+        |[share, _, rate, latency, rows, tombstones, .., text]| {
+            [share, rate, latency, rows, tombstones, text]
+        },
+    );
     table(header, rows)
 }
 
-fn statement_rows(report: &Report) -> impl Iterator<Item = [String; 8]> {
-    let total: u64 = report
-        .statements
-        .iter()
-        .map(|stats| stats.total_micros)
-        .sum();
-    report.statements.iter().map(move |stats| {
+/// Ranks by work, because the statements that wait the longest are usually delayed by another one.
+fn statement_rows(report: &Report) -> impl Iterator<Item = [String; 9]> {
+    let mut statements: Vec<_> = report.statements.iter().collect();
+    statements.sort_by_key(|stats| Reverse(stats.work_micros()));
+    let total: u64 = statements.iter().map(|stats| stats.work_micros()).sum();
+    statements.into_iter().map(move |stats| {
         let per_call = |count: u64| ratio(count as f64, stats.calls.count as f64);
         [
-            Percent(ratio(stats.total_micros as f64, total as f64)).to_string(),
+            Percent(ratio(stats.work_micros() as f64, total as f64)).to_string(),
+            Percent(ratio(
+                stats.waiting_micros as f64,
+                stats.total_micros as f64,
+            ))
+            .to_string(),
             number(stats.calls.per_second),
             p99(&stats.calls),
             format!(
@@ -106,6 +115,13 @@ fn slow_query(query: &SlowQuery) -> String {
         format!("  {}", statement(&query.statement, &query.keyspace)),
         format!("  steps:   {}", steps.join(", ")),
     ];
+    if query.waiting_micros > 0 {
+        entry.push(format!(
+            "  time:    about {} of waiting and {} of work",
+            micros(query.waiting_micros),
+            micros(query.duration_micros.saturating_sub(query.waiting_micros))
+        ));
+    }
     if query.rows_scanned > 0 || query.tombstones > 0 {
         entry.push(format!(
             "  rows:    {} scanned, {} returned, {}",

@@ -1,7 +1,9 @@
 //! Tests of the arguments and the text of the diagnostic commands.
 
 use super::args::TopArgs;
-use super::{DiagnosticsVerb, doctor, format, nodes, requests, settings, tables, tasks, top};
+use super::{
+    DiagnosticsVerb, doctor, events, format, nodes, requests, settings, tables, tasks, top,
+};
 use crate::tests::parse;
 use crate::{Output, Verb};
 use quorate_diagnostics::{NodeReport, NodeStats, Report};
@@ -18,7 +20,7 @@ fn top_args(arguments: &str) -> TopArgs {
 fn report(text: &str) -> Report {
     let partition = json!({"keyspace": "shop", "table": "orders", "key": text});
     let slow = json!({
-        "node": "a:7000", "started_millis": 61_000, "duration_micros": 812_000, "outcome": "ok",
+        "node": "a:7000", "started_millis": 61_000, "duration_micros": 812_000, "waiting_micros": 764_800, "outcome": "ok",
         "consistency": "ALL", "statement": text, "keyspace": "shop", "role": "app",
         "rows_scanned": 900, "rows_returned": 3, "tombstones": 40,
         "steps": [{"name": "plan", "micros": 100}, {"name": "read", "micros": 811_900}],
@@ -38,6 +40,7 @@ fn report(text: &str) -> Report {
         "settings": [{"live": true, "value": text, "author": text}],
         "differing_settings": [{"values": {text: ["a"]}}],
         "findings": [{"subject": text, "message": text, "command": text}],
+        "events": [{"kind": text, "subject": text, "message": text, "role": text}],
         "log_filters": [{"filter": {"filter": text}}],
     });
     serde_json::from_value(report).unwrap()
@@ -62,6 +65,7 @@ fn contradictory_or_incomplete_arguments_are_rejected() {
         "tasks cancel",
         "top --limit 0",
         "top keys",
+        "events --limit 0",
     ] {
         assert!(parse(line).is_err(), "{line}");
     }
@@ -70,7 +74,8 @@ fn contradictory_or_incomplete_arguments_are_rejected() {
 #[test]
 fn every_view_escapes_names_keys_and_statements() {
     let report = report("<\u{1b}[2J\n\u{9b}\u{202e}>");
-    let others: [fn(&Report) -> String; 8] = [
+    let others: [fn(&Report) -> String; 9] = [
+        events::list,
         doctor::findings,
         nodes::info,
         nodes::threads,
@@ -99,10 +104,21 @@ fn slow_query_shows_its_steps_rows_and_replicas() {
 1970-01-01T00:01:01Z  812 ms  ok  ALL on a:7000, role app
   SELECT * FROM orders -- in shop
   steps:   plan 0.10 ms, read 812 ms
+  time:    about 765 ms of waiting and 47 ms of work
   rows:    900 scanned, 3 returned, 40 tombstones
   replica: c:7000 811 ms (digest, 809 ms on the replica)
 "
     );
+}
+
+#[test]
+fn statement_that_only_waited_ranks_below_the_one_that_worked() {
+    let report = json!({"statements": [
+        {"statement": "delayed", "total_micros": 9_000, "waiting_micros": 8_900},
+        {"statement": "scan", "total_micros": 900},
+    ]});
+    let text = requests::statements(&serde_json::from_value(report).unwrap(), 1);
+    assert!(text.contains("90.0%") && text.ends_with("scan\n"), "{text}");
 }
 
 #[test]

@@ -6,6 +6,8 @@
 mod cache;
 mod collect;
 mod commands;
+mod copies;
+mod events;
 mod own_part;
 #[cfg(test)]
 mod tests;
@@ -22,7 +24,7 @@ use futures_util::future::try_join_all;
 use quorate_cluster::Login;
 use quorate_diagnostics::history::SAMPLE_INTERVAL;
 use quorate_diagnostics::{Report, ReportQuery, Section, doctor};
-use quorate_types::RequestError;
+use quorate_types::{HostId, RequestError};
 use std::sync::Arc;
 
 /// The sections that the health checks examine.
@@ -81,12 +83,21 @@ impl<W: World> ReportService<W> {
         &self.0.reporter
     }
 
-    /// Starts the periodic samples. Without them, there is no history, and rates cover the whole uptime.
+    /// Starts the periodic samples and observations. Without them, there is no history, no node is reported as silent
+    /// until it misses a report, and rates cover the whole uptime.
     pub fn start_sampling(&self, process: Arc<dyn ProcessSource>) {
         self.local().set_process(process);
-        self.local()
-            .jobs()
-            .spawn("report samples", self, Self::sample_rounds);
+        self.record_start();
+        let jobs = self.local().jobs();
+        jobs.spawn("report samples", self, Self::sample_rounds);
+        jobs.spawn("member watch", self, Self::watch_rounds);
+        jobs.spawn("event history", self, Self::persist_events);
+        jobs.spawn("history copies", self, Self::copy_rounds);
+    }
+
+    /// Returns whether a node is not marked down, but has not answered for some seconds.
+    pub fn is_silent(&self, host: HostId) -> bool {
+        self.local().is_silent(host)
     }
 
     async fn sample_rounds(self) {

@@ -92,6 +92,8 @@ pub struct NodeConfig {
     pub repair_interval: Option<Duration>,
     /// The local values of the live settings that have no field of their own. A missing one has its default.
     pub live: BTreeMap<Setting, u64>,
+    /// The descriptions of `shown_settings`, by name.
+    pub shown_descriptions: BTreeMap<String, String>,
     /// The defaults of `shown_settings`, by name.
     pub shown_defaults: BTreeMap<String, String>,
     /// The names and configured values of the settings as text, without secrets and without those in `live`.
@@ -196,6 +198,7 @@ impl Default for NodeConfig {
             live: BTreeMap::new(),
             shown_defaults: BTreeMap::new(),
             shown_settings: Vec::new(),
+            shown_descriptions: BTreeMap::new(),
             authentication: false,
             monitor_role: None,
             initial_superuser: None,

@@ -215,7 +215,14 @@ impl<W: World> NodeContext<W> {
             .filter(|(name, _)| Setting::named(name).is_none());
         let fixed = fixed.map(|(name, value)| {
             let default = config.shown_defaults.get(name).unwrap_or(value);
-            local_report(name, value.clone(), default.clone())
+            SettingReport {
+                description: config
+                    .shown_descriptions
+                    .get(name)
+                    .cloned()
+                    .unwrap_or_default(),
+                ..local_report(name, value.clone(), default.clone())
+            }
         });
         let live = Setting::ALL
             .into_iter()

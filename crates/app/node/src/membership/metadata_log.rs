@@ -29,6 +29,7 @@ pub use renewal::{Renewal, RenewalError};
 pub(crate) use votes::VoteRecovery;
 
 use crate::World;
+use crate::context::events::EventStore;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
 use crate::context::{EpochListener, NodeContext};
@@ -348,6 +349,7 @@ struct MetadataServiceInner<W: World> {
     departure_tracker: DepartureTracker<W>,
     log: MetadataLog,
     listener: Box<dyn MetadataListener>,
+    events: EventStore,
 }
 
 impl<W: World> Deref for MetadataService<W> {
@@ -370,6 +372,7 @@ impl<W: World> MetadataService<W> {
             departure_tracker: departure_tracker.clone(),
             log,
             listener,
+            events: EventStore::default(),
         });
         let weak: Weak<MetadataServiceInner<W>> = Arc::downgrade(&inner);
         context.set_epoch_listener(weak);
@@ -382,6 +385,11 @@ impl<W: World> MetadataService<W> {
 
     fn departure_tracker(&self) -> &DepartureTracker<W> {
         &self.0.departure_tracker
+    }
+
+    /// Returns the event history, to which this service adds the changes of the metadata.
+    pub(crate) fn events(&self) -> &EventStore {
+        &self.0.events
     }
 
     /// Returns the local copy of the metadata log.
@@ -451,7 +459,7 @@ impl<W: World> MetadataService<W> {
             self.persist(&mut state, log, record.clone()).await?;
             drop(write);
             if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
-                describe::log_entry(metadata.epoch, &entry, &change);
+                self.report_entry(&metadata, &entry, &change);
                 self.publish_entry(&mut state, metadata, change, id).await;
             }
         }

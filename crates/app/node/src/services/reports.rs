@@ -7,6 +7,7 @@ mod activity;
 mod availability;
 pub(crate) mod blocking;
 mod cluster;
+mod history;
 pub(crate) mod keys;
 mod logs;
 mod nodes;
@@ -15,6 +16,7 @@ mod sampling;
 mod schema;
 mod tables;
 pub(crate) mod tasks;
+pub(crate) mod watch;
 
 pub use process::{ProcessSample, ProcessSource};
 
@@ -26,14 +28,16 @@ use crate::services::repair::RepairService;
 use crate::services::request_monitor::RequestMonitor;
 use blocking::BlockingQueue;
 use quorate_cluster::Login;
+use quorate_diagnostics::history::HistoryCopies;
 use quorate_diagnostics::{PartRequest, Report, ReportQuery, Section, SettingValues};
-use quorate_types::{Monotonic, RequestError};
+use quorate_types::{HostId, Monotonic, RequestError};
 use sampling::Sampled;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
+use watch::Watched;
 
-/// The time after which a report does without a peer.
+/// The time after which a report does without a silent peer, or without the progress of a job.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Builds this node's parts of reports, and keeps the samples that they need.
@@ -49,6 +53,8 @@ struct LocalReporterInner<W: World> {
     process: OnceLock<Arc<dyn ProcessSource>>,
     opened: Monotonic,
     sampled: Mutex<Sampled>,
+    watched: Mutex<Watched>,
+    history_copies: Mutex<HistoryCopies>,
     /// Separate from the queues of the report service, so that clients cannot delay operators.
     virtual_tables: BlockingQueue,
 }
@@ -79,6 +85,8 @@ impl<W: World> LocalReporter<W> {
             process: OnceLock::new(),
             opened,
             sampled: Mutex::new(Sampled::new(opened)),
+            watched: Mutex::default(),
+            history_copies: Mutex::default(),
             virtual_tables: BlockingQueue::default(),
         }))
     }
@@ -98,11 +106,12 @@ impl<W: World> LocalReporter<W> {
             query: ReportQuery::local(sections),
             nodes: 1,
             now_millis: self.unix_millis(),
+            copy_of: None,
         };
         let jobs = self.running_jobs(&request.query).await;
         let (reporter, viewer) = (self.clone(), viewer.cloned());
         let build = move || {
-            let mut report = reporter.common_part(&request.query, &jobs);
+            let mut report = reporter.common_part(&request.query, &jobs, &reporter.silent_nodes());
             report.append(reporter.own_part(&request));
             report.consolidate();
             report.keep_top(request.entries_max());
@@ -134,12 +143,17 @@ impl<W: World> LocalReporter<W> {
             .await
     }
 
-    /// Computes the common part.
-    pub(crate) fn common_part(&self, query: &ReportQuery, jobs: &[JobStatus]) -> Report {
+    /// Computes the common part. `silent` has the nodes that did not reply for it.
+    pub(crate) fn common_part(
+        &self,
+        query: &ReportQuery,
+        jobs: &[JobStatus],
+        silent: &[HostId],
+    ) -> Report {
         let (metadata, mut report) = (self.current_metadata(), self.empty_report());
         for section in &query.sections {
             match section {
-                Section::Cluster => report.cluster = Some(self.cluster_summary(&metadata)),
+                Section::Cluster => report.cluster = Some(self.cluster_summary(&metadata, silent)),
                 Section::Ring => report.ring = self.ring_tokens(&metadata),
                 Section::Nodes => report.nodes = self.members(&metadata),
                 Section::Tasks => report.tasks = self.cluster_tasks(&metadata, jobs),
@@ -153,7 +167,7 @@ impl<W: World> LocalReporter<W> {
         report
     }
 
-    /// Computes this node's own part, except for its clients. It may block, and it shows all keys.
+    /// Computes this node's own part, except for its clients and events. It may block, and it shows all keys.
     pub(crate) fn own_part(&self, request: &PartRequest) -> Report {
         let (query, monitor) = (&request.query, &self.0.request_monitor);
         let mut report = self.empty_report();
@@ -174,13 +188,9 @@ impl<W: World> LocalReporter<W> {
                     report.differing_settings =
                         SettingValues::of_node(&report.node, self.setting_reports());
                 }
-                Section::History => {
-                    report.history = Some(self.sampled().history.query(
-                        query,
-                        &report.node,
-                        self.now(),
-                        request.now_millis,
-                    ));
+                Section::History => report.history = self.history(request, &report.node),
+                Section::TableHistory => {
+                    report.table_history = self.table_history(request, &report.node)
                 }
                 Section::LogFilters => self.add_log_filter(&mut report),
                 Section::Logs => self.add_log(request.text_bytes_max(), &mut report),
@@ -189,6 +199,7 @@ impl<W: World> LocalReporter<W> {
                 | Section::Ring
                 | Section::Schema
                 | Section::Clients
+                | Section::Events
                 | Section::Findings => {}
             }
         }

@@ -2,20 +2,62 @@
 
 use super::Monitor;
 use crate::limits::bytes_in;
-use crate::telemetry;
+use crate::{systemd, telemetry};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use nix::sys::time::TimeVal;
-use quorate_diagnostics::{CertificateExpiry, ProcessStats, StorageStats, WorkerStats};
+use quorate_diagnostics::{CertificateExpiry, ProcessStats, StorageStats, Supervisor, WorkerStats};
 use quorate_node::metrics::{Samples, catalogue};
 use quorate_node::{ProcessSample, ProcessSource, World};
 use quorate_storage::Space;
-use std::sync::LazyLock;
+use quorate_types::sync::lock;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{LazyLock, Mutex};
 use std::time::UNIX_EPOCH;
 use std::{fs, thread};
 
 static CORES: LazyLock<u64> =
     LazyLock::new(|| thread::available_parallelism().map_or(0, |cores| cores.get() as u64));
+
+/// Returns the program that has started this process.
+pub(super) fn supervisor(is_dev: bool) -> Supervisor {
+    if is_dev {
+        Supervisor::Dev
+    } else if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
+        Supervisor::Kubernetes
+    } else if systemd::is_enabled() {
+        Supervisor::Systemd
+    } else {
+        Supervisor::Unknown
+    }
+}
+
+/// The kernel's scheduler statistics of the worker threads. Compaction threads are left out, as they wait by design.
+#[derive(Default)]
+pub(super) struct CpuWaits(Mutex<Vec<PathBuf>>);
+
+impl CpuWaits {
+    pub(super) fn add_current_thread(&self) {
+        if let Ok(thread) = fs::read_link("/proc/thread-self") {
+            lock(&self.0).push(Path::new("/proc").join(thread).join("schedstat"));
+        }
+    }
+
+    /// Returns the mean time that the threads have spent on a run queue.
+    fn mean_secs(&self) -> Option<f64> {
+        let files = lock(&self.0);
+        let mut nanos = 0;
+        for file in files.iter() {
+            nanos += fs::read_to_string(file)
+                .ok()?
+                .split(' ')
+                .nth(1)?
+                .parse::<u64>()
+                .ok()?;
+        }
+        (!files.is_empty()).then(|| nanos as f64 / 1e9 / files.len() as f64)
+    }
+}
 
 impl ProcessSource for Monitor {
     fn sample(&self) -> ProcessSample {
@@ -26,6 +68,7 @@ impl ProcessSource for Monitor {
             cpu_secs: usage.map_or(0.0, |usage| {
                 seconds(usage.user_time()) + seconds(usage.system_time())
             }),
+            cpu_wait_secs: self.cpu_waits.mean_secs(),
             ..ProcessSample::default()
         };
         let Ok(node) = self.node() else {
@@ -100,6 +143,7 @@ impl Monitor {
             panics: telemetry::PANICS.load(Relaxed),
             certificates: certificates.collect(),
             workers: workers.collect(),
+            supervisor: self.supervisor,
         }
     }
 

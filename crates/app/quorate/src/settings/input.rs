@@ -261,6 +261,28 @@ impl Kind {
     }
 }
 
+/// Returns the first sentence of the comment above each setting in the documented file.
+pub(super) fn descriptions() -> BTreeMap<String, String> {
+    let mut descriptions = BTreeMap::new();
+    let mut comment = Vec::new();
+    for line in DOCUMENTED.lines() {
+        if let Some(text) = line.strip_prefix("# ") {
+            comment.push(text);
+            continue;
+        }
+        if let Some((name, _)) = line
+            .strip_prefix("#:")
+            .and_then(|setting| setting.split_once(" = "))
+        {
+            let mut text = comment.join(" ").replace('`', "");
+            text.truncate(text.find(". ").map_or(text.len(), |end| end + 1));
+            descriptions.insert(name.to_owned(), text);
+        }
+        comment.clear();
+    }
+    descriptions
+}
+
 /// Returns the documented file with every setting uncommented.
 fn uncommented() -> String {
     DOCUMENTED.replace("\n#:", "\n")

@@ -4,7 +4,8 @@ use super::Findings;
 use super::text::{listed, quoted, shortened};
 use crate::{ClusterSummary, KeyspaceSummary, Margin, Report};
 
-const START_NODES: &str = "Start the nodes that are down. To list them:";
+const START_NODES: &str =
+    "Restore the nodes that are down, silent or unable to write. To list them:";
 const SHOW_NODES: &str = "quorate admin status";
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {

@@ -1,7 +1,9 @@
 //! Checks of each node's process, disk and clock.
 
 use super::text::{latency, listed, period, quoted, size};
-use super::{CERTIFICATE_DAYS, CLOCK_SKEW_SECS, DISK_FREE_SHARE, Findings, measured};
+use super::{
+    CERTIFICATE_DAYS, CLOCK_SKEW_SECS, DISK_FREE_SHARE, Findings, has_condition, measured,
+};
 use crate::{Latency, NodeReport, NodeStats, Report};
 
 const SHOW_LOG: &str = "sudo journalctl -u quorate -n 100";
@@ -13,6 +15,8 @@ const STARTUP_SECS: u64 = 60;
 /// A shorter shortage of memory is ordinary backpressure.
 const LOW_MEMORY_SECS: u64 = 10;
 const OPEN_FILES_PERCENT: u64 = 90;
+/// The share of a full minute for which the worker threads of a starved node wait for a core.
+const CPU_WAIT_SHARE: f64 = 0.8;
 const PANIC_REPORTED_SECS: u64 = 3_600;
 /// The number of syncs from which their median is meaningful.
 const SYNCS_MIN: u64 = 10;
@@ -37,14 +41,6 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         if node.up {
             conditions(node, findings);
             clock(node, findings);
-        } else if !has_condition(node, "forked") {
-            let advice = format!(
-                "If its machine is lost, start an empty node with --replace {}. Otherwise start it again; with systemd:",
-                node.host_id
-            );
-            findings
-                .warning("node_down", &node.address, "The node is down.")
-                .fix(advice, "sudo systemctl start quorate");
         }
     }
     for (node, stats) in measured(report) {
@@ -54,10 +50,6 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         process(node, stats, findings);
         certificates(report, node, stats, findings);
     }
-}
-
-fn has_condition(node: &NodeReport, name: &str) -> bool {
-    node.conditions.iter().any(|condition| condition == name)
 }
 
 fn conditions(node: &NodeReport, findings: &mut Findings) {
@@ -207,6 +199,20 @@ fn process(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
         findings
             .critical("low_memory", &node.address, message)
             .fix(advice, command);
+    }
+    if let Some(share) = stats.last_minute.cpu_wait_share
+        && share >= CPU_WAIT_SHARE
+        && stats.last_minute.secs >= 60.0
+    {
+        let message = format!(
+            "The worker threads waited for a processor core for {:.0}% of the last minute.",
+            100.0 * share
+        );
+        let advice =
+            "On that machine, look for other busy processes, or for a CPU limit that is too low.";
+        findings
+            .warning("cpu_starved", &node.address, message)
+            .fix(advice, "top -b -n 1");
     }
     let (open, limit) = (process.open_files, process.open_files_max);
     if open.saturating_mul(100).checked_div(limit) >= Some(OPEN_FILES_PERCENT) {

@@ -36,6 +36,7 @@ fn healthy() -> Value {
         "hot_partitions": [{"partition": partition, "reads_per_second": 300.0, "samples": 150}],
         "large_partitions": [{"partition": partition, "bytes": 99 << 20}],
         "statements": [{"filtering": true, "calls": {"count": 10}, "rows_scanned": 50_000}],
+        "settings": [{"name": "tombstone_warn_threshold", "value": "1000"}],
         "tasks": [{"kind": "movement", "state": "running", "stalled_secs": 60}],
     })
 }
@@ -54,6 +55,12 @@ fn examine_with(changes: &str) -> Vec<Finding> {
 /// On each line, a check and changes that trigger it.
 const FAULTS: &str = r#"
 node_down          /nodes/0/up=false /nodes/0/stats=null /nodes/1/stats/sees_down=["a"]
+node_silent        /nodes/0/stats=null /missing=[{"node":"a"}]
+node_silent        /nodes/0/stats=null /nodes/0/conditions=["silent"]
+node_paused        /nodes/0/stats/pause_secs_ago=5
+cpu_starved        /nodes/0/stats/last_minute/cpu_wait_share=0.9
+tombstone_scan     /statements/0/tombstones_max=1001
+tombstone_scan     /statements/0/tombstones=600000
 peer_unreachable   /nodes/1/stats/sees_down=["a"]
 disk_full          /nodes/0/disk_full=true /nodes/0/stats/storage/writable_bytes=0
 disk_space         /nodes/0/stats/storage/writable_bytes=5000000000
@@ -97,7 +104,11 @@ filtering_scan     /statements/0/rows_scanned=500000
 
 /// On each line, a situation that resembles a fault.
 const HEALTHY: &str = r#"
-late_reply         /nodes/0/stats=null /nodes/0/clock_offset_ms=null
+not_asked          /nodes/0/stats=null /nodes/0/clock_offset_ms=null
+old_pause          /nodes/0/stats/pause_secs_ago=700
+brief_cpu_wait     /nodes/0/stats/last_minute={"secs":10,"cpu_wait_share":0.9}
+few_tombstones     /statements/0/tombstones_max=1000 /statements/0/tombstones=10000
+warning_off        /statements/0/tombstones_max=60000 /settings/0/value="-1"
 long_round_trip    /nodes/0/clock_offset_ms=700 /nodes/0/clock_error_ms=400
 restarted_node     /nodes/1/stats/sees_down=["a"] /nodes/0/stats/uptime_secs=3
 few_slow_syncs     /nodes/0/stats/recent/log_syncs={"count":3,"p50_micros":900000}
@@ -172,4 +183,40 @@ fn command_for_a_live_setting_quotes_the_commonest_value() {
         findings[0].command,
         r"quorate admin settings set s 'it'\''s$x\n'"
     );
+}
+
+#[test]
+fn command_for_a_down_node_depends_on_the_supervisor() {
+    for (supervisor, address, expected) in [
+        (
+            "dev",
+            "127.0.0.3:7000",
+            "quorate dev start 3 --data-directory '/srv/dev'",
+        ),
+        (
+            "kubernetes",
+            "quorate-2.quorate.db.svc:7000",
+            "kubectl describe pod quorate-2",
+        ),
+        (
+            "kubernetes",
+            "10.0.0.3:7000",
+            "kubectl get pods --output wide",
+        ),
+        ("systemd", "10.0.0.3:7000", "sudo systemctl start quorate"),
+        ("future", "10.0.0.3:7000", "sudo systemctl start quorate"),
+    ] {
+        let findings = examine_with(&format!(
+            r#"/node="127.0.0.2:7000" /nodes/1/address="127.0.0.2:7000" /nodes/1/stats/process/supervisor="{supervisor}"
+               /settings=[{{"name":"data_directory","value":"/srv/dev/node2"}}]
+               /nodes/0/up=false /nodes/0/address="{address}" /nodes/0/down_secs=600 /nodes/0/hint_window_secs=3600"#
+        ));
+        assert_eq!(findings[0].command, expected);
+        assert!(
+            findings[0]
+                .message
+                .contains("for 10 minutes. Its hint window ends in 0 h 50 min"),
+            "{findings:?}"
+        );
+    }
 }

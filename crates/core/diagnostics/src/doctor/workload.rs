@@ -1,7 +1,9 @@
 //! Checks of the requests and of the partitions that they create.
 
 use super::text::{latency, period, quoted, shortened, size};
-use super::{ERROR_SHARE, Findings, LARGE_PARTITION_BYTES, LARGE_PARTITION_TOMBSTONES, measured};
+use super::{
+    ERROR_SHARE, Findings, LARGE_PARTITION_BYTES, LARGE_PARTITION_TOMBSTONES, measured, setting,
+};
 use crate::requests::HotPartition;
 use crate::{Partition, Report};
 
@@ -21,6 +23,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     hot_partitions(report, findings);
     large_partitions(report, findings);
     filtering(report, findings);
+    tombstones(report, findings);
 }
 
 fn errors(report: &Report, findings: &mut Findings) {
@@ -137,6 +140,34 @@ fn filtering(report: &Report, findings: &mut Findings) {
             let advice = "Restrict the partition key, or create an index on the filtered column. To watch the statement:";
             findings
                 .warning("filtering_scan", &table, message)
+                .fix(advice, "quorate admin top statements --once");
+        }
+    }
+}
+
+fn tombstones(report: &Report, findings: &mut Findings) {
+    // The value -1 turns the warning off.
+    let Some(Ok(threshold)) = setting(report, "tombstone_warn_threshold").map(str::parse::<u64>)
+    else {
+        return;
+    };
+    for stats in &report.statements {
+        let calls = stats.calls.count.max(1);
+        // Release 0.4.0 reports only the total.
+        let most = stats.tombstones_max.max(stats.tombstones / calls);
+        if most > threshold {
+            let message = format!(
+                "This statement scans up to {most} tombstones in a call, above tombstone_warn_threshold ({threshold}), and takes {} on average: {}",
+                latency(stats.calls.mean_micros),
+                shortened(&stats.statement)
+            );
+            let advice = "Start the read after the deleted rows, or delete ranges or whole partitions instead of single rows. To watch the statement:";
+            findings
+                .warning(
+                    "tombstone_scan",
+                    &format!("{}.{}", stats.keyspace, stats.table),
+                    message,
+                )
                 .fix(advice, "quorate admin top statements --once");
         }
     }

@@ -13,6 +13,8 @@ pub struct History {
     pub step_millis: u64,
     /// The series.
     pub series: Vec<Series>,
+    /// The addresses of the nodes that did not reply, and whose values come from the copy on a peer.
+    pub copied: Vec<String>,
 }
 
 /// The values of one measurement over time. `None` marks a time without a value.

@@ -1,11 +1,14 @@
 //! Combines the parts of a report, and limits the result.
 
 use super::{
-    History, LargePartition, NodeReport, Partition, Report, Section, SettingValues, TableReport,
+    History, LargePartition, NodeReport, Partition, Report, SILENT, Section, SettingValues,
+    TableReport,
 };
+use crate::events;
 use crate::history::MILLISECONDS;
 use crate::requests::{HotPartition, StatementStats};
 use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
 
 /// The size that a tombstone counts as when large partitions are ranked.
 const TOMBSTONE_BYTES: u64 = 1 << 10;
@@ -35,12 +38,9 @@ impl Report {
         self.tasks.extend(other.tasks);
         self.settings.extend(other.settings);
         self.differing_settings.extend(other.differing_settings);
-        self.history = self
-            .history
-            .take()
-            .into_iter()
-            .chain(other.history)
-            .reduce(merge_histories);
+        append_history(&mut self.history, other.history);
+        append_history(&mut self.table_history, other.table_history);
+        self.events.extend(other.events);
         self.findings.extend(other.findings);
         self.log_filters.extend(other.log_filters);
         self.logs.extend(other.logs);
@@ -99,9 +99,42 @@ impl Report {
         );
         self.differing_settings
             .retain(|setting| setting.values.len() > 1);
+        self.events = events::consolidate(std::mem::take(&mut self.events));
         self.center_clocks();
+        self.mark_silent_nodes();
+        self.extend_downtimes();
         self.missing.sort_by(|a, b| a.node.cmp(&b.node));
         self.log_filters.sort_by(|a, b| a.node.cmp(&b.node));
+    }
+
+    /// Marks the members that are up but did not reply. For one that was not asked, the verdict of the probes stays.
+    fn mark_silent_nodes(&mut self) {
+        for node in &mut self.nodes {
+            let is_missing = self
+                .missing
+                .iter()
+                .any(|missing| missing.node == node.address);
+            if is_missing || node.stats.is_some() {
+                node.conditions.retain(|condition| condition != SILENT);
+            }
+            if is_missing && node.up {
+                node.conditions.push(SILENT.to_owned());
+            }
+        }
+    }
+
+    /// Takes each downtime from the node that has seen the most of it, as the others may have restarted since.
+    fn extend_downtimes(&mut self) {
+        let mut longest = BTreeMap::<String, u64>::new();
+        for stats in self.nodes.iter().filter_map(|node| node.stats.as_ref()) {
+            for (address, secs) in &stats.peers_down_secs {
+                let entry = longest.entry(address.clone()).or_default();
+                *entry = (*entry).max(*secs);
+            }
+        }
+        for node in self.nodes.iter_mut().filter(|node| !node.up) {
+            node.down_secs = node.down_secs.max(longest.get(&node.address).copied());
+        }
     }
 
     /// Makes the clock offsets relative to the median clock instead of the reporting node's.
@@ -130,7 +163,7 @@ impl Report {
         }
     }
 
-    /// Ranks the partitions, statements, queries and clients, and keeps the first `limit` of each.
+    /// Ranks the partitions, statements, queries, clients and events, and keeps the first `limit` of each.
     pub fn keep_top(&mut self, limit: usize) {
         self.hot_partitions
             .sort_by(|a, b| b.per_second().total_cmp(&a.per_second()));
@@ -142,6 +175,7 @@ impl Report {
         self.running_queries
             .sort_by_key(|one| Reverse(one.running_micros));
         self.clients.sort_by_key(|one| Reverse(one.requests));
+        self.events.sort_by_key(|event| Reverse(event.time_millis));
         self.tasks.sort_by_key(|one| one.ended_millis.is_some());
         let lists = [
             (Section::HotPartitions, cut(&mut self.hot_partitions, limit)),
@@ -156,6 +190,7 @@ impl Report {
                 cut(&mut self.running_queries, limit),
             ),
             (Section::Clients, cut(&mut self.clients, limit)),
+            (Section::Events, cut(&mut self.events, limit)),
             (Section::Tasks, cut(&mut self.tasks, TASKS_MAX)),
         ];
         for (section, was_cut) in lists {
@@ -222,8 +257,17 @@ fn keep_larger(kept: &mut LargePartition, other: &LargePartition) {
     }
 }
 
+fn append_history(history: &mut Option<History>, other: Option<History>) {
+    *history = history
+        .take()
+        .into_iter()
+        .chain(other)
+        .reduce(merge_histories);
+}
+
 /// Merges the histories of two nodes, which have answered the same request and so share their time axis.
 fn merge_histories(mut merged: History, other: History) -> History {
+    merged.copied.extend(other.copied);
     for series in other.series {
         let Some(sum) = merged.series.iter_mut().find(|sum| sum.name == series.name) else {
             continue;
@@ -290,6 +334,23 @@ mod tests {
         assert_eq!(report["nodes"][2]["clock_offset_ms"], json!(-1.0));
         let alone = merged(&[json!({"nodes": [{}, node(1_300, 2)]})], 10);
         assert_eq!(alone["nodes"][1]["clock_offset_ms"], Value::Null);
+    }
+
+    #[test]
+    fn reply_decides_whether_a_node_is_silent_and_the_longest_downtime_counts() {
+        let nodes = json!([
+            {"address": "replied", "up": true, "conditions": ["silent"], "stats": {"peers_down_secs": {"down": 90}}},
+            {"address": "late", "up": true},
+            {"address": "not asked", "up": true, "conditions": ["silent"]},
+            {"address": "down", "down_secs": 5},
+        ]);
+        let report = merged(
+            &[json!({"nodes": nodes, "missing": [{"node": "late"}, {"node": "down"}]})],
+            10,
+        );
+        let conditions = [0, 1, 2, 3].map(|index| report["nodes"][index]["conditions"].clone());
+        assert_eq!(json!(conditions), json!([[], ["silent"], ["silent"], []]));
+        assert_eq!(report["nodes"][3]["down_secs"], 90);
     }
 
     #[test]

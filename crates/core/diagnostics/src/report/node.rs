@@ -5,6 +5,9 @@ use crate::logs::{LogEntry, LogFilter};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The condition of a node that is not marked down, but does not answer.
+pub const SILENT: &str = "silent";
+
 /// A member of the cluster. Only `stats` needs a reply from the member.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,9 +24,13 @@ pub struct NodeReport {
     pub rack: String,
     /// Whether gossip considers the node up.
     pub up: bool,
+    /// The longest time for which a running node has seen this one as down, or `None` if it is up.
+    pub down_secs: Option<u64>,
+    /// The downtime after which the reporting node stores no more hints, or `None` if hinted handoff is off.
+    pub hint_window_secs: Option<u64>,
     /// The membership state, such as `Joining`, `Normal` or `Leaving`.
     pub state: String,
-    /// Any of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead` and `clock_behind`.
+    /// Any of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead`, `clock_behind` and `silent`.
     pub conditions: Vec<String>,
     /// Whether the node rejects writes for lack of disk space.
     pub disk_full: bool,
@@ -57,6 +64,8 @@ pub struct NodeStats {
     pub not_ready: Option<String>,
     /// The addresses of the peers that it considers down.
     pub sees_down: Vec<String>,
+    /// The time for which it has considered each of them down.
+    pub peers_down_secs: BTreeMap<String, u64>,
     /// The client requests in progress.
     pub requests_in_flight: u64,
     /// The open client connections.
@@ -75,6 +84,10 @@ pub struct NodeStats {
     pub tables_with_losses: u64,
     /// The time since an internal error last aborted a task.
     pub panic_secs_ago: Option<u64>,
+    /// The time since the last long pause of the process ended.
+    pub pause_secs_ago: Option<u64>,
+    /// The length of that pause.
+    pub pause_secs: u64,
     /// The resources of the process.
     pub process: ProcessStats,
     /// The state of the storage engine.
@@ -133,6 +146,24 @@ pub struct ProcessStats {
     pub certificates: Vec<CertificateExpiry>,
     /// The worker threads.
     pub workers: Vec<WorkerStats>,
+    /// The program that started the process.
+    pub supervisor: Supervisor,
+}
+
+/// A program that starts nodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Supervisor {
+    /// `quorate dev`.
+    Dev,
+    /// A kubelet.
+    Kubernetes,
+    /// systemd.
+    Systemd,
+    /// None of those.
+    #[default]
+    #[serde(other)]
+    Unknown,
 }
 
 /// The expiry of a TLS certificate.
@@ -199,6 +230,8 @@ pub struct Activity {
     pub log_syncs: Latency,
     /// The average number of processor cores in use.
     pub cpu_cores: f64,
+    /// The share of the period in which an average worker thread waited for a core, if the kernel measures it.
+    pub cpu_wait_share: Option<f64>,
     /// The time for which flushes or compactions held back writes.
     pub write_stall_secs: f64,
     /// The short local reads that were served from memory.

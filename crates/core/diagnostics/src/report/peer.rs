@@ -37,6 +37,8 @@ pub struct PartRequest {
     pub nodes: usize,
     /// The reporting node's time, in milliseconds since 1970.
     pub now_millis: u64,
+    /// The host id of another node, to ask for the copy of its history instead of the peer's own.
+    pub copy_of: Option<String>,
 }
 
 impl PartRequest {

@@ -50,6 +50,8 @@ sections! {
     Logs "logs"
     Metrics "metrics"
     Schema "schema"
+    Events "events"
+    TableHistory "table_history"
 }
 
 /// A request for a report.
@@ -64,7 +66,7 @@ pub struct ReportQuery {
     pub keyspace: Option<String>,
     /// Restricts them to one table of that keyspace.
     pub table: Option<String>,
-    /// The maximum number of partitions, statements, queries or clients.
+    /// The maximum number of partitions, statements, queries, clients or events.
     pub limit: u32,
     /// Whether to hide all partition keys, whatever the viewer may see.
     pub hide_keys: bool,
@@ -160,6 +162,12 @@ impl ReportQuery {
                 "expected KEYSPACE.TABLE, or the parameter keyspace as well".to_owned(),
             ));
         }
+        if query.sections.contains(&Section::TableHistory) && query.table.is_none() {
+            return Err(invalid(
+                "table",
+                "table_history needs KEYSPACE.TABLE".to_owned(),
+            ));
+        }
         Ok(query)
     }
 
@@ -217,17 +225,20 @@ impl ReportQuery {
         } else {
             DEFAULT_LIMIT
         };
-        match section {
-            Section::Tables | Section::HotPartitions | Section::LargePartitions => {
-                query.keyspace.clone_from(&self.keyspace);
-                query.table.clone_from(&self.table);
-            }
-            Section::History => {
-                query.window_secs = self.window_secs;
-                query.series.clone_from(&self.series);
-                query.per_node = self.per_node;
-            }
-            _ => {}
+        if matches!(
+            section,
+            Section::Tables
+                | Section::HotPartitions
+                | Section::LargePartitions
+                | Section::TableHistory
+        ) {
+            query.keyspace.clone_from(&self.keyspace);
+            query.table.clone_from(&self.table);
+        }
+        if matches!(section, Section::History | Section::TableHistory) {
+            query.window_secs = self.window_secs;
+            query.series.clone_from(&self.series);
+            query.per_node = self.per_node;
         }
         query
     }
@@ -294,6 +305,11 @@ mod tests {
             ),
             ("history", ("per_node", "1"), "true or false"),
             ("tables", ("table", "orders"), "KEYSPACE.TABLE"),
+            (
+                "table_history",
+                ("keyspace", "shop"),
+                "needs KEYSPACE.TABLE",
+            ),
             ("tables", ("colour", "red"), "the parameters are"),
             ("tables", ("node", long.as_str()), "longer than 512 bytes"),
         ] {

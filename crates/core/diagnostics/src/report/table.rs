@@ -45,6 +45,8 @@ pub struct TableReport {
     pub repair_age_secs: Option<u64>,
     /// The ranges that may lack writes that only repair can deliver.
     pub ranges_with_gap: u64,
+    /// The statements that define the table, its indexes and its views, if the query names the table.
+    pub schema: Vec<String>,
 }
 
 impl TableReport {
@@ -61,6 +63,9 @@ impl TableReport {
         self.ranges += other.ranges;
         self.ranges_never_repaired += other.ranges_never_repaired;
         self.ranges_with_gap += other.ranges_with_gap;
+        if self.schema.is_empty() {
+            self.schema.clone_from(&other.schema);
+        }
         self.reads.merge(&other.reads);
         self.writes.merge(&other.writes);
         self.total_reads.merge(&other.total_reads);

@@ -22,6 +22,8 @@ pub struct SlowQuery {
     pub started_millis: u64,
     /// The time until the coordinator had the response.
     pub duration_micros: u64,
+    /// The estimated part of it that was spent waiting for other requests, disks or the network.
+    pub waiting_micros: u64,
     /// The redacted text.
     pub statement: String,
     /// The keyspace of `table`.

@@ -29,6 +29,8 @@ pub struct StatementStats {
     pub calls: Latency,
     /// The sum of their durations.
     pub total_micros: u64,
+    /// The estimated part of it that was spent waiting for other requests, disks or the network.
+    pub waiting_micros: u64,
     /// The calls that failed.
     pub errors: u64,
     /// The live rows that were examined. A row counts once, however many replicas read it.
@@ -37,6 +39,8 @@ pub struct StatementStats {
     pub rows_returned: u64,
     /// The tombstones that were read.
     pub tombstones: u64,
+    /// The most tombstones that one call read.
+    pub tombstones_max: u64,
     /// Whether the statement needs `ALLOW FILTERING`.
     pub filtering: bool,
     /// The calls that sent the text instead of a prepared statement's id.
@@ -52,6 +56,8 @@ impl StatementStats {
         self.samples += other.samples;
         self.calls.merge(&other.calls);
         self.total_micros += other.total_micros;
+        self.waiting_micros += other.waiting_micros;
+        self.tombstones_max = self.tombstones_max.max(other.tombstones_max);
         self.errors += other.errors;
         self.rows_scanned += other.rows_scanned;
         self.rows_returned += other.rows_returned;
@@ -59,6 +65,11 @@ impl StatementStats {
         self.filtering |= other.filtering;
         self.unprepared += other.unprepared;
         self.not_token_aware += other.not_token_aware;
+    }
+
+    /// Returns the time that the calls did not spend waiting.
+    pub const fn work_micros(&self) -> u64 {
+        self.total_micros.saturating_sub(self.waiting_micros)
     }
 
     /// Returns the inefficiencies that apply to more than a tenth of the calls.
@@ -85,6 +96,8 @@ pub struct StatementSample<'a> {
     pub weight: u64,
     /// Its duration.
     pub micros: u64,
+    /// The part of it that was spent waiting.
+    pub waiting_micros: u64,
     /// The live rows that were examined.
     pub rows_scanned: u64,
     /// The rows in the response.
@@ -130,6 +143,8 @@ impl Statements {
         let weight = sample.weight;
         stats.samples += 1;
         stats.total_micros += weight * sample.micros;
+        stats.waiting_micros += weight * sample.waiting_micros;
+        stats.tombstones_max = stats.tombstones_max.max(sample.tombstones);
         stats.errors += weight * u64::from(sample.failed);
         stats.rows_scanned += weight * sample.rows_scanned;
         stats.rows_returned += weight * sample.rows_returned;

@@ -15,6 +15,11 @@ use std::time::Duration;
 /// The timeout for commands, for large replies, and for this node's own part.
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The timeout for the other parts, unless the peer is silent.
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The level of the first build that has events, the history of tables, and copies of its peers' history.
+const NEW_SECTIONS: Level = Level(5);
+
 /// The reply of one node.
 pub(super) struct NodeReply {
     host: HostId,
@@ -65,34 +70,81 @@ impl<W: World> ReportService<W> {
         }
     }
 
+    /// Returns whether a node's build has reached [`NEW_SECTIONS`].
+    pub(super) fn has_new_sections(&self, host: HostId) -> bool {
+        let metadata = self.local().peek();
+        let build = metadata
+            .nodes
+            .get(&host)
+            .map(|node| Level::of_build(&node.build));
+        host == self.local().me() || metadata.level >= NEW_SECTIONS || build >= Some(NEW_SECTIONS)
+    }
+
     /// Collects the one section of a query from `hosts`.
     pub(super) async fn collect_section(
         &self,
         query: ReportQuery,
         mut hosts: Vec<HostId>,
     ) -> Result<Arc<Report>, RequestError> {
-        let mut timeout = PEER_TIMEOUT;
-        match query.sections.first() {
-            // These have only a common part.
-            Some(Section::Cluster | Section::Ring | Section::Schema) => hosts.clear(),
+        let section = query.sections.first().copied();
+        let mut timeout = REPLY_TIMEOUT;
+        let mut outdated = Vec::new();
+        match section {
+            // These have only a common part. So has the summary, but a peer must reply to count towards its margins.
+            Some(Section::Ring | Section::Schema) => hosts.clear(),
+            Some(Section::Cluster) => hosts.retain(|host| *host != self.local().me()),
             Some(Section::Logs | Section::Metrics) => timeout = LONG_TIMEOUT,
+            Some(Section::Events | Section::TableHistory) => {
+                (hosts, outdated) = hosts
+                    .into_iter()
+                    .partition(|host| self.has_new_sections(*host));
+            }
             _ => {}
         }
-        let call = PeerCall::Collect(PartRequest {
+        let request = PartRequest {
             query: query.clone(),
             nodes: hosts.len(),
             now_millis: self.local().unix_millis(),
-        });
+            copy_of: None,
+        };
+        let call = PeerCall::Collect(request.clone());
         let (replies, jobs) = join(
             self.call_all(&hosts, &call, timeout),
             self.local().running_jobs(&query),
         )
         .await;
+        let mut absent: Vec<_> = replies
+            .iter()
+            .filter(|reply| reply.json.is_err())
+            .map(|reply| reply.host)
+            .collect();
+        let copies = match section {
+            Some(Section::History) => self.fetch_copies(&absent, &request).await,
+            _ => Vec::new(),
+        };
+        absent.extend(
+            self.local()
+                .silent_nodes()
+                .into_iter()
+                .filter(|host| !hosts.contains(host)),
+        );
         let service = self.clone();
         let merge = move || {
-            let mut report = service.local().common_part(&query, &jobs);
+            let mut report = service.local().common_part(&query, &jobs, &absent);
             let has_peers = service.local().peek().present_nodes().count() > 1;
             report.local_only = has_peers && query.node.is_none() && service.check_level().is_err();
+            report
+                .missing
+                .extend(outdated.into_iter().map(|host| MissingNode {
+                    node: service.local().shown_address(host),
+                    reason: "its release does not have this section".to_owned(),
+                }));
+            for copy in copies {
+                report.append(Report {
+                    history: Some(copy),
+                    ..Report::default()
+                });
+            }
             service.merge_replies(&mut report, replies);
             report.keep_top(query.limit as usize);
             Arc::new(report)
@@ -100,6 +152,7 @@ impl<W: World> ReportService<W> {
         self.0.merge_queue.run(merge).await
     }
 
+    /// Calls several nodes at once. A silent one gets less time, so that it does not delay every report by all of it.
     pub(super) async fn call_all(
         &self,
         hosts: &[HostId],
@@ -109,7 +162,14 @@ impl<W: World> ReportService<W> {
         let request = Bytes::from(call.to_json());
         let calls: Vec<_> = hosts
             .iter()
-            .map(|host| self.call(*host, request.clone(), timeout))
+            .map(|host| {
+                let timeout = if self.is_silent(*host) {
+                    PEER_TIMEOUT
+                } else {
+                    timeout
+                };
+                self.call(*host, request.clone(), timeout)
+            })
             .collect();
         join_all(calls).await
     }

@@ -68,6 +68,9 @@ impl<W: World> ReportService<W> {
                 .map(|view| client_report(&report.node, view))
                 .collect();
         }
+        if request.query.sections.contains(&Section::Events) {
+            report.events = self.events().report(&report.node);
+        }
         report.keep_top(request.entries_max());
         report
     }

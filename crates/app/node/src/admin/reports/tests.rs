@@ -1,19 +1,22 @@
 //! Tests of the collection, caching and visibility of reports, and of the cancellation of tasks.
 
 use super::cache::TIME_TO_LIVE;
+use super::collect::REPLY_TIMEOUT;
 use super::*;
+use crate::context::silence::probe_rounds;
 use crate::metrics::catalogue::CATALOGUE;
 use crate::services::reports::PEER_TIMEOUT;
 use crate::services::reports::keys::describe_partition;
 use crate::testing::{TestCluster, with_datacenters, with_nodes};
 use futures_util::StreamExt;
 use quorate_cluster::{Metadata, Resource, Role};
-use quorate_diagnostics::history::SERIES;
+use quorate_diagnostics::history::{SERIES, TABLE_SERIES};
 use quorate_diagnostics::{LargePartition, PartRequest};
 use quorate_types::ConsistencyLevel::One;
 use quorate_types::Permission::{Modify, Select, Unmask};
 use quorate_types::{Epoch, Token};
 use std::pin::pin;
+use std::time::Duration;
 
 const INSERT: &str = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
 
@@ -95,6 +98,11 @@ fn silent_node_delays_the_overview_by_one_timeout_and_is_marked() {
         cluster.finalize();
         cluster.silence(3, true);
         cluster.set_up(4, false);
+        let node = cluster.node(1);
+        let jobs = node.context().jobs();
+        jobs.spawn("probes", node.context(), probe_rounds);
+        jobs.spawn("watch", node.reports(), ReportService::watch_rounds);
+        cluster.sleep(Duration::from_secs(4)).await;
         let started = cluster.node(1).now();
         let report = fresh_report(cluster, "overview").await;
         assert_eq!(cluster.node(1).now().since(started), PEER_TIMEOUT);
@@ -115,6 +123,78 @@ fn silent_node_delays_the_overview_by_one_timeout_and_is_marked() {
             !report.findings.is_empty() && report.settings.is_empty(),
             "{report:?}"
         );
+    });
+}
+
+#[test]
+fn node_that_misses_a_report_is_a_finding_and_counts_against_the_margin() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 3_600);
+        cluster.finalize();
+        cluster.silence(3, true);
+        let started = cluster.node(1).now();
+        let report = fresh_report(cluster, "overview").await;
+        assert_eq!(cluster.node(1).now().since(started), REPLY_TIMEOUT);
+        assert_eq!(report.nodes[2].conditions, ["silent"]);
+        assert_eq!(report.cluster.unwrap().keyspaces[0].quorum.spare_nodes, 0);
+        let checks: Vec<_> = report
+            .findings
+            .iter()
+            .map(|finding| finding.check.as_str())
+            .collect();
+        assert_eq!(checks, ["node_silent", "quorum_at_risk"]);
+    });
+}
+
+#[test]
+fn node_of_an_older_release_is_not_asked_for_the_sections_that_it_lacks() {
+    with_nodes(2, async |cluster| {
+        let mut metadata = Metadata::clone(&cluster.node(1).current_metadata());
+        metadata.level = quorate_cluster::Level::REPORTS;
+        cluster.publish(&metadata);
+        assert_eq!(fresh_report(cluster, "nodes").await.missing, []);
+        let missing = fresh_report(cluster, "events").await.missing;
+        assert_eq!(missing[0].reason, "its release does not have this section");
+    });
+}
+
+#[test]
+fn history_of_a_node_that_is_down_comes_from_its_copy() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 3_600);
+        cluster.finalize();
+        cluster.execute(3, INSERT, One).await.unwrap();
+        for _ in 0..4 {
+            cluster.sleep(SAMPLE_INTERVAL).await;
+            cluster.node(3).reports().local().take_sample(0);
+        }
+        let has_writes = |history: &quorate_diagnostics::History| {
+            history.series[0]
+                .values
+                .iter()
+                .flatten()
+                .any(|rate| *rate > 0.0)
+        };
+        let query = [("series", "writes"), ("table", "ks.t")];
+        let report = try_report(cluster, "table_history", &query).await.unwrap();
+        let history = report.table_history.unwrap();
+        assert!(has_writes(&history), "{history:?}");
+        assert!(
+            history.series[0]
+                .promql
+                .contains(r#"keyspace="ks",table="t""#)
+        );
+
+        // Node 1 also keeps a copy, but has none yet.
+        cluster.node(2).reports().extend_copies().await;
+        cluster.set_up(3, false);
+        for node in ["", "10.0.0.3"] {
+            let query = [("series", "writes"), ("node", node)];
+            let report = try_report(cluster, "history", &query).await.unwrap();
+            let history = report.history.unwrap();
+            assert!(has_writes(&history), "{history:?}");
+            assert_eq!(history.copied, ["10.0.0.3:7000"]);
+        }
     });
 }
 
@@ -174,7 +254,7 @@ fn node_of_a_large_cluster_sends_only_its_busiest_tables() {
         let request = PartRequest {
             query: ReportQuery::of(&[Section::Tables]),
             nodes: 10_000,
-            now_millis: 0,
+            ..PartRequest::default()
         };
         let part = cluster.node(1).reports().local().own_part(&request);
         assert_eq!((part.tables.len(), part.tables[0].table.as_str()), (1, "t"));
@@ -365,7 +445,7 @@ fn movement_without_progress_is_reported_as_stalled() {
 
 #[test]
 fn promql_of_each_series_names_metrics_of_the_catalogue() {
-    for series in SERIES {
+    for series in SERIES.into_iter().chain(TABLE_SERIES) {
         let words = series
             .promql
             .split(|one: char| !one.is_ascii_alphanumeric() && one != '_');
@@ -373,9 +453,9 @@ fn promql_of_each_series_names_metrics_of_the_catalogue() {
             .filter(|word| word.starts_with("quorate_") || word.starts_with("process_"))
             .collect();
         let is_known = |name: &&str| {
-            CATALOGUE
-                .iter()
-                .any(|metric| metric.name == name.trim_end_matches("_bucket"))
+            CATALOGUE.iter().any(|metric| {
+                metric.name == name.trim_end_matches("_bucket").trim_end_matches("_count")
+            })
         };
         assert!(
             !names.is_empty() && names.iter().all(is_known),

@@ -1,24 +1,88 @@
-//! Describes applied metadata entries in the node's log, with the role that requested them.
+//! Describes applied metadata entries in the node's log and its event history, with the role that requested them.
 //!
 //! Descriptions contain names only, never password hashes or function bodies.
 
+use super::MetadataService;
+use crate::World;
 use crate::membership::metadata_log::records::EntryHeader;
 use quorate_cluster::{
-    BackupChange, Change, JobOutcome, LegacyEntry, MovementChange, NodeChange, RoleChange,
-    SchemaChange, Setting, Transformation,
+    BackupChange, Change, JobOutcome, LegacyEntry, Metadata, MovementChange, NodeChange,
+    RoleChange, SchemaChange, Setting, Transformation,
 };
-use quorate_types::Epoch;
+use quorate_diagnostics::events::Event;
 use std::collections::BTreeSet;
 
-/// Logs an entry that has been applied. `role` is present if the client had logged in.
-pub(super) fn log_entry(epoch: Epoch, entry: &[u8], change: &Change) {
-    let transformation = decode(entry);
-    let (role, request) = match &transformation {
-        Some(Transformation::Authored { author, asked }) => (Some(author.as_str()), Some(&**asked)),
-        other => (None, other.as_ref()),
-    };
-    let change = describe(request, change);
-    tracing::info!(epoch = epoch.0, change, role, "metadata changed");
+impl<W: World> MetadataService<W> {
+    /// Logs and records an entry whose result, `next`, is about to be published.
+    pub(super) fn report_entry(&self, next: &Metadata, entry: &[u8], change: &Change) {
+        let transformation = decode(entry);
+        let (role, request) = match &transformation {
+            Some(Transformation::Authored { author, asked }) => {
+                (Some(author.as_str()), Some(&**asked))
+            }
+            Some(
+                request @ Transformation::ChangeSetting {
+                    value: Some(value), ..
+                },
+            ) => (value.author.as_deref(), Some(request)),
+            other => (None, other.as_ref()),
+        };
+        let description = describe(request, change);
+        tracing::info!(
+            epoch = next.epoch.0,
+            change = description,
+            role,
+            "metadata changed"
+        );
+        // A new node applies the whole log, and would date all of it to its own start.
+        if !next.nodes.contains_key(&self.me()) {
+            return;
+        }
+        let (kind, message) = match request {
+            Some(Transformation::Movement(MovementChange::Report { movement, .. }))
+                if next.movement.is_none() =>
+            {
+                (
+                    Some("topology"),
+                    format!("finished range movement {movement}"),
+                )
+            }
+            _ => (event_kind(request, change), description),
+        };
+        if let Some(kind) = kind {
+            self.events().record(Event {
+                time_millis: self.unix_millis(),
+                kind: kind.to_owned(),
+                subject: "cluster".to_owned(),
+                message,
+                role: role.map(str::to_owned),
+                epoch: Some(next.epoch.0),
+                observers: Vec::new(),
+            });
+        }
+    }
+}
+
+/// Returns the kind of event for an entry, or `None` if it only records the progress of background work.
+fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&'static str> {
+    match (request, change) {
+        (Some(Transformation::Movement(MovementChange::Report { .. })), _)
+        | (
+            _,
+            Change::None
+            | Change::Backups
+            | Change::JobStarted(_)
+            | Change::ViewBuilt
+            | Change::TruncatePrepared(_)
+            | Change::TruncateCancelled(_),
+        ) => None,
+        (Some(Transformation::Nodes(_) | Transformation::Movement(_)), _) | (_, Change::Nodes) => {
+            Some("topology")
+        }
+        (_, Change::Roles) => Some("role"),
+        (_, Change::Settings) => Some("setting"),
+        _ => Some("schema"),
+    }
 }
 
 /// Joins the items with commas.

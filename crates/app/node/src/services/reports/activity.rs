@@ -44,6 +44,9 @@ impl CounterSnapshot {
             replica_writes: latency(|one| &one.sample.writes),
             log_syncs: latency(|one| &one.sample.syncs),
             cpu_cores: ratio(self.sample.cpu_secs - start.sample.cpu_secs, secs),
+            cpu_wait_share: self.sample.cpu_wait_secs.map(|waited| {
+                ratio(waited - start.sample.cpu_wait_secs.unwrap_or(0.0), secs).clamp(0.0, 1.0)
+            }),
             write_stall_secs: self.sample.write_stall_secs - start.sample.write_stall_secs,
             cache_hits: count(|one| one.sample.cache_hits),
             cache_misses: count(|one| one.sample.cache_misses),

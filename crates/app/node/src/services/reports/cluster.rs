@@ -2,16 +2,25 @@
 
 use super::{LocalReporter, availability};
 use crate::World;
+use crate::context::conditions::Condition;
 use quorate_cluster::{Level, Metadata};
 use quorate_diagnostics::{ClusterSummary, RepositorySummary, RingToken};
+use quorate_types::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl<W: World> LocalReporter<W> {
-    pub(super) fn cluster_summary(&self, metadata: &Metadata) -> ClusterSummary {
+    pub(super) fn cluster_summary(&self, metadata: &Metadata, silent: &[HostId]) -> ClusterSummary {
         let up: BTreeSet<_> = metadata
             .present_nodes()
             .map(|node| node.host_id)
-            .filter(|host| self.is_peer_up(*host))
+            .filter(|host| self.is_peer_up(*host) && !silent.contains(host))
+            .filter(|host| !self.has_condition(*host, Condition::DiskStalled))
+            .collect();
+        // A node with a full disk rejects writes, but still votes on the metadata.
+        let writable = up
+            .iter()
+            .copied()
+            .filter(|host| !self.is_full(*host))
             .collect();
         let repositories = metadata.backups.repositories.iter().map(|(name, state)| {
             let schedule = state.schedule.as_ref();
@@ -33,7 +42,7 @@ impl<W: World> LocalReporter<W> {
             build_level: Level::NEWEST.0.into(),
             metadata_replicas: metadata.metadata_replicas.len() as u64,
             metadata_replicas_up: metadata.metadata_replicas.intersection(&up).count() as u64,
-            keyspaces: availability::keyspaces(metadata, &up, &self.identity().datacenter),
+            keyspaces: availability::keyspaces(metadata, &writable, &self.identity().datacenter),
             repositories: repositories.collect(),
         }
     }

@@ -4,7 +4,7 @@ use super::LocalReporter;
 use super::activity::CounterSnapshot;
 use crate::World;
 use quorate_cluster::{Level, Metadata};
-use quorate_diagnostics::{HintBacklog, NodeReport, NodeStats};
+use quorate_diagnostics::{HintBacklog, NodeReport, NodeStats, SILENT};
 use quorate_engine::{Engine, HintSummary};
 use quorate_gossip::ApplicationState;
 use quorate_types::{HostId, Monotonic, TokenRange};
@@ -22,6 +22,10 @@ impl<W: World> LocalReporter<W> {
             .map_or_else(|| host.to_string(), |address| address.to_string())
     }
 
+    fn down_secs(&self, host: HostId) -> u64 {
+        self.liveness().down_for(host, self.now()).as_secs()
+    }
+
     /// Returns the members, without the measurements that only they can give.
     pub(super) fn members(&self, metadata: &Metadata) -> Vec<NodeReport> {
         let shares = metadata.ownership(None);
@@ -36,18 +40,23 @@ impl<W: World> LocalReporter<W> {
         });
         let reports = nodes.into_iter().map(|node| {
             let host = node.host_id;
+            let up = self.is_running(host);
+            let hints = &self.config().hints;
             NodeReport {
                 address: self.shown_address(host),
                 client_address: node.client.to_string(),
                 host_id: host.to_string(),
                 datacenter: node.datacenter.clone(),
                 rack: node.rack.clone(),
-                up: self.is_running(host),
+                up,
+                down_secs: (!up).then(|| self.down_secs(host)),
+                hint_window_secs: hints.enabled.then_some(hints.window.as_secs()),
                 state: node.state.name().to_owned(),
                 conditions: self
                     .conditions_of(host)
                     .into_iter()
                     .map(|condition| condition.name().to_owned())
+                    .chain(self.is_silent(host).then(|| SILENT.to_owned()))
                     .collect(),
                 disk_full: self.is_full(host),
                 build: node.build.clone(),
@@ -63,9 +72,16 @@ impl<W: World> LocalReporter<W> {
 
     /// Returns this node's measurements, in an entry that is merged into its entry among the members.
     pub(super) fn own_node(&self, metadata: &Metadata) -> NodeReport {
-        let down = metadata
+        let down: Vec<_> = metadata
             .present_nodes()
-            .filter(|node| !self.is_running(node.host_id));
+            .filter(|node| !self.is_running(node.host_id))
+            .map(|node| {
+                (
+                    self.shown_address(node.host_id),
+                    self.down_secs(node.host_id),
+                )
+            })
+            .collect();
         let hints = self.hint_backlogs().into_iter().map(|backlog| HintBacklog {
             target: self.shown_address(backlog.target),
             host_id: backlog.target.to_string(),
@@ -83,7 +99,8 @@ impl<W: World> LocalReporter<W> {
                 .readiness()
                 .err()
                 .map(|reason| reason.to_string()),
-            sees_down: down.map(|node| self.shown_address(node.host_id)).collect(),
+            sees_down: down.iter().map(|(address, _)| address.clone()).collect(),
+            peers_down_secs: down.into_iter().collect(),
             requests_in_flight: self.in_flight().load(Relaxed) as u64,
             replica_lag_ms: self.delivery_lag().lag.map(|lag| lag.as_secs_f64() * 1e3),
             repair_interval_secs: self
@@ -116,6 +133,7 @@ impl<W: World> LocalReporter<W> {
             self.counter_snapshot(),
             CounterSnapshot::zero(self.0.opened),
         );
+        let pause = self.last_long_pause();
         let sampled = self.sampled();
         let secs_ago = |at: Monotonic| now.at.since(at).as_secs();
         NodeStats {
@@ -123,6 +141,8 @@ impl<W: World> LocalReporter<W> {
             hints_lost_secs_ago: sampled.hints_lost_at.map(secs_ago),
             tables_with_losses: self.tables_with_losses(),
             panic_secs_ago: sampled.panicked_at.map(secs_ago),
+            pause_secs_ago: pause.map(|pause| secs_ago(pause.ended)),
+            pause_secs: pause.map_or(0, |pause| pause.length.as_secs()),
             // The period since the newest snapshot may be too short for a rate.
             recent: now.activity_since(sampled.snapshots.get(1).unwrap_or(&zero)),
             last_minute: now.activity_since(sampled.snapshots.back().unwrap_or(&zero)),

@@ -24,6 +24,8 @@ pub struct ProcessSample {
     pub storage: StorageStats,
     /// The processor time used.
     pub cpu_secs: f64,
+    /// The time for which an average worker thread has waited for a core, if the kernel measures it.
+    pub cpu_wait_secs: Option<f64>,
     /// The time for which flushes or compactions held back writes.
     pub write_stall_secs: f64,
     /// The short reads that were served from memory.

@@ -1,11 +1,11 @@
 //! The periodic samples from which reports take their rates, their history and the ages of events.
 
 use super::LocalReporter;
-use super::activity::CounterSnapshot;
+use super::activity::{CounterSnapshot, latency_between};
 use super::tasks::MovementMark;
 use crate::World;
 use crate::metrics::RequestLatencies;
-use quorate_diagnostics::history::{HistoryStore, Measurements};
+use quorate_diagnostics::history::{HistoryStore, Measurements, TableHistories};
 use quorate_gossip::ApplicationState;
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, Monotonic, TableId};
@@ -34,6 +34,7 @@ pub(super) struct Sampled {
     /// The progress of the range movement, and the first sample that showed it.
     pub(super) movement: Option<(MovementMark, Monotonic)>,
     pub(super) history: HistoryStore,
+    pub(super) table_histories: TableHistories,
 }
 
 impl Sampled {
@@ -59,6 +60,21 @@ impl Sampled {
         }
         self.snapshots.push_front(now);
         self.snapshots.truncate(SNAPSHOTS);
+    }
+
+    fn add_tables(&mut self, now: Monotonic, tables: BTreeMap<TableId, RequestLatencies>) {
+        let (start, previous) = &self.newest_tables;
+        let secs = now.since(*start).as_secs_f64();
+        let unused = RequestLatencies::default();
+        for (table, latencies) in &tables {
+            let before = previous.get(table).unwrap_or(&unused);
+            let mut measurements = Measurements::default();
+            measurements.activity.reads = latency_between(&before.reads, &latencies.reads, secs);
+            measurements.activity.writes = latency_between(&before.writes, &latencies.writes, secs);
+            self.table_histories
+                .record(*table, *start, now, &measurements);
+        }
+        self.tables = std::mem::replace(&mut self.newest_tables, (now, tables));
     }
 }
 
@@ -103,7 +119,7 @@ impl<W: World> LocalReporter<W> {
         let mark = self.movement_mark(&metadata);
         let mut sampled = self.sampled();
         sampled.add(snapshot, measurements);
-        sampled.tables = std::mem::replace(&mut sampled.newest_tables, (now, tables));
+        sampled.add_tables(now, tables);
         if sampled.movement.map(|(mark, _)| mark) != mark {
             sampled.movement = mark.map(|mark| (mark, now));
         }

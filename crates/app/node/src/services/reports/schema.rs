@@ -19,16 +19,30 @@ pub(super) fn statements(metadata: &Metadata) -> Vec<String> {
                 .map(|user_type| create_type_cql(user_type)),
         );
         for table in keyspace.tables.values() {
-            statements.extend(definition(metadata, TableSchema::clone(table)));
-            statements.extend(
-                table
-                    .indexes
-                    .iter()
-                    .map(|index| create_index_cql(table, index)),
-            );
+            statements.extend(with_indexes(metadata, table));
         }
     }
     statements
+}
+
+/// Returns the statements that define a table, its indexes and its views.
+pub(super) fn of_table(metadata: &Metadata, table: &TableSchema) -> Vec<String> {
+    let mut statements = with_indexes(metadata, table);
+    for (view, _) in metadata.views().filter(|(_, view)| view.base == table.id) {
+        statements.extend(with_indexes(metadata, view));
+    }
+    statements
+}
+
+fn with_indexes(metadata: &Metadata, table: &TableSchema) -> Vec<String> {
+    let indexes = table
+        .indexes
+        .iter()
+        .map(|index| create_index_cql(table, index));
+    definition(metadata, table.clone())
+        .into_iter()
+        .chain(indexes)
+        .collect()
 }
 
 fn definition(metadata: &Metadata, mut table: TableSchema) -> Option<String> {

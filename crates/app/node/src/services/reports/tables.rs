@@ -1,8 +1,8 @@
 //! Reports this node's statistics of each table, and its hot and large partitions.
 
-use super::LocalReporter;
 use super::activity::latency_between;
 use super::keys::describe_partition;
+use super::{LocalReporter, schema};
 use crate::World;
 use crate::metrics::RequestLatencies;
 use quorate_cluster::TableSchema;
@@ -42,6 +42,10 @@ impl<W: World> LocalReporter<W> {
                 ranges_never_repaired: status.unproved,
                 repair_age_secs: status.oldest_secs.map(u64::from),
                 ranges_with_gap: self.ranges_with_gap(table.id) as u64,
+                schema: match request.query.table {
+                    Some(_) => schema::of_table(&self.current_metadata(), &table),
+                    None => Vec::new(),
+                },
                 ..counted
             });
         }

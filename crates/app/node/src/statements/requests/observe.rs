@@ -9,7 +9,9 @@ use crate::services::request_monitor::{first_table, redacted_text, table_names};
 use bytes::Bytes;
 use quorate_cluster::Setting;
 use quorate_data::{ReadCommand, ReadTarget, ScanCounts};
-use quorate_diagnostics::requests::{PartitionSample, ReplicaTime, SlowQuery, StatementSample};
+use quorate_diagnostics::requests::{
+    PartitionSample, ReplicaTime, SlowQuery, StatementSample, waiting_micros,
+};
 use quorate_query::{Plan, RowPlan};
 use quorate_request::{Options, Outcome};
 use quorate_types::{RequestError, TableId, Token};
@@ -65,6 +67,7 @@ impl<W: World> Executor<W> {
                 .map(|table| (table.id, table.keyspace.as_str(), table.name.as_str())),
             weight,
             micros,
+            waiting_micros: estimate_waiting(statement, micros, scanned),
             rows_scanned: scanned.rows.into(),
             rows_returned: rows_returned(result),
             tombstones: scanned.tombstones.into(),
@@ -99,6 +102,9 @@ impl<W: World> Executor<W> {
             node: self.identity().internode.to_string(),
             started_millis: self.unix_millis().saturating_sub(took.as_millis() as u64),
             duration_micros: took.as_micros() as u64,
+            waiting_micros: statement.map_or(0, |statement| {
+                estimate_waiting(statement, took.as_micros() as u64, scanned)
+            }),
             statement: summary
                 .redacted_text()
                 .as_deref()
@@ -184,6 +190,19 @@ impl<W: World> Executor<W> {
 
 const fn is_large(scanned: ScanCounts) -> bool {
     scanned.rows >= LARGE_SCAN || scanned.tombstones >= LARGE_SCAN
+}
+
+/// Returns the part of a request's duration that its own work does not explain.
+fn estimate_waiting(statement: &CachedStatement, micros: u64, scanned: ScanCounts) -> u64 {
+    // The counts say nothing about the work of a user-defined function, a bulk load or a password hash.
+    let prepared = &statement.prepared;
+    if prepared.computes_values() || matches!(prepared.plan, Plan::Load { .. } | Plan::Roles(_)) {
+        return 0;
+    }
+    waiting_micros(
+        micros,
+        u64::from(scanned.rows) + u64::from(scanned.tombstones),
+    )
 }
 
 fn is_filtering(statement: &CachedStatement) -> bool {

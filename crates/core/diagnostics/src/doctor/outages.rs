@@ -1,0 +1,126 @@
+//! Checks for nodes that are down, do not answer, or have recently paused.
+
+use super::text::{period, quoted, shortened};
+use super::{Findings, has_condition, measured, setting};
+use crate::{NodeReport, Report, SILENT, Supervisor};
+use std::net::SocketAddrV4;
+
+const PAUSE_REPORTED_SECS: u64 = 600;
+
+pub(super) fn check(report: &Report, findings: &mut Findings) {
+    // The nodes on the other side of a fork look down, and have a finding of their own.
+    for node in report
+        .nodes
+        .iter()
+        .filter(|node| !has_condition(node, "forked"))
+    {
+        if node.up {
+            silent(report, node, findings);
+        } else {
+            down(report, node, findings);
+        }
+    }
+    for (node, stats) in measured(report) {
+        if let Some(secs) = stats
+            .pause_secs_ago
+            .filter(|secs| *secs < PAUSE_REPORTED_SECS)
+        {
+            let message = format!(
+                "The node did not run for {}, until {} ago.",
+                period(stats.pause_secs),
+                period(secs)
+            );
+            let advice = "On that machine, look for swapping, a CPU limit, a stalled disk or a suspended VM. To see all pauses:";
+            findings
+                .warning("node_paused", &node.address, message)
+                .fix(advice, "quorate admin events");
+        }
+    }
+}
+
+fn silent(report: &Report, node: &NodeReport, findings: &mut Findings) {
+    let reason = match report
+        .missing
+        .iter()
+        .find(|missing| missing.node == node.address)
+    {
+        Some(missing) => shortened(&missing.reason),
+        None if has_condition(node, SILENT) => "no reply to probes".to_owned(),
+        None => return,
+    };
+    let message = format!("The node is not marked down, but its state is unknown: {reason}.");
+    let advice =
+        "Check whether it is paused, overloaded or cut off from the network. To ask it directly:";
+    let command = format!("quorate admin info --host {}", quoted(&node.client_address));
+    findings
+        .warning("node_silent", &node.address, message)
+        .fix(advice, command);
+}
+
+fn down(report: &Report, node: &NodeReport, findings: &mut Findings) {
+    let message = match (node.down_secs, node.hint_window_secs) {
+        (Some(down), Some(window)) if down <= window => format!(
+            "The node has been down for {}. Its hint window ends in {} h {} min.",
+            period(down),
+            (window - down) / 3_600,
+            (window - down) / 60 % 60
+        ),
+        (Some(down), _) => format!(
+            "The node has been down for {}. It gets no hints, so it will need a repair.",
+            period(down)
+        ),
+        (None, _) => "The node is down.".to_owned(),
+    };
+    let replace = format!(
+        "Only if its data is lost, start an empty node with --replace {}.",
+        node.host_id
+    );
+    let supervisor = report
+        .local_node()
+        .and_then(|local| local.stats.as_ref())
+        .map(|stats| stats.process.supervisor);
+    let (advice, command) = match supervisor.unwrap_or_default() {
+        Supervisor::Dev => (
+            "Start it again:".to_owned(),
+            dev_command(report, node).unwrap_or_else(|| "quorate dev start --help".to_owned()),
+        ),
+        Supervisor::Kubernetes => (
+            "Kubernetes restarts its pod. To see why the pod is not running:".to_owned(),
+            pod_name(node).map_or_else(
+                || "kubectl get pods --output wide".to_owned(),
+                |pod| format!("kubectl describe pod {}", quoted(pod)),
+            ),
+        ),
+        Supervisor::Systemd | Supervisor::Unknown => (
+            format!("Start it again. {replace} To start it with systemd, run on its machine:"),
+            "sudo systemctl start quorate".to_owned(),
+        ),
+    };
+    findings
+        .warning("node_down", &node.address, message)
+        .fix(advice, command);
+}
+
+/// Returns the command that starts a node of `quorate dev`, whose nodes have consecutive addresses and the
+/// directories `node1`, `node2` and so on.
+fn dev_command(report: &Report, node: &NodeReport) -> Option<String> {
+    let (directory, own_number) = setting(report, "data_directory")?.rsplit_once("/node")?;
+    let ip = |address: &str| {
+        Some(i64::from(
+            address.parse::<SocketAddrV4>().ok()?.ip().to_bits(),
+        ))
+    };
+    let number = i64::from(own_number.parse::<u8>().ok()?) + ip(&node.address)? - ip(&report.node)?;
+    Some(format!(
+        "quorate dev start {number} --data-directory {}",
+        quoted(directory)
+    ))
+}
+
+/// Returns the first label of the node's host name, or `None` if it has an IP address instead.
+fn pod_name(node: &NodeReport) -> Option<&str> {
+    let label = node.address.split(['.', ':']).next()?;
+    label
+        .starts_with(|first: char| first.is_ascii_alphabetic())
+        .then_some(label)
+}
