@@ -3,7 +3,7 @@
 const { AxeBuilder } = require("@axe-core/playwright");
 const { test: base, expect } = require("@playwright/test");
 
-const PAGES = ["overview", "nodes", "tables", "statements", "slow-queries", "consistency", "tasks", "settings"];
+const PAGES = "overview events nodes tables statements slow-queries consistency tasks settings".split(" ");
 
 const test = base.extend({
   problems: [

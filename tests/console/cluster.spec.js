@@ -73,8 +73,9 @@ function differences(generated, real, path) {
 
 test("the preview server has the fields and the CSP of a real node", async ({ page }) => {
   await logIn(page);
-  const sections = "overview,tables,partitions,statements,slow_queries,clients,tasks,settings,history";
-  for (const path of ["session", sections, "staleness?table=shop.orders", "whatif?table=shop.orders"]) {
+  const sections = "overview,tables,partitions,statements,slow_queries,clients,tasks,settings,history,events";
+  const ofTable = ["table_history", "staleness", "whatif"].map((name) => `${name}?table=shop.orders`);
+  for (const path of ["session", sections, ...ofTable]) {
     const url = new URL(`${origin}/api/v1/${path}`);
     const real = await page.request.get(url.href);
     expect(differences(respond("broken", url), await real.json(), path)).toEqual([]);
@@ -88,6 +89,11 @@ test("the pages show statements, slow queries, settings and predictions", async 
   await visit(page, "tables?table=shop.orders");
   await expectHotPartition(page, MARKUP);
   await expect(rows(page, "Statements").filter({ hasText: "UPDATE" })).toContainText("customer = ?");
+  await expect(page.locator(".schema")).toContainText("CREATE TABLE shop.orders");
+  await expect(page.locator("canvas")).toHaveCount(2);
+
+  await visit(page, "events");
+  await expect(rows(page, "Event history").filter({ hasText: "slow_query_ms" })).toContainText(`By ${superuser.role}`);
 
   // Hashing a password always takes longer than the threshold.
   cql(`ALTER ROLE application WITH PASSWORD = '${password}';`);
@@ -120,9 +126,17 @@ test("the banner follows the loss of one node, of the quorum and of the console'
   await logIn(page);
   const banner = page.getByRole("status");
   await expect(banner).toContainText("1 more node can fail.");
+  process.kill(Number(nodes[2].pid), "SIGSTOP");
+  await expect(banner).toContainText("No more nodes can fail.");
+  await expect(page.getByRole("img", { name: "Token ring: 2 of 3 nodes up" })).toBeVisible();
   kill(nodes[2]);
+  await expect(banner).toContainText("is down.");
   await expect(banner).toContainText("No more nodes can fail.");
   await expect(page.locator(".finding", { hasText: nodes[2].host }).first().locator("code")).toContainText("quorate");
+  await visit(page, `nodes?node=${nodes[2].host}:7000`);
+  await expect(page.locator(".stats")).toContainText("Down for");
+  await expect(page.locator("canvas").first()).toBeVisible();
+  await visit(page, "overview");
   kill(nodes[1]);
   await expect(banner).toContainText("QUORUM is unavailable in shop.");
   for (const route of [...PAGES].reverse()) await visit(page, route);

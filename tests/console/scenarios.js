@@ -13,6 +13,19 @@ const STATEMENTS = [
   "INSERT INTO shop.orders (customer, id, status, total) VALUES (?, ?, ?, ?) IF NOT EXISTS",
   "DELETE FROM shop.orders WHERE customer = ? AND id < ?",
 ];
+const SCHEMA = [
+  `CREATE TABLE shop.orders (
+    customer int,
+    id timeuuid,
+    status text,
+    total decimal,
+    "${MARKUP}" text,
+    PRIMARY KEY (customer, id)
+) WITH CLUSTERING ORDER BY (id DESC)
+    AND gc_grace_seconds = 864000;`,
+  "CREATE INDEX by_status ON shop.orders (status);",
+];
+const QUEUE = { keyspace: "shop", table: "jobs", statement: "SELECT id FROM shop.jobs WHERE queue = ? LIMIT ?" };
 /** The unit and the typical value on one node of each series. */
 const SERIES = {
   reads: ["per_second", 4100],
@@ -51,7 +64,7 @@ function node(scenario, index, count) {
     uptime_secs: 86400 * 12,
     not_ready: null,
     replica_lag_ms: 640,
-    hints: scenario === "broken" ? [{ hints: 84000 }] : [],
+    hints: scenario === "broken" ? [{ target: address(2), hints: 84000, bytes: 9e6 }] : [],
     process: {
       cores: 8,
       resident_bytes: 9 * GIB,
@@ -65,6 +78,7 @@ function node(scenario, index, count) {
       secs: 5,
       requests: 28000 * load,
       cpu_cores: 2.8 * load,
+      cpu_wait_share: (isSlow ? 0.31 : 0.02) * load,
       reads: latency(4100 * load, 500),
       writes: latency(1500 * load, isSlow ? 200e3 : 1000),
       log_syncs: latency(400 * load, isSlow ? 190e3 : 600),
@@ -76,8 +90,10 @@ function node(scenario, index, count) {
     datacenter: index < 50 ? "east" : "west",
     rack: `rack${1 + (count > 3 ? Math.floor((index % 50) / 17) : index)}`,
     up,
+    down_secs: up ? null : 95,
+    hint_window_secs: 10800,
     state: index === 99 ? "Joining" : "Normal",
-    conditions: [],
+    conditions: index === 41 ? ["silent"] : [],
     disk_full: false,
     build: "0.4.0",
     owns: 1 / count,
@@ -101,7 +117,9 @@ function history(scenario, nodes, query) {
         factor * typical * (0.8 + noise(index) / 4 + Math.sin(at / 9 + seed) / 14 + noise(at + index * 61 + seed) / 10)
       );
     };
-    const lines = nodes.map((node, index) => [node.address, times(60, (at) => value(index, at))]);
+    const lines = nodes
+      .map((node, index) => [node.address, times(60, (at) => value(index, at))])
+      .filter(([node]) => node === (query.get("node") ?? node));
     const combine = (a, b) => (b === null ? a : unit === "ms" ? Math.max(a, b) : a + b);
     return {
       name,
@@ -111,7 +129,8 @@ function history(scenario, nodes, query) {
       nodes: Object.fromEntries(query.has("per_node") ? lines : []),
     };
   });
-  return { start_millis: Date.now() - 59 * step_millis, step_millis, series };
+  const copied = nodes.filter(({ up }) => !up).map((node) => node.address);
+  return { start_millis: Date.now() - 59 * step_millis, step_millis, series, copied };
 }
 
 function table(scenario, index) {
@@ -128,6 +147,7 @@ function table(scenario, index) {
     ranges_never_repaired: 0,
     repair_age_secs: 80000 * noise(index),
     ranges_with_gap: scenario === "broken" && index === 0 ? 16 : 0,
+    schema: index === 0 ? SCHEMA : [],
   };
 }
 
@@ -140,14 +160,65 @@ function statement(index) {
     samples: 230,
     calls,
     total_micros: calls.count * calls.p50_micros,
+    waiting_micros: index === 0 ? 0 : calls.count * (calls.p50_micros - 200),
     errors: 0,
     rows_scanned: calls.count * ([900, 0, 12][index] ?? 0),
     rows_returned: calls.count * ([3, 0, 12][index] ?? 0),
     tombstones: 0,
+    tombstones_max: 0,
     filtering: index === 0,
     unprepared: index === 4 ? calls.count : 0,
     not_token_aware: 0,
   };
+}
+
+/** Returns a queue that is full of tombstones, a statement that waits behind it, and a driver's schema query. */
+function troubledStatements() {
+  const entry = (calls, fields) => ({
+    ...statement(2),
+    calls,
+    total_micros: calls.count * calls.p50_micros,
+    ...fields,
+  });
+  const counts = (rows) => ({ rows_scanned: rows, rows_returned: rows });
+  return [
+    entry(latency(50, 900e3), { ...counts(3000), waiting_micros: 3000 * 899e3 }),
+    entry(latency(3, 1.6e6), { ...QUEUE, ...counts(180), waiting_micros: 0, tombstones: 108e5, tombstones_max: 60e3 }),
+    entry(latency(1, 900), {
+      keyspace: "system_schema",
+      table: "columns",
+      statement: "SELECT * FROM system_schema.columns",
+      ...counts(6000),
+      waiting_micros: 0,
+    }),
+  ];
+}
+
+function events(scenario) {
+  const all = times(3, address);
+  const event = (secs, kind, subject, message, observers, role = null) => ({
+    time_millis: STARTED - secs * 1000,
+    kind,
+    subject,
+    message,
+    role,
+    observers,
+  });
+  const incidents = [
+    event(95, "down", address(2), "was marked down", all.slice(0, 2)),
+    event(110, "silent", address(2), "stopped answering, but is not marked down", all.slice(0, 2)),
+    event(900, "paused", address(1), "resumed after a pause of 6.2 s", [address(1)]),
+    event(2000, "recovered", address(2), "left the condition fenced", all),
+    event(2100, "fenced", address(2), "entered the condition fenced", all),
+    event(2105, "started", address(2), "started version 0.4.0, after a crash or a forced stop", [address(2)]),
+    event(3000, "role", "cluster", `created role ${MARKUP}`, all, MARKUP),
+  ];
+  return [
+    ...(scenario === "broken" ? incidents : []),
+    event(4000, "setting", "cluster", "set slow_query_ms to 200", all, "operator"),
+    event(9000, "schema", "cluster", "created table shop.orders", all, "operator"),
+    event(9900, "topology", "cluster", "finished range movement 7", all),
+  ];
 }
 
 function slowQuery(scenario, index) {
@@ -167,6 +238,7 @@ function slowQuery(scenario, index) {
     node: address(0),
     started_millis: STARTED - index * 7000,
     duration_micros: micros + 100,
+    waiting_micros: isScan ? 0 : micros - 100,
     statement: STATEMENTS[isScan ? 0 : 1],
     role: "checkout",
     client: "10.0.8.14",
@@ -180,6 +252,7 @@ function slowQuery(scenario, index) {
     ],
     replicas: [replica(1, micros), replica(0, 1200)],
     trace_id: null,
+    ...(scenario === "broken" && isScan && { ...QUEUE, filtering: false, rows_scanned: 1, tombstones: 60e3 }),
   };
 }
 
@@ -217,6 +290,8 @@ function settings() {
   });
   return [
     setting("audit_log", ""),
+    setting("commit_log_segment_bytes", "67108864", { description: "The size of a commit log segment." }),
+    setting("hint_window_ms", "10800000", { description: "How long hints are stored for a node that is down." }),
     setting("data_directory", "/var/lib/quorate", { source: "local" }),
     setting("allow_filtering_enabled", "true", { live: true, description: "Whether queries may use ALLOW FILTERING." }),
     setting("slow_query_ms", "500", {
@@ -230,14 +305,23 @@ function settings() {
   ];
 }
 
+const SILENT_FINDING = {
+  check: "node_silent",
+  severity: "warning",
+  subject: address(41),
+  message: "The node is not marked down, but its state is unknown: no reply within 500 ms.",
+  advice: "Check whether it is paused, overloaded or cut off from the network. To ask it directly:",
+  command: "quorate admin info --host 10.0.0.42:9160",
+};
+
 function findings() {
   return [
     [
       "node_down",
       "critical",
       address(2),
-      "The node is down.",
-      "Start the node, or replace it.",
+      "The node has been down for 95 s. Its hint window ends in 2 h 58 min.",
+      "Start it again. To start it with systemd, run on its machine:",
       "systemctl start quorate",
     ],
     [
@@ -261,7 +345,7 @@ function findings() {
 
 function cluster(scenario) {
   const margin = (spare) => ({
-    spare_nodes: spare - Number(scenario === "broken"),
+    spare_nodes: spare - Number(scenario === "broken" || scenario === "large"),
     spare_nodes_when_healthy: spare,
     unavailable_fraction: 0,
   });
@@ -305,7 +389,8 @@ function sections(scenario, query) {
       token: `${BigInt(((index + noise(index) / 2) / (count * 16) - 0.5) * 2 ** 64)}`,
       node: address(index % count),
     })),
-    findings: scenario === "broken" ? findings() : [],
+    findings: { broken: findings(), large: [SILENT_FINDING] }[scenario] ?? [],
+    events: scenario === "empty" ? [] : events(scenario),
     tables: some(5, 2000, (index) => table(scenario, index)).slice(0, query.has("table") ? 1 : undefined),
     hot_partitions: some(3, 50, (index) => ({
       partition: partition(index),
@@ -321,7 +406,7 @@ function sections(scenario, query) {
       tombstones: 1400,
       measured_millis: STARTED - 6 * 3600e3,
     })),
-    statements: some(5, 200, statement),
+    statements: scenario === "broken" ? troubledStatements() : some(5, 200, statement),
     slow_queries: some(6, 200, (index) => slowQuery(scenario, index)),
     running_queries: some(1, 3, (id) => ({
       ...ORDERS,
@@ -345,6 +430,7 @@ function sections(scenario, query) {
     differing_settings:
       scenario === "broken" ? [{ name: "page_size", values: { 100: [address(0)], 5000: [address(1)] } }] : [],
     history: history(scenario, nodes, query),
+    table_history: { ...history(scenario, nodes, query), copied: [] },
   };
 }
 

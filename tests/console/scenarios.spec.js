@@ -4,7 +4,7 @@ const { PAGES, button, expect, expectAccessible, rows, test, visit } = require("
 const { preview } = require("./preview.js");
 const { MARKUP, SCENARIOS } = require("./scenarios.js");
 
-const DETAIL_PAGES = ["nodes?node=10.0.0.2:7000", "tables?table=shop.orders", "consistency?table=shop.orders"];
+const DETAIL_PAGES = ["nodes?node=10.0.0.3:7000", "tables?table=shop.orders", "consistency?table=shop.orders"];
 
 async function open(page, scenario, route) {
   await page.goto(`${await preview(scenario)}#/${route}`);
@@ -43,18 +43,80 @@ test("markup and control characters in a key stay text", async ({ page }) => {
 for (const route of ["tables", "slow-queries"]) {
   test(`${route} shows only the statements of the selected table`, async ({ page }) => {
     await open(page, "busy", `${route}?table=shop.orders`);
-    await expect(page.locator(".cql").first()).toContainText("shop.orders");
+    await expect(page.locator("table .cql").first()).toContainText("shop.orders");
     await open(page, "busy", `${route}?table=shop.payments`);
-    await expect(page.locator(".cql")).toHaveCount(0);
+    await expect(page.locator("table .cql")).toHaveCount(0);
   });
 }
 
 test("a silent node is named, and listed first among 100", async ({ page }) => {
   await open(page, "large", "overview");
-  await expect(page.getByRole("status")).toContainText("10.0.0.42 did not reply.");
+  await expect(page.getByRole("status")).toContainText("10.0.0.42 did not reply, and counts as failed.");
+  await expect(page.getByRole("status")).toHaveClass(/warning/);
+  await expect(page.getByRole("img", { name: "Token ring: 99 of 100 nodes up" })).toBeVisible();
+  await expect(page.locator(".owners")).toContainText("1 silent");
+  await expect(page.getByText("Last minute, 99 of 100 nodes")).toHaveCount(3);
   await expect(page.getByText("Without the history of 10.0.0.42")).toBeVisible();
   await visit(page, "nodes");
-  await expect(rows(page, "100 nodes").first()).toContainText("10.0.0.42No reply");
+  await expect(rows(page, "100 nodes").first()).toContainText("10.0.0.42Silent");
+  await visit(page, "nodes?node=10.0.0.42:7000");
+  await expect(page.locator(".notice")).toContainText("its state is unknown");
+});
+
+test("events are listed and filtered, and their names stay text", async ({ page }) => {
+  await open(page, "broken", "overview");
+  await expect(rows(page, "Recent events")).toHaveCount(5);
+  await page.getByRole("link", { name: "All events" }).click();
+  await expect(rows(page, "Event history").first()).toContainText("Down10.0.0.3Was marked down2 nodes");
+  await page.getByRole("searchbox").fill("onerror");
+  await expect(rows(page, "Event history")).toContainText([`Created role ${MARKUP}By ${MARKUP}`]);
+  await expect(page.locator("main img")).toHaveCount(0);
+});
+
+test("a down node shows its downtime, hints, events and last charts", async ({ page }) => {
+  await open(page, "broken", "nodes?node=10.0.0.3:7000");
+  await expect(page.locator(".stats > div")).toHaveText([
+    /^Down for1.6 minSince \d{4}-/,
+    "Hints waiting for it168k17.2 MiB on 2 nodes",
+    /^Hint window3 h leftEnds at \d{4}-/,
+  ]);
+  await expect(rows(page, "Recent events").first()).toContainText("Was marked down");
+  await expect(rows(page, "Recent events").filter({ hasText: "Paused" })).toHaveCount(0);
+  await expect(page.locator("canvas")).toHaveCount(10);
+});
+
+test("the charts of a node reach back to before a long outage", async ({ page }) => {
+  await page.route("**/nodes,findings", async (route) => {
+    const json = await (await route.fetch()).json();
+    json.nodes[2].down_secs = 20_000;
+    await route.fulfill({ json });
+  });
+  await open(page, "broken", "nodes?node=10.0.0.3:7000");
+  await expect(button(page, "24 h")).toHaveAttribute("aria-pressed", "true");
+  await expect(page.locator(".stats")).toContainText("the node will need a repair");
+});
+
+test("a table shows its schema and charts", async ({ page }) => {
+  await open(page, "busy", "tables?table=shop.orders");
+  await expect(page.locator(".schema code")).toContainText([MARKUP, "CREATE INDEX"]);
+  await expect(page.locator("main img")).toHaveCount(0);
+  await expect(page.locator("canvas")).toHaveCount(2);
+});
+
+test("the lists blame the queue with tombstones, not the table that waited", async ({ page }) => {
+  await open(page, "broken", "statements");
+  await expect(rows(page, "Statements")).toHaveText([/shop\.jobs.*60k$/, /shop\.orders.*99\.9%/]);
+  await button(page, "With system tables").click();
+  await expect(rows(page, "Statements").last()).toContainText("system_schema");
+  await visit(page, "slow-queries");
+  await expect(page.locator(".stats")).toContainText("Most workshop.jobs");
+  await expect(page.locator(".stats")).toContainText("Mostly waited5");
+  await expect(rows(page, "Slow-query log").filter({ hasText: "shop.jobs" })).toContainText("60k");
+});
+
+test("sizes and durations have units", async ({ page }) => {
+  await open(page, "busy", "settings");
+  await expect(rows(page, "settings").locator(".wrap")).toContainText(["200 ms", "64 MiB", "3 h"]);
 });
 
 test("a table is sorted, paged and filtered with the keyboard", async ({ page }) => {

@@ -115,7 +115,7 @@ export const live = (path, intervalMs, view) => h(Live, { path, intervalMs, view
 export function missingNotice(nodes) {
   return (
     nodes.length > 0 &&
-    notice("warning", `This page omits ${format.list(nodes.map(format.node))}, which did not reply.`)
+    notice("warning", `This page lacks the report of ${format.list(nodes.map(format.node))}.`)
   );
 }
 

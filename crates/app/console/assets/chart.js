@@ -21,6 +21,15 @@ import { badge, card, command, icon, segmented } from "./widgets.js";
  * @property {string} [placeholder] The text to show if there are no values.
  */
 /** @typedef {{ title: string, series: Record<string, string> }} Panel A chart of series, by their labels. */
+/**
+ * @typedef {object} ChartOptions
+ * @property {string} title
+ * @property {Panel[]} panels
+ * @property {string} [node]
+ * @property {string} [table]
+ * @property {boolean} [startsByNode]
+ * @property {number} [secondsMin] The initial period is the shortest that exceeds this.
+ */
 
 /** The dash pattern of each line in the legend. Further lines are grey. */
 const DASHES = [[], [6, 2], [2, 2], [8, 2, 2, 2], [4, 4], [1, 3]];
@@ -195,18 +204,20 @@ function HistoryChart({ panel, history, byNode, placeholder }) {
 }
 
 /**
- * Charts the history of the cluster or of one node. This is a hook, so that the history loads at the same time as the
- * page's report: a silent node delays both.
- * @param {{ title: string, panels: Panel[], node?: string, startsByNode?: boolean }} options
+ * Charts the history of the cluster, of one node or of one table. This is a hook, so that the history loads at the same
+ * time as the page's report: a silent node delays both.
+ * @param {ChartOptions} options
  */
-export function useHistoryCharts({ title, panels, node, startsByNode = false }) {
-  const [seconds, setSeconds] = useState(WINDOWS["5 min"]);
+export function useHistoryCharts({ title, panels, node, table, startsByNode = false, secondsMin = 0 }) {
+  const [seconds, setSeconds] = useState(Object.values(WINDOWS).find((one) => one > secondsMin) ?? WINDOWS["24 h"]);
   const [byNode, setByNode] = useState(startsByNode);
   const series = panels.flatMap((panel) => Object.values(panel.series)).join();
+  const section = table ? "table_history" : "history";
   /** @type {Poll<Report>} */
-  const { data, error } = usePoll(withQuery("history", { window: seconds, series, node, per_node: byNode }), 5000);
-  // A node keeps its own history, so its absence also lowers the totals of the past.
-  const absent = data?.missing.map(({ node }) => format.node(node)) ?? [];
+  const { data, error } = usePoll(withQuery(section, { window: seconds, series, node, table, per_node: byNode }), 5000);
+  const history = data?.[section];
+  // Without a copy of a node's history, its absence also lowers the totals of the past.
+  const absent = (data?.missing ?? []).flatMap(({ node }) => (history?.copied.includes(node) ? [] : format.node(node)));
   const placeholder = error?.message ?? (data ? "No data in this period" : "Loading…");
   return tag(
     ".stack",
@@ -224,7 +235,10 @@ export function useHistoryCharts({ title, panels, node, startsByNode = false }) 
     ),
     el(
       ".grid",
-      panels.map((panel) => h(HistoryChart, { panel, history: data?.history, byNode, placeholder })),
+      panels.map((panel) => h(HistoryChart, { panel, history, byNode, placeholder })),
     ),
   );
 }
+
+/** Like {@link useHistoryCharts}, for charts that depend on a report. @param {ChartOptions} options */
+export const historyCharts = (options) => h(useHistoryCharts, options);

@@ -5,6 +5,7 @@ import { el, h, render, tag, useErrorBoundary, useLayoutEffect, useState } from 
 import * as format from "./format.js";
 import { Login } from "./login.js";
 import { Consistency } from "./pages/consistency.js";
+import { Events } from "./pages/events.js";
 import { Nodes } from "./pages/nodes.js";
 import { Overview } from "./pages/overview.js";
 import { Settings } from "./pages/settings.js";
@@ -22,6 +23,7 @@ import { brand, icon, link, notice } from "./widgets.js";
 /** @type {{ name: Icon, title: string, view: View }[]} */
 const PAGES = [
   { name: "overview", title: "Overview", view: Overview },
+  { name: "events", title: "Events", view: Events },
   { name: "nodes", title: "Nodes", view: Nodes },
   { name: "tables", title: "Tables", view: Tables },
   { name: "statements", title: "Statements", view: Statements },

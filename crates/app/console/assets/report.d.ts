@@ -26,7 +26,18 @@ export interface Report {
   settings: Setting[];
   differing_settings: SettingValues[];
   history: History | null;
+  table_history: History | null;
+  events: ClusterEvent[];
   findings: Finding[];
+}
+
+export interface ClusterEvent {
+  time_millis: number;
+  kind: string;
+  subject: string;
+  message: string;
+  role: string | null;
+  observers: string[];
 }
 
 export interface Finding {
@@ -72,6 +83,8 @@ export interface NodeReport {
   datacenter: string;
   rack: string;
   up: boolean;
+  down_secs: number | null;
+  hint_window_secs: number | null;
   state: string;
   conditions: string[];
   disk_full: boolean;
@@ -87,7 +100,7 @@ export interface NodeStats {
   uptime_secs: number;
   not_ready: string | null;
   replica_lag_ms: number | null;
-  hints: { hints: number }[];
+  hints: { target: string; hints: number; bytes: number }[];
   process: {
     cores: number;
     resident_bytes: number;
@@ -105,6 +118,7 @@ interface Activity {
   secs: number;
   requests: number;
   cpu_cores: number;
+  cpu_wait_share: number | null;
   reads: Latency;
   writes: Latency;
   log_syncs: Latency;
@@ -123,6 +137,7 @@ export interface History {
   start_millis: number;
   step_millis: number;
   series: Series[];
+  copied: string[];
 }
 
 export interface Series {
@@ -148,6 +163,7 @@ export interface Table extends InTable {
   ranges_never_repaired: number;
   repair_age_secs: number | null;
   ranges_with_gap: number;
+  schema: string[];
 }
 
 export interface Partition extends InTable {
@@ -182,6 +198,8 @@ export interface Statement extends Query {
   samples: number;
   calls: Latency;
   total_micros: number;
+  waiting_micros: number;
+  tombstones_max: number;
   errors: number;
   rows_returned: number;
   filtering: boolean;
@@ -193,6 +211,7 @@ export interface SlowQuery extends Query {
   node: string;
   started_millis: number;
   duration_micros: number;
+  waiting_micros: number;
   role: string | null;
   client: string | null;
   consistency: string;

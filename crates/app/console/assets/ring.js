@@ -8,6 +8,7 @@ import { badge, card, nodeLink } from "./widgets.js";
 /** @import { NodeReport, Report } from "./report.js" */
 
 const RADIUS = 88;
+const TOKEN_MAX = "9223372036854775807";
 const GROUPS_MAX = 6;
 /** With more tokens than this, single ranges are too thin to see, so each node's ranges are drawn as one arc. */
 const ARCS_MAX = 200;
@@ -18,6 +19,12 @@ const GROUPINGS = [
   ["rack", (node) => `${node.datacenter} / ${node.rack}`],
   ["datacenter", (node) => node.datacenter],
 ];
+
+/** Returns whether a node is not marked down, but does not answer. @param {NodeReport} node */
+export const isSilent = (node) => node.conditions.includes("silent");
+
+/** @param {NodeReport} node */
+const answers = (node) => node.up && !isSilent(node);
 
 /**
  * Returns the path between two fractions of a turn, with a small gap at its end.
@@ -58,9 +65,10 @@ export function Ring({ report }) {
 
   const arcs = nodes.map((node) => {
     const group = groupOf(node);
-    const style = { stroke: node.up ? color(group) : "", opacity: highlighted && highlighted !== group ? 0.15 : 1 };
+    const opacity = highlighted && highlighted !== group ? 0.15 : 1;
+    const style = { stroke: answers(node) ? color(group) : "", opacity };
     return tag(
-      node.up ? "path" : "path.down",
+      answers(node) ? "path" : node.up ? "path.warning" : "path.critical",
       { d: pathOf.get(node.address), style },
       el("title", format.node(node.address)),
     );
@@ -68,21 +76,26 @@ export function Ring({ report }) {
   const owners = groups.map((group) => {
     const members = nodes.filter((node) => groupOf(node) === group);
     const down = members.filter((node) => !node.up).length;
+    const silent = members.filter(isSilent).length;
+    const fault = down === members.length ? "var(--critical)" : "var(--warning)";
     return tag(
       "li",
       { onMouseEnter: () => setHighlighted(group), onMouseLeave: () => setHighlighted("") },
-      tag("span.swatch", { style: { background: down === members.length ? "var(--critical)" : color(group) } }),
+      tag("span.swatch", { style: { background: members.some(answers) ? color(group) : fault } }),
       kind === "node" ? nodeLink(group) : group,
-      down > 0
-        ? badge("critical", kind === "node" ? "Down" : `${down} down`)
-        : el("span.muted", kind === "node" ? members[0].rack : format.plural(members.length, "node")),
+      down > 0 && badge("critical", kind === "node" ? "Down" : `${down} down`),
+      silent > 0 && badge("warning", kind === "node" ? "Silent" : `${silent} silent`),
+      down + silent === 0 &&
+        el("span.muted", kind === "node" ? members[0].rack : format.plural(members.length, "node")),
       el("span.numeric", format.percent(members.reduce((sum, node) => sum + node.owns, 0))),
     );
   });
-  const up = `${nodes.filter((node) => node.up).length} of ${nodes.length}`;
+  const up = `${nodes.filter(answers).length} of ${nodes.length}`;
   const order = ring.length > ARCS_MAX ? "grouped by node" : "in token order";
+  // The range that wraps around counts as two, as in `quorate admin repair`.
+  const ranges = ring.length + Number(ring.at(-1)?.token !== TOKEN_MAX);
   return card(
-    { title: "Ring", note: `${format.plural(ring.length, "range")}, ${order}` },
+    { title: "Ring", note: `${format.plural(ring.length, "token")} and ${format.plural(ranges, "range")}, ${order}` },
     el(
       ".body",
       tag(

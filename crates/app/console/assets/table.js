@@ -21,6 +21,7 @@ import { card, empty, icon } from "./widgets.js";
  * @typedef {object} Options
  * @property {string} title
  * @property {string} [note]
+ * @property {Content} [action] Shown in the header of a table that is not searchable.
  * @property {Row[]} rows In their default order.
  * @property {Column<Row>[]} columns
  * @property {(row: Row) => string} id Identifies a row across refreshes.
@@ -121,7 +122,8 @@ function Table(options) {
         go(0);
       },
     });
-  const header = { title, note: isPaused ? "Updates are paused while a row is open." : options.note, action: search };
+  const note = isPaused ? "Updates are paused while a row is open." : options.note;
+  const header = { title, note, action: search || options.action };
   if (all.length === 0) return card(header, empty(...options.empty));
   if (rows.length === 0) return card(header, empty("No matches", "No row contains this text."));
 

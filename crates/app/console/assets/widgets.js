@@ -14,6 +14,7 @@ const ICONS = {
   critical: "M8 3h8l5 5v8l-5 5H8l-5-5V8zM9 9l6 6m0-6-6 6",
   info: `${CIRCLE}M12 11v5m0-8v0`,
   overview: "M4 4h6v9H4zM14 4h6v4h-6zM14 12h6v8h-6zM4 17h6v3H4z",
+  events: "M3 12h4l3-8 4 16 3-8h4",
   nodes: "M3 4h18v6H3zM3 14h18v6H3zM7 7v0M7 17v0",
   tables: "M3 5h18v14H3zM3 10h18M9 5v14",
   statements: "m4 6 6 6-6 6M13 18h7",

@@ -1,11 +1,13 @@
 // The Nodes page: all nodes side by side, or one node in detail.
 
 import { liveReport, withQuery } from "../api.js";
-import { useHistoryCharts } from "../chart.js";
-import { el } from "../dom.js";
+import { historyCharts, useHistoryCharts } from "../chart.js";
+import { el, h } from "../dom.js";
 import * as format from "../format.js";
+import { isSilent } from "../ring.js";
 import { table } from "../table.js";
-import { badge, card, facts, nodeLink, notice, stats } from "../widgets.js";
+import { badge, card, command, facts, nodeLink, notice, stats } from "../widgets.js";
+import { useRecentEvents } from "./events.js";
 import { REQUEST_PANELS } from "./overview.js";
 
 /** @import { Panel } from "../chart.js" */
@@ -28,9 +30,12 @@ function status(node, report) {
   const conditions = node.conditions.concat(node.disk_full ? "disk_full" : []);
   const finding = report.findings.find(({ subject }) => subject === node.address);
   if (!node.up) return ["critical", "Down"];
-  if (conditions.length > 0) return ["critical", conditions.map(format.label).join(", ")];
-  if (!node.stats && !report.local_only) return ["warning", "No reply"];
+  if (conditions.length > 0) {
+    const tone = conditions.length === 1 && isSilent(node) ? "warning" : "critical";
+    return [tone, conditions.map(format.label).join(", ")];
+  }
   if (finding) return [finding.severity, format.label(finding.check)];
+  if (!node.stats) return ["info", "Not examined"];
   return node.state === "Normal" ? ["good", "Up"] : ["info", node.state];
 }
 
@@ -67,6 +72,7 @@ function nodeTable(report) {
       { title: "Data", value: (node) => node.data_bytes, format: format.bytes },
       { title: "Disk free", value: ({ stats }) => stats?.process.disk_free_bytes, format: format.bytes },
       { title: "CPU", value: ({ stats }) => cpuShare(stats), format: format.percent },
+      { title: "CPU wait", value: ({ stats }) => stats?.recent.cpu_wait_share, format: format.percent },
       {
         title: "Requests/s",
         value: ({ stats }) => stats?.recent.secs && stats.recent.requests / stats.recent.secs,
@@ -85,6 +91,7 @@ function resources(node) {
   const { process } = node;
   return stats(
     ["CPU", format.percent(cpuShare(node)), `of ${format.plural(process.cores, "core")}`],
+    ["CPU wait", format.percent(node.recent.cpu_wait_share), "of the worker threads' time"],
     ["Memory", format.bytes(process.resident_bytes), `of ${format.bytes(process.memory_limit_bytes || null)}`],
     ["Disk free", format.bytes(process.disk_free_bytes), `of ${format.bytes(process.disk_size_bytes || null)}`],
     ["Open files", format.integer(process.open_files), `of ${format.integer(process.open_files_max || null)}`],
@@ -111,11 +118,44 @@ function clientTable(rows) {
   });
 }
 
-/** @type {(address: string, report: Report, charts: Content) => Content} */
-function nodeDetails(address, report, charts) {
+/** @type {(node: NodeReport, downSince: number) => [string, string, string]} */
+function hintWindow({ down_secs, hint_window_secs }, downSince) {
+  if (hint_window_secs == null) return ["Hint window", "Off", "The node will need a repair"];
+  const left = hint_window_secs - (down_secs ?? 0);
+  const end = format.dateTime(downSince + hint_window_secs * 1000);
+  return left >= 0
+    ? ["Hint window", `${format.seconds(left)} left`, `Ends at ${end}`]
+    : ["Hint window", "Ended", `At ${end}; the node will need a repair`];
+}
+
+/**
+ * Returns what the other nodes know about one that does not reply.
+ * @type {(node: NodeReport, report: Report) => Content}
+ */
+function outage(node, { nodes, collected_millis }) {
+  const backlogs = nodes.flatMap(({ stats }) => stats?.hints.filter(({ target }) => target === node.address) ?? []);
+  const sum = (/** @type {"hints" | "bytes"} */ field) => backlogs.reduce((sum, backlog) => sum + backlog[field], 0);
+  /** @type {[string, string, string]} */
+  const hints = [
+    "Hints waiting for it",
+    format.number(sum("hints")),
+    backlogs[0] ? `${format.bytes(sum("bytes"))} on ${format.plural(backlogs.length, "node")}` : "On the other nodes",
+  ];
+  if (node.down_secs == null) return stats(hints);
+  const since = collected_millis - node.down_secs * 1000;
+  return stats(
+    ["Down for", format.seconds(node.down_secs), `Since ${format.dateTime(since)}`],
+    hints,
+    hintWindow(node, since),
+  );
+}
+
+/** @type {(address: string, report: Report, events: Content) => Content} */
+function nodeDetails(address, report, events) {
   const node = report.nodes.find((node) => node.address === address);
   if (!node) return notice("critical", `No member of the cluster has the address ${address}.`);
   const problem = report.missing.find(({ node }) => node === address)?.reason ?? node.stats?.not_ready;
+  const finding = !node.stats && report.findings.find(({ subject }) => subject === address);
   const identity = facts({
     State: node.state,
     Datacenter: node.datacenter,
@@ -127,25 +167,36 @@ function nodeDetails(address, report, charts) {
     "Host ID": el("code", node.host_id),
   });
   return [
-    problem && notice("warning", format.sentence(problem)),
+    finding
+      ? notice("warning", el(".stack", el("p", `${finding.message} ${finding.advice}`), command(finding.command)))
+      : problem && notice("warning", format.sentence(problem)),
     card({ title: "Membership", action: badge(...status(node, report)) }, el(".body", identity)),
-    node.stats && [
-      resources(node.stats),
-      charts,
-      liveReport(withQuery("clients", { node: address }), ({ clients }) => clientTable(clients)),
-    ],
+    node.stats ? resources(node.stats) : outage(node, report),
+    events,
+    historyCharts({
+      title: node.stats ? "History" : "Last known history",
+      panels: [...REQUEST_PANELS, ...RESOURCE_PANELS],
+      node: address,
+      // Half of the period then shows the time before the outage.
+      secondsMin: 2 * (node.down_secs ?? 0),
+    }),
+    node.stats && liveReport(withQuery("clients", { node: address }), ({ clients }) => clientTable(clients)),
   ];
+}
+
+/** @param {{ address: string }} properties */
+function OneNode({ address }) {
+  const events = useRecentEvents(address);
+  return liveReport("nodes,findings", (report) => nodeDetails(address, report, events));
+}
+
+function AllNodes() {
+  const charts = useHistoryCharts({ title: "Resources", panels: RESOURCE_PANELS, startsByNode: true });
+  return liveReport("nodes,findings", (report) => [nodeTable(report), charts]);
 }
 
 /** @param {{ query: URLSearchParams }} properties */
 export function Nodes({ query }) {
   const address = query.get("node");
-  const charts = useHistoryCharts(
-    address
-      ? { title: "History", panels: [...REQUEST_PANELS, ...RESOURCE_PANELS], node: address }
-      : { title: "Resources", panels: RESOURCE_PANELS, startsByNode: true },
-  );
-  return liveReport("nodes,findings", (report) =>
-    address ? nodeDetails(address, report, charts) : [nodeTable(report), charts],
-  );
+  return address ? h(OneNode, { address }) : h(AllNodes, {});
 }

@@ -4,9 +4,10 @@ import { liveReport } from "../api.js";
 import { useHistoryCharts } from "../chart.js";
 import { el, h, tag, useState } from "../dom.js";
 import * as format from "../format.js";
-import { Ring } from "../ring.js";
+import { Ring, isSilent } from "../ring.js";
 import { table } from "../table.js";
 import { badge, card, command, icon, nodeLink, stats, tableLink } from "../widgets.js";
+import { useRecentEvents } from "./events.js";
 
 /** @import { Panel } from "../chart.js" */
 /** @import { Content } from "../dom.js" */
@@ -31,10 +32,12 @@ const canFail = (spare) => `${spare > 0 ? format.plural(spare, "more node") : "N
  * @param {Report} report
  * @returns {[tone: Tone, headline: string, detail: string]}
  */
-function availability({ cluster, nodes, findings, missing, local_only }) {
+function availability({ cluster, nodes, findings, missing }) {
   const keyspaces = cluster?.keyspaces ?? [];
   const down = nodes.filter((node) => !node.up).map((node) => format.node(node.address));
-  const silent = local_only ? [] : missing.map(({ node }) => format.node(node)).filter((node) => !down.includes(node));
+  const silent = nodes
+    .filter((node) => node.up && (isSilent(node) || missing.some((absent) => absent.node === node.address)))
+    .map((node) => format.node(node.address));
   const isWhole = down.length + silent.length === 0;
   const spare = Math.min(...keyspaces.map(({ quorum }) => quorum.spare_nodes));
   const weakest = keyspaces.filter(({ quorum }) => quorum.spare_nodes <= Math.max(spare, -1));
@@ -42,7 +45,8 @@ function availability({ cluster, nodes, findings, missing, local_only }) {
   const detail = [
     isWhole && (nodes.length === 1 ? "The only node is up." : `All ${nodes.length} nodes are up.`),
     down.length > 0 && `${format.list(down)} ${down.length === 1 ? "is" : "are"} down.`,
-    silent.length > 0 && `${format.list(silent)} did not reply.`,
+    silent.length > 0 &&
+      `${format.list(silent)} did not reply, and ${silent.length === 1 ? "counts" : "count"} as failed.`,
     spare >= 0 && weakest.length < keyspaces.length && `The margin is smallest in ${names}.`,
     `The health checks found ${findings.length > 0 ? format.plural(findings.length, "fault") : "no faults"}.`,
   ]
@@ -103,24 +107,30 @@ function figures({ nodes }) {
   const highest = (/** @type {(stats: NodeStats) => number | null} */ value) =>
     Math.max(...replies.flatMap((stats) => value(stats) || []));
   const lag = highest((stats) => stats.replica_lag_ms);
+  const isPartial = replies.length < nodes.length;
+  const coverage = isPartial ? `${replies.length} of ${nodes.length} nodes` : "slowest node";
   const data = nodes.reduce((total, node) => total + (node.data_bytes ?? 0), 0);
   return stats(
     [
       "Requests per second",
       format.number(sum(({ last_minute: { secs, requests } }) => secs && requests / secs)),
-      "Last minute",
+      isPartial ? `Last minute, ${coverage}` : "Last minute",
     ],
     [
       "Read latency, p99",
       format.micros(highest((stats) => stats.last_minute.reads.p99_micros)),
-      "Last minute, slowest node",
+      `Last minute, ${coverage}`,
     ],
     [
       "Write latency, p99",
       format.micros(highest((stats) => stats.last_minute.writes.p99_micros)),
-      "Last minute, slowest node",
+      `Last minute, ${coverage}`,
     ],
-    ["Replica lag", lag > 0 ? `≤ ${format.seconds(Math.ceil(lag / 1000))}` : format.MISSING, "Proven bound"],
+    [
+      "Replica lag",
+      lag > 0 ? `≤ ${format.seconds(Math.ceil(lag / 1000))}` : format.MISSING,
+      isPartial ? `Proven bound, ${coverage}` : "Proven bound",
+    ],
     ["Data", format.bytes(data), `${format.bytes(sum(({ process }) => process.disk_free_bytes))} free`],
   );
 }
@@ -162,11 +172,13 @@ function keyspaceTable(keyspaces) {
 
 export function Overview() {
   const charts = useHistoryCharts({ title: "Requests", panels: REQUEST_PANELS });
+  const events = useRecentEvents();
   return liveReport("overview", (report, isStale) => [
     !isStale && banner(report),
     report.findings.length > 0 && h(Findings, { report }),
     figures(report),
     el(".split", h(Ring, { report }), charts),
+    events,
     keyspaceTable(report.cluster?.keyspaces ?? []),
   ]);
 }

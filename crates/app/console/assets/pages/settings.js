@@ -6,12 +6,27 @@ import * as format from "../format.js";
 import { table } from "../table.js";
 import { command, facts, notice, segmented } from "../widgets.js";
 
+/** @import { Content } from "../dom.js" */
 /** @import { Setting, SettingValues } from "../report.js" */
 
 const SOURCES = { cluster: "Cluster", local: "This node", default: "Default" };
 
-/** @param {string} text */
-const value = (text) => (text ? el("code", text) : el("span.muted", "Not set"));
+/** The units of settings, largest first. @type {[names: RegExp, Record<string, number>][]} */
+const UNITS = [
+  [/_bytes|^(batch|column_value)_size_/, { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 }],
+  [/_ms$/, { d: 86400e3, h: 3600e3, min: 60e3, s: 1e3, ms: 1 }],
+];
+
+/**
+ * Returns a value. A size or a duration has the largest unit that keeps it exact.
+ * @type {(name: string, text: string) => Content}
+ */
+function value(name, text) {
+  const units = /^[1-9]\d{0,14}$/.test(text) && UNITS.find(([names]) => names.test(name))?.[1];
+  const unit = Object.entries(units || {}).find(([, size]) => Number(text) % size === 0);
+  if (unit) return el("code", `${Number(text) / unit[1]} ${unit[0]}`);
+  return text ? el("code", text) : el("span.muted", "Not set");
+}
 
 /** @param {Setting} setting */
 function source({ source, author, changed_at_ms }) {
@@ -25,7 +40,10 @@ function source({ source, author, changed_at_ms }) {
 /** @param {Setting} setting */
 function details(setting) {
   return [
-    facts({ Default: value(setting.default), "Configured on this node": value(setting.local) }),
+    facts({
+      Default: value(setting.name, setting.default),
+      "Configured on this node": value(setting.name, setting.local),
+    }),
     setting.live
       ? command(`quorate admin settings set ${setting.name} ${format.shellWord(setting.value)}`)
       : el("p.muted", "To change this setting, edit the node's configuration and restart the node."),
@@ -36,7 +54,7 @@ function details(setting) {
 /** @param {SettingValues} setting */
 function difference({ name, values }) {
   const lines = Object.entries(values).map(([text, nodes]) =>
-    el("li", value(text), ` on ${format.list(nodes.map(format.node))}`),
+    el("li", value(name, text), ` on ${format.list(nodes.map(format.node))}`),
   );
   return notice("warning", el("strong", `${name} differs between nodes`), el("ul", lines));
 }
@@ -64,7 +82,7 @@ export function Settings() {
           cell: (row) => [el("code", row.name), el("small", row.description)],
           wide: true,
         },
-        { title: "Value", value: (row) => row.value, cell: (row) => el("span.wrap", value(row.value)) },
+        { title: "Value", value: (row) => row.value, cell: (row) => el("span.wrap", value(row.name, row.value)) },
         { title: "Source", value: (row) => SOURCES[row.source], cell: source },
         {
           title: "Change",

@@ -16,6 +16,25 @@ const RUNNING_MICROS_MIN = 100_000;
 /** @param {SlowQuery} query */
 const slowestStep = (query) => [...query.steps].sort((a, b) => b.micros - a.micros)[0]?.name;
 
+/** @param {SlowQuery} query */
+const work = (query) => query.duration_micros - query.waiting_micros;
+
+/** @param {SlowQuery} query */
+const mostlyWaited = (query) => query.waiting_micros > work(query);
+
+/**
+ * Returns the table whose slow queries did the most work, and that time. Other tables may just have waited for it.
+ * @param {SlowQuery[]} rows
+ */
+function busiestTable(rows) {
+  /** @type {Map<string, number>} */
+  const sums = new Map();
+  for (const row of rows.filter((row) => row.table && !mostlyWaited(row))) {
+    sums.set(format.tableName(row), (sums.get(format.tableName(row)) ?? 0) + work(row));
+  }
+  return [...sums].sort((a, b) => b[1] - a[1])[0];
+}
+
 /** Shows what the slow queries have in common. @param {SlowQuery[]} rows */
 function summary(rows) {
   /** @type {(name: string, value: (row: SlowQuery) => string) => [string, string, string]} */
@@ -25,9 +44,11 @@ function summary(rows) {
     const [key, count] = [...counts].sort((a, b) => b[1] - a[1])[0] ?? [format.MISSING, 0];
     return [name, key, `in ${count} of ${rows.length}`];
   };
+  const busiest = busiestTable(rows);
   return stats(
     ["Slow queries", format.integer(rows.length), `since ${format.dateTime(rows.at(-1)?.started_millis)}`],
-    mostCommon("Most affected table", (row) => row.table && format.tableName(row)),
+    ["Most work", busiest?.[0] ?? format.MISSING, busiest ? `${format.micros(busiest[1])} in all` : "None stands out"],
+    ["Mostly waited", format.integer(rows.filter(mostlyWaited).length), "for other requests, disks or the network"],
     mostCommon("Slowest step", (row) => format.label(slowestStep(row) ?? "")),
     mostCommon("Slowest replica", (row) => format.node(row.replicas[0]?.node ?? "")),
   );
@@ -66,6 +87,7 @@ function details(query) {
     facts({
       Started: format.dateTime(query.started_millis),
       Table: query.table && tableLink(format.tableName(query)),
+      Work: `About ${format.micros(work(query))}`,
       Level: query.consistency,
       Coordinator: nodeLink(query.node),
       Role: query.role,
@@ -97,6 +119,7 @@ function slowTable(rows) {
         format: (millis) => (Date.now() - Number(millis) < 86400e3 ? format.time : format.dateTime)(millis),
       },
       { title: "Duration", value: (row) => row.duration_micros, format: format.micros },
+      { title: "Waiting", value: (row) => row.waiting_micros / row.duration_micros, format: format.percent },
       {
         title: "Statement",
         value: (row) => row.statement,
@@ -114,6 +137,7 @@ function slowTable(rows) {
         cell: (row) => row.replicas[0] && nodeLink(row.replicas[0].node),
       },
       { title: "Scanned", value: (row) => row.rows_scanned, format: format.number },
+      { title: "Tombstones", value: (row) => row.tombstones, format: format.number },
       { title: "Role", value: (row) => row.role, cell: (row) => row.role && el("span.clip", row.role) },
     ],
   });

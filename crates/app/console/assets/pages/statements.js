@@ -1,10 +1,10 @@
-// The Statements page: the statements that take the most time.
+// The Statements page: the statements that do the most work.
 
 import { liveReport } from "../api.js";
-import { el } from "../dom.js";
+import { el, useState } from "../dom.js";
 import * as format from "../format.js";
 import { table } from "../table.js";
-import { badge, command, facts, link, meter, statement, tableLink } from "../widgets.js";
+import { badge, command, facts, link, meter, segmented, statement, tableLink } from "../widgets.js";
 
 /** @import { Statement } from "../report.js" */
 
@@ -13,6 +13,12 @@ import { badge, command, facts, link, meter, statement, tableLink } from "../wid
  * @type {<Row extends { keyspace: string, table: string }>(rows: Row[], name: string | null) => Row[]}
  */
 export const ofTable = (rows, name) => rows.filter((row) => !name || format.tableName(row) === name);
+
+/** The keyspaces whose tables drivers read for the schema and the topology. */
+const SYSTEM_KEYSPACE = /^system(_(auth|distributed|schema|traces|views|virtual_schema))?$/;
+
+/** @param {Statement} row */
+const work = (row) => row.total_micros - row.waiting_micros;
 
 /** Returns the same notes as `StatementStats::notes`. @param {Statement} row */
 function notes(row) {
@@ -36,7 +42,8 @@ function details(row) {
       Sampled: format.integer(row.samples),
       "Total time": format.micros(row.total_micros),
       "Slowest call": format.micros(row.calls.max_micros),
-      "Tombstones per call": format.number(row.tombstones / row.calls.count),
+      "Waiting time": format.micros(row.waiting_micros),
+      "Most tombstones in a call": format.integer(row.tombstones_max),
       "See also": row.table && link("slow-queries", { table: name }, "Slow queries of this table"),
     }),
   ];
@@ -44,12 +51,15 @@ function details(row) {
 
 /** @param {Statement[]} rows */
 export function statementTable(rows, pageRows = 25) {
-  const total = rows.reduce((sum, row) => sum + row.total_micros, 0);
+  const total = rows.reduce((sum, row) => sum + work(row), 0);
   const period = Math.max(...rows.map((row) => row.window_secs));
   return table({
-    title: "Statements by total time",
-    note: rows[0] && `Estimated from samples of the last ${period} s. Rows are counted per call.`,
-    rows,
+    title: "Statements by work",
+    note:
+      rows[0] &&
+      `Estimated from samples of the last ${period} s. Waiting is the share of a statement's time that its own ` +
+        "rows and tombstones do not explain. Counts are per call.",
+    rows: [...rows].sort((a, b) => work(b) - work(a)),
     id: (row) => `${format.tableName(row)} ${row.statement}`,
     details,
     pausesWhenOpen: true,
@@ -64,20 +74,26 @@ export function statementTable(rows, pageRows = 25) {
         wide: true,
       },
       {
-        title: "Share of time",
-        value: (row) => row.total_micros,
+        title: "Share of work",
+        value: work,
         format: format.micros,
-        cell: (row) => meter(row.total_micros / total, format.percent(row.total_micros / total)),
+        cell: (row) => meter(work(row) / total, format.percent(work(row) / total)),
       },
+      { title: "Waiting", value: (row) => row.waiting_micros / row.total_micros, format: format.percent },
       { title: "Calls/s", value: (row) => row.calls.per_second, format: format.number },
       { title: "p50", value: (row) => row.calls.p50_micros, format: format.micros },
       { title: "p99", value: (row) => row.calls.p99_micros, format: format.micros },
       { title: "Scanned", value: (row) => row.rows_scanned / row.calls.count, format: format.number },
       { title: "Returned", value: (row) => row.rows_returned / row.calls.count, format: format.number },
+      { title: "Tombstones", value: (row) => row.tombstones / row.calls.count, format: format.number },
     ],
   });
 }
 
 export function Statements() {
-  return liveReport("statements", (report) => statementTable(report.statements));
+  const [showsSystem, setShowsSystem] = useState(false);
+  return liveReport("statements", ({ statements }) => [
+    el(".row", segmented("Tables", { "User tables": false, "With system tables": true }, showsSystem, setShowsSystem)),
+    statementTable(statements.filter((row) => showsSystem || !SYSTEM_KEYSPACE.test(row.keyspace))),
+  ]);
 }

@@ -1,14 +1,22 @@
 // The Tables page: the size and load of all tables or of one, with their hot and large partitions.
 
 import { liveReport, withQuery } from "../api.js";
+import { historyCharts } from "../chart.js";
 import { el } from "../dom.js";
 import * as format from "../format.js";
 import { table } from "../table.js";
-import { link, meter, nodeLink, stats, tableLink } from "../widgets.js";
+import { card, link, meter, nodeLink, statement, stats, tableLink } from "../widgets.js";
 import { ofTable, statementTable } from "./statements.js";
 
+/** @import { Panel } from "../chart.js" */
 /** @import { HotPartition, Partition, Report, Table } from "../report.js" */
 /** @import { Column } from "../table.js" */
+
+/** @type {Panel[]} */
+const PANELS = [
+  { title: "Requests per second", series: { Reads: "reads", Writes: "writes" } },
+  { title: "Latency, p99", series: { Reads: "read_p99", Writes: "write_p99" } },
+];
 
 /** @param {Table} row */
 const requestRate = (row) => row.reads.per_second + row.writes.per_second;
@@ -137,7 +145,14 @@ function summary(row) {
       link("consistency", query, "staleness"),
       ".",
     ),
+    historyCharts({ title: "History", panels: PANELS, table: query.table }),
   ];
+}
+
+/** @param {Table} row */
+function schema(row) {
+  const note = "Without comments, mask arguments and view conditions. `DESCRIBE TABLE` prints the full text.";
+  return card({ title: "Schema", note }, el(".body.stack.schema", row.schema.map(statement)));
 }
 
 /** @param {{ query: URLSearchParams }} properties */
@@ -146,6 +161,7 @@ export function Tables({ query }) {
   const path = name ? withQuery("tables,partitions,statements", { table: name }) : "tables,partitions";
   return liveReport(path, (report) => [
     name ? [report.tables.map(summary), statementTable(ofTable(report.statements, name), 5)] : allTables(report.tables),
+    name && report.tables.map(schema),
     hotTable(report),
     largeTable(report),
   ]);
