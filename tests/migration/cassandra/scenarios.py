@@ -152,7 +152,8 @@ def runs_of_tombstones_within_a_partition_are_passed():
     columns = [f"v{number}" for number in range(100)]
     definitions = f"k int, s int STATIC, {' int, '.join(columns)} int"
     source.query(f"CREATE TABLE a ({definitions}, c int, PRIMARY KEY (k, c))")
-    source.query(f"CREATE TABLE b ({definitions}, g text, c int, PRIMARY KEY (k, g, c)) WITH CLUSTERING ORDER BY (g DESC, c DESC)")
+    order = "WITH CLUSTERING ORDER BY (g DESC, c DESC)"
+    source.query(f"CREATE TABLE b ({definitions}, g text, c int, PRIMARY KEY (k, g, c)) {order}")
     # Rows 100 to 1,299 get 120,000 tombstones. The partition of `a` begins with them, and that of `b` has them inside.
     for table, names, values, where, live in [
         ("a", "", "", "", range(1300, 1310)),
