@@ -3,6 +3,7 @@
 
 mod address;
 mod cluster_creation;
+mod config_check;
 mod encryption;
 mod join;
 mod load;

@@ -36,7 +36,7 @@ pub use membership::metadata_log::{
     recorded_metadata,
 };
 pub use membership::readiness::NotReady;
-pub use node::startup::StartError;
+pub use node::startup::{StartError, check_membership};
 pub use node::{Node, critical_job};
 pub use services::backup::{
     ArchiveReader, BackupError, BackupService, JobStatus, NodeArchive, Provenance, RestoreFrom,

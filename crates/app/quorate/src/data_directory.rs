@@ -2,15 +2,29 @@
 
 use crate::permissions::{LOST_AND_FOUND, make_private};
 use crate::settings::Settings;
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use quorate_storage::BlobStore;
+use quorate_types::HostId;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use uuid::Uuid;
 
 /// The blob with this node's host id. It is the first file that a node writes.
 pub(crate) const HOST_ID_BLOB: &str = "host-id";
 
 /// Checks that a new node would not mistake existing files for its own, and makes the node's files private.
 pub(crate) fn claim(settings: &Settings) -> anyhow::Result<()> {
+    check_for_foreign_files(settings)?;
+    restrict_permissions(settings, &settings.engine()?.own_paths()).with_context(|| {
+        format!(
+            "cannot check the file permissions in {}",
+            settings.data_directory.display()
+        )
+    })
+}
+
+/// Fails if the node is new, and other files are at the paths that it would use. Reads only.
+pub(crate) fn check_for_foreign_files(settings: &Settings) -> anyhow::Result<()> {
     let directory = &settings.data_directory;
     let engine = settings.engine()?;
     let own_paths = engine.own_paths();
@@ -30,12 +44,30 @@ pub(crate) fn claim(settings: &Settings) -> anyhow::Result<()> {
             }
         }
     }
-    restrict_permissions(settings, &own_paths).with_context(|| {
-        format!(
-            "cannot check the file permissions in {}",
-            directory.display()
-        )
-    })
+    Ok(())
+}
+
+/// Returns the host id that the node has stored at its first start.
+pub(crate) fn stored_host_id(blobs: &BlobStore) -> anyhow::Result<Option<HostId>> {
+    let bytes = blobs
+        .load(HOST_ID_BLOB)
+        .context("cannot read the file 'host-id' in the data directory")?;
+    bytes
+        .map(|bytes| Uuid::from_slice(&bytes).map(HostId))
+        .transpose()
+        .context("the file 'host-id' in the data directory is corrupt")
+}
+
+/// Checks that a member of a cluster has its table files. Otherwise it would count towards quorums
+/// without the rows that it has acknowledged.
+pub(crate) fn check_table_files(settings: &Settings, host_id: HostId) -> anyhow::Result<()> {
+    ensure!(
+        settings.engine()?.has_tables(),
+        "this node's table files are missing from {}/rocksdb; restore the whole data directory from a single backup, or empty it and start with --replace {host_id} \
+         to stream the data from the other replicas",
+        settings.data_directory.display()
+    );
+    Ok(())
 }
 
 /// Returns whether a path holds anything. An empty directory, or a link to one, may have been prepared for the node.

@@ -3,7 +3,7 @@
 mod rotating_file;
 mod writer;
 
-pub(crate) use rotating_file::is_file_of_log;
+pub(crate) use rotating_file::{check_regular_file, is_file_of_log};
 
 pub(crate) use writer::LineWriter;
 
@@ -106,7 +106,7 @@ impl Logs {
 }
 
 /// Rejects settings with which the audit log would silently miss records.
-fn check_settings(settings: &Settings) -> anyhow::Result<()> {
+pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     let is_name = |name: &str| {
         !name.is_empty()
             && name

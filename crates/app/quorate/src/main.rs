@@ -2,6 +2,7 @@
 
 mod addresses;
 mod budget;
+mod check_config;
 mod data_directory;
 mod dev;
 mod disk_advice;
@@ -59,6 +60,8 @@ struct Cli {
 enum Command {
     /// Run a node
     Serve(serve::ServeArgs),
+    /// Check a node's settings, certificates and directories, without starting or disturbing it
+    CheckConfig(check_config::CheckArgs),
     /// Open the CQL shell
     Shell(Box<quorate_shell::ShellArgs>),
     /// Inspect and manage a cluster (the equivalent of nodetool)
@@ -91,6 +94,7 @@ fn main() -> ExitCode {
     };
     let outcome = match cli.command {
         Command::Serve(args) => serve::run(&args),
+        Command::CheckConfig(args) => check_config::run(&args),
         Command::Shell(args) => run(quorate_shell::run(*args)),
         Command::Admin(args) => run(quorate_admin::run(*args)),
         Command::Import(args) => run(quorate_import::run(*args)),

@@ -338,13 +338,9 @@ async fn open(
 ) -> anyhow::Result<Opened> {
     let (blobs, is_new, lock) = open_blobs(settings, args)?;
     let host_id = host_id(&blobs).await?;
-    // Otherwise the node would count towards quorums without the rows that it has acknowledged.
-    anyhow::ensure!(
-        is_new || settings.engine()?.has_tables(),
-        "this node's table files are missing from {}/rocksdb; restore the whole data directory from a single backup, or empty it and start with --replace {host_id} \
-         to stream the data from the other replicas",
-        settings.data_directory.display()
-    );
+    if !is_new {
+        data_directory::check_table_files(settings, host_id)?;
+    }
     let (logs, log_writers) = Logs::open(settings, log)?;
     let identities = settings.identities()?;
     identities
@@ -604,14 +600,8 @@ impl Servers {
 
 /// Returns this node's host id, which is generated and persisted at its first start.
 async fn host_id(blobs: &BlobStore) -> anyhow::Result<HostId> {
-    if let Some(bytes) = blobs
-        .load(HOST_ID_BLOB)
-        .context("cannot read the file 'host-id' in the data directory")?
-    {
-        return Ok(HostId(
-            Uuid::from_slice(&bytes)
-                .context("the file 'host-id' in the data directory is corrupt")?,
-        ));
+    if let Some(host_id) = data_directory::stored_host_id(blobs)? {
+        return Ok(host_id);
     }
     let fresh = Uuid::new_v4();
     let written = blobs.persist(HOST_ID_BLOB, fresh.as_bytes().to_vec()).await;

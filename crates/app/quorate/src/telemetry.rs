@@ -94,6 +94,13 @@ fn unix_millis() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
+/// Checks the setting `log_filter`, without starting to log.
+pub(crate) fn check_filter(filter: &str) -> anyhow::Result<()> {
+    ReloadableFilter::new(filter)
+        .map(drop)
+        .context("invalid log_filter")
+}
+
 /// Starts logging.
 pub(crate) fn start(format: &str, filter: &str) -> anyhow::Result<ProcessLog> {
     let (filtering, filter) = ReloadableFilter::new(filter).context("invalid log_filter")?;

@@ -166,6 +166,34 @@ pub enum StartError {
     Refused(String),
 }
 
+/// Checks that a node's settings agree with the metadata that it has stored.
+///
+/// # Errors
+/// [`StartError::OtherCluster`] or [`StartError::Moved`].
+pub fn check_membership(
+    metadata: &quorate_cluster::Metadata,
+    host_id: HostId,
+    cluster_name: &str,
+    datacenter: &str,
+    rack: &str,
+) -> Result<(), StartError> {
+    if metadata.epoch != Epoch::NONE && metadata.cluster_name != cluster_name {
+        return Err(StartError::OtherCluster {
+            stored: metadata.cluster_name.clone(),
+            configured: cluster_name.to_owned(),
+        });
+    }
+    if let Some(joined) = metadata.nodes.get(&host_id)
+        && !metadata.is_in_rack(host_id, datacenter, rack)
+    {
+        return Err(StartError::Moved {
+            datacenter: joined.datacenter.clone(),
+            rack: joined.rack.clone(),
+        });
+    }
+    Ok(())
+}
+
 /// Finds or creates the cluster, joins it and starts the background jobs.
 #[derive(Clone)]
 pub(crate) struct Startup<W: World>(Arc<StartupInner<W>>);
@@ -319,20 +347,13 @@ impl<W: World> Node<W> {
     ) -> Result<Self, StartError> {
         let (mut metadata, mut log) =
             metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)?;
-        if metadata.epoch != Epoch::NONE && metadata.cluster_name != config.cluster_name {
-            return Err(StartError::OtherCluster {
-                stored: metadata.cluster_name,
-                configured: config.cluster_name,
-            });
-        }
-        if let Some(joined) = metadata.nodes.get(&identity.host_id)
-            && !metadata.is_in_rack(identity.host_id, &identity.datacenter, &identity.rack)
-        {
-            return Err(StartError::Moved {
-                datacenter: joined.datacenter.clone(),
-                rack: joined.rack.clone(),
-            });
-        }
+        check_membership(
+            &metadata,
+            identity.host_id,
+            &config.cluster_name,
+            &identity.datacenter,
+            &identity.rack,
+        )?;
         let (generation, previous) = next_generation(&world).await?;
         let mut gossip = Gossip::new(
             GossipConfig {

@@ -92,14 +92,20 @@ fn has_records(path: &Path) -> bool {
     is_readable && RECORD_MARKERS.iter().any(|marker| head.contains(marker))
 }
 
-/// Opens or creates a file durably, and ends its last line if a crash has left that incomplete.
-fn open_for_append(path: &Path) -> io::Result<File> {
+/// Fails if something other than a regular file is at the path of a log.
+pub(crate) fn check_regular_file(path: &Path) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|existing| !existing.is_file()) {
         return Err(io::Error::new(
             ErrorKind::InvalidInput,
             "it is not a regular file, so it cannot be rotated",
         ));
     }
+    Ok(())
+}
+
+/// Opens or creates a file durably, and ends its last line if a crash has left that incomplete.
+fn open_for_append(path: &Path) -> io::Result<File> {
+    check_regular_file(path)?;
     let mut file = File::options()
         .create(true)
         .read(true)

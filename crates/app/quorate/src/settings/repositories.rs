@@ -4,6 +4,7 @@ use super::Settings;
 use anyhow::{Context, ensure};
 use quorate_stores::RepositorySettings;
 use std::collections::BTreeMap;
+use std::path::Path;
 use toml::Value;
 
 impl Settings {
@@ -15,6 +16,12 @@ impl Settings {
             Ok((name.clone(), settings))
         });
         parsed.collect()
+    }
+
+    /// Returns the directory of a repository, or `None` if it is in an object store.
+    pub(crate) fn repository_directory(&self, name: &str) -> Option<&Path> {
+        let url = self.repositories.get(name)?.get("url")?.as_str()?;
+        url.strip_prefix("file://").map(Path::new)
     }
 }
 

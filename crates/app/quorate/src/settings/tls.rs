@@ -104,11 +104,17 @@ impl Settings {
         Ok(files)
     }
 
+    /// Returns the reasons why other nodes would reject this node's certificate.
+    pub(crate) fn own_certificate_problems(&self, internode: Option<&Identity>) -> Vec<String> {
+        let name = Some(self.internode_tls_name.as_str()).filter(|name| !name.is_empty());
+        internode
+            .map(|own| own.node_certificate_problems(self.advertised(), name))
+            .unwrap_or_default()
+    }
+
     /// Logs the reasons why other nodes would reject this node's certificate.
     pub(crate) fn warn_of_own_certificate(&self, internode: Option<&Identity>) {
-        let name = Some(self.internode_tls_name.as_str()).filter(|name| !name.is_empty());
-        let flaws = internode.map(|own| own.node_certificate_problems(self.advertised(), name));
-        for flaw in flaws.into_iter().flatten() {
+        for flaw in self.own_certificate_problems(internode) {
             tracing::error!(
                 flaw,
                 "other nodes will reject this node's certificate; replace internode_tls_certificate"
