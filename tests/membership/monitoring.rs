@@ -236,6 +236,13 @@ async fn exercise_backups(
 
 #[test]
 #[ignore = "release tier: process"]
+fn alerts_tell_clusters_apart() -> anyhow::Result<()> {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/membership/two_clusters.yaml");
+    promtool(&["test", "rules", cases], "")
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring/alerts.yaml");
     let rules = rules.to_str().context("a path is text")?;
@@ -320,7 +327,10 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
                 let Some(query) = panel["targets"][0]["expr"].as_str() else {
                     continue;
                 };
-                let query = query.replace("$__rate_interval", "10s");
+                let query = query
+                    .replace("$__rate_interval", "10s")
+                    .replace("$job", "quorate")
+                    .replace("$cluster", "");
                 until_shown(&address, &query).await?;
             }
             until_shown(

@@ -2,15 +2,15 @@ groups:
   - name: quorate
     rules:
       - alert: QuorateSilent
-        expr: "absent(quorate_build_info)"
+        expr: "max without (instance, pod) (up{job=~\"quorate.*\"}) == 0 or (max without (instance, pod, version) (max_over_time(quorate_build_info[1h]) unless on (instance) quorate_build_info) unless max without (instance, pod, version) (quorate_build_info)) or on () absent(quorate_build_info)"
         for: 1m
         labels:
           severity: page
         annotations:
-          summary: "Prometheus receives no metrics from any Quorate node."
+          summary: "Prometheus receives no metrics from any node of a Quorate cluster."
           description: "Check that the nodes are running, and read the end of their logs."
       - alert: QuorateNoQuorum
-        expr: "max by (keyspace) (quorate_ranges_without_quorum) > 0"
+        expr: "max without (instance, pod) (quorate_ranges_without_quorum) > 0"
         for: 1m
         labels:
           severity: page
@@ -130,7 +130,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} has less than 20% free space, or is predicted to fill up within a day."
           description: "Add a node. `quorate admin plan join` shows how much data it would take over."
       - alert: QuorateOneFailureAway
-        expr: "max by (keyspace) (quorate_ranges_one_failure_from_it) > 0"
+        expr: "max without (instance, pod) (quorate_ranges_one_failure_from_it) > 0"
         for: 15m
         labels:
           severity: ticket
@@ -138,7 +138,7 @@ groups:
           summary: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}."
           description: "Start or replace the node that is down."
       - alert: QuorateNodeDown
-        expr: "max(quorate_peers{state=\"down\"}) > 0"
+        expr: "max without (instance, pod, state) (quorate_peers{state=\"down\"}) > 0"
         for: 15m
         labels:
           severity: ticket
@@ -146,7 +146,7 @@ groups:
           summary: "At least one node sees another node as down."
           description: "Find the node with `quorate admin status` and start it. If it is permanently lost, replace it."
       - alert: QuorateUnwatched
-        expr: "up{job=\"quorate\"} == 0"
+        expr: "up{job=~\"quorate.*\"} == 0"
         for: 15m
         labels:
           severity: ticket
@@ -154,7 +154,7 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, so disk and certificate alerts cannot fire for that node."
           description: "Check the scrape error on the Targets page of Prometheus."
       - alert: QuorateMetadataStuck
-        expr: "max(quorate_metadata_majority) == 0"
+        expr: "max without (instance, pod) (quorate_metadata_majority) == 0"
         for: 5m
         labels:
           severity: ticket
@@ -162,7 +162,7 @@ groups:
           summary: "A majority of the metadata replicas is down, so schema and topology changes fail."
           description: "Start the metadata replicas, which `quorate admin describecluster` lists. If they are permanently lost, run `quorate admin recover`."
       - alert: QuorateRepairOld
-        expr: "quorate_repair_age_seconds > on (instance) group_left () (3 * quorate_repair_interval_seconds)"
+        expr: "quorate_repair_age_seconds > ignoring (keyspace, table) group_left () (3 * quorate_repair_interval_seconds)"
         for: 1h
         labels:
           severity: ticket
@@ -170,7 +170,7 @@ groups:
           summary: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have not been fully repaired for three repair intervals."
           description: "Run `quorate admin repair --why` to see what blocks the repair."
       - alert: QuorateNeverCompared
-        expr: "max by (keyspace, table) (quorate_ranges_never_compared) > 0"
+        expr: "max without (instance, pod) (quorate_ranges_never_compared) > 0"
         for: 2d
         labels:
           severity: ticket
@@ -194,7 +194,7 @@ groups:
           summary: "{{ $labels.instance }} cannot write its audit log fast enough, so it has dropped records or refused requests."
           description: "Check the node's log and the disk that holds the audit log."
       - alert: QuorateRefusing
-        expr: "sum by (instance) (rate(quorate_requests_total{result=~\"overloaded|timeout|failed|unavailable\"}[5m])) > 0.01 * sum by (instance) (rate(quorate_requests_total[5m]))"
+        expr: "sum without (operation, level, result) (rate(quorate_requests_total{result=~\"overloaded|timeout|failed|unavailable\"}[5m])) > 0.01 * sum without (operation, level, result) (rate(quorate_requests_total[5m]))"
         for: 5m
         labels:
           severity: ticket
@@ -202,7 +202,7 @@ groups:
           summary: "More than 1% of the requests to {{ $labels.instance }} fail with Overloaded, Unavailable, a timeout or a server error."
           description: "Check quorate_requests_total on the dashboard to see which requests fail and with which result."
       - alert: QuorateSlow
-        expr: "histogram_quantile(0.99, sum by (le, operation) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum by (le, operation) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05"
+        expr: "histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05"
         for: 10m
         labels:
           severity: ticket
@@ -218,7 +218,7 @@ groups:
           summary: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers."
           description: "Check time synchronization on the nodes, for example with `chronyc tracking`."
       - alert: QuorateMovementStuck
-        expr: "max(quorate_movement_step{step=\"copying\"}) == 1 and max(changes(quorate_movement_bytes[1h])) == 0"
+        expr: "max without (instance, pod, step) (quorate_movement_step{step=\"copying\"}) == 1 and max without (instance, pod, state) (changes(quorate_movement_bytes[1h])) == 0"
         for: 1h
         labels:
           severity: ticket
@@ -234,7 +234,7 @@ groups:
           summary: "A TLS certificate of {{ $labels.instance }} expires within two weeks. New connections will fail after that."
           description: "Replace the certificate and key files. The node reloads them without a restart."
       - alert: QuorateNotFinalized
-        expr: "max(quorate_level{of=\"build\"}) > max(quorate_level{of=\"cluster\"})"
+        expr: "max without (instance, pod, of) (quorate_level{of=\"build\"}) > max without (instance, pod, of) (quorate_level{of=\"cluster\"})"
         for: 7d
         labels:
           severity: ticket

@@ -8,6 +8,9 @@ use std::fmt::Write;
 /// Panels side by side, of Grafana's 24 columns.
 const PANEL_WIDTH: usize = 8;
 const PANEL_HEIGHT: usize = 7;
+/// Selects the cluster that the dashboard's variables name. An empty `$cluster` matches series that
+/// lack the label. The job also excludes other programs, which export the same process metrics.
+const CLUSTER: &str = r#"{job="$job",cluster="$cluster"}"#;
 
 /// Quotes a string for YAML, which accepts JSON strings.
 fn quoted(text: &str) -> String {
@@ -36,12 +39,7 @@ pub(crate) fn alerts() -> String {
 /// Returns the PromQL query and the legend for a metric's panel.
 fn query_of(metric: &Metric) -> (String, String) {
     let name = metric.name;
-    // Other programs export the process metrics under the same names.
-    let series = if name.starts_with("process_") {
-        format!("{name}{{job=\"quorate\"}}")
-    } else {
-        name.to_owned()
-    };
+    let series = format!("{name}{CLUSTER}");
     let by = metric.labels.join(", ");
     let legend: Vec<_> = metric
         .labels
@@ -63,7 +61,7 @@ fn query_of(metric: &Metric) -> (String, String) {
             let by: Vec<_> = all.collect();
             let by = by.join(", ");
             let query = format!(
-                "histogram_quantile(0.99, sum by ({by}) (rate({name}_bucket[$__rate_interval])))"
+                "histogram_quantile(0.99, sum by ({by}) (rate({name}_bucket{CLUSTER}[$__rate_interval])))"
             );
             (query, format!("{legend} p99").trim().to_owned())
         }
@@ -86,6 +84,18 @@ fn unit_of(metric: &Metric) -> &'static str {
     } else {
         "short"
     }
+}
+
+/// Returns a dashboard variable that offers the values of a label in `series`.
+fn label_variable(label: &str, series: &str) -> Value {
+    json!({
+        "name": label,
+        "type": "query",
+        "datasource": {"type": "prometheus", "uid": "${source}"},
+        "query": format!("label_values({series}, {label})"),
+        "refresh": 2, // whenever the time range changes
+        "sort": 1,
+    })
 }
 
 /// Returns the Grafana dashboard, with a row for each question of the catalogue.
@@ -128,7 +138,11 @@ pub(crate) fn dashboard() -> String {
         "schemaVersion": 39,
         "refresh": "10s",
         "time": {"from": "now-1h", "to": "now"},
-        "templating": {"list": [{"name": "source", "type": "datasource", "query": "prometheus"}]},
+        "templating": {"list": [
+            {"name": "source", "type": "datasource", "query": "prometheus"},
+            label_variable("job", "quorate_build_info"),
+            label_variable("cluster", r#"quorate_build_info{job="$job"}"#),
+        ]},
         "panels": panels,
     });
     format!("{dashboard:#}\n")
@@ -176,20 +190,20 @@ mod tests {
     }
 
     #[test]
-    fn dashboard_queries_do_not_match_other_programs() {
+    fn dashboard_queries_select_one_cluster() {
         for metric in CATALOGUE {
             let (query, _) = query_of(metric);
-            assert!(
-                metric.name.starts_with("quorate_") || query.contains("{job=\"quorate\"}"),
-                "{query}"
-            );
+            assert!(query.contains(CLUSTER), "{query}");
         }
     }
 
     #[test]
     fn committed_monitoring_files_match_the_catalogue() {
         assert_current("docs/reference/metrics.md", &documentation());
-        assert_current("deploy/monitoring/alerts.yaml", &alerts());
-        assert_current("deploy/monitoring/dashboard.json", &dashboard());
+        // A chart can read only its own files.
+        for directory in ["deploy/monitoring", "deploy/helm/files"] {
+            assert_current(&format!("{directory}/alerts.yaml"), &alerts());
+            assert_current(&format!("{directory}/dashboard.json"), &dashboard());
+        }
     }
 }

@@ -197,18 +197,21 @@ pub struct Alert {
 }
 
 /// All alerts, the most urgent first.
+///
+/// An alert about a whole cluster aggregates `without (instance, pod)`, so that it keeps the labels by
+/// which a Prometheus tells its clusters apart.
 pub const ALERTS: &[Alert] = &[
     Alert {
         name: "Silent",
-        when: "absent(quorate_build_info)",
+        when: "max without (instance, pod) (up{job=~\"quorate.*\"}) == 0 or (max without (instance, pod, version) (max_over_time(quorate_build_info[1h]) unless on (instance) quorate_build_info) unless max without (instance, pod, version) (quorate_build_info)) or on () absent(quorate_build_info)",
         lasting: "1m",
         pages: true,
-        meaning: "Prometheus receives no metrics from any Quorate node.",
+        meaning: "Prometheus receives no metrics from any node of a Quorate cluster.",
         cure: "Check that the nodes are running, and read the end of their logs.",
     },
     Alert {
         name: "NoQuorum",
-        when: "max by (keyspace) (quorate_ranges_without_quorum) > 0",
+        when: "max without (instance, pod) (quorate_ranges_without_quorum) > 0",
         lasting: "1m",
         pages: true,
         meaning: "LOCAL_QUORUM requests fail for part of keyspace {{ $labels.keyspace }} because too many replicas are down.",
@@ -328,7 +331,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "OneFailureAway",
-        when: "max by (keyspace) (quorate_ranges_one_failure_from_it) > 0",
+        when: "max without (instance, pod) (quorate_ranges_one_failure_from_it) > 0",
         lasting: "15m",
         pages: false,
         meaning: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}.",
@@ -336,7 +339,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NodeDown",
-        when: "max(quorate_peers{state=\"down\"}) > 0",
+        when: "max without (instance, pod, state) (quorate_peers{state=\"down\"}) > 0",
         lasting: "15m",
         pages: false,
         meaning: "At least one node sees another node as down.",
@@ -344,7 +347,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "Unwatched",
-        when: "up{job=\"quorate\"} == 0",
+        when: "up{job=~\"quorate.*\"} == 0",
         lasting: "15m",
         pages: false,
         meaning: "Prometheus cannot scrape {{ $labels.instance }}, so disk and certificate alerts cannot fire for that node.",
@@ -352,7 +355,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "MetadataStuck",
-        when: "max(quorate_metadata_majority) == 0",
+        when: "max without (instance, pod) (quorate_metadata_majority) == 0",
         lasting: "5m",
         pages: false,
         meaning: "A majority of the metadata replicas is down, so schema and topology changes fail.",
@@ -360,7 +363,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "RepairOld",
-        when: "quorate_repair_age_seconds > on (instance) group_left () (3 * quorate_repair_interval_seconds)",
+        when: "quorate_repair_age_seconds > ignoring (keyspace, table) group_left () (3 * quorate_repair_interval_seconds)",
         lasting: "1h",
         pages: false,
         meaning: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have not been fully repaired for three repair intervals.",
@@ -368,7 +371,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NeverCompared",
-        when: "max by (keyspace, table) (quorate_ranges_never_compared) > 0",
+        when: "max without (instance, pod) (quorate_ranges_never_compared) > 0",
         lasting: "2d",
         pages: false,
         meaning: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have been waiting for their first full repair for two days.",
@@ -392,7 +395,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "Refusing",
-        when: "sum by (instance) (rate(quorate_requests_total{result=~\"overloaded|timeout|failed|unavailable\"}[5m])) > 0.01 * sum by (instance) (rate(quorate_requests_total[5m]))",
+        when: "sum without (operation, level, result) (rate(quorate_requests_total{result=~\"overloaded|timeout|failed|unavailable\"}[5m])) > 0.01 * sum without (operation, level, result) (rate(quorate_requests_total[5m]))",
         lasting: "5m",
         pages: false,
         meaning: "More than 1% of the requests to {{ $labels.instance }} fail with Overloaded, Unavailable, a timeout or a server error.",
@@ -400,7 +403,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "Slow",
-        when: "histogram_quantile(0.99, sum by (le, operation) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum by (le, operation) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05",
+        when: "histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05",
         lasting: "10m",
         pages: false,
         meaning: "The p99 latency of {{ $labels.operation }} requests is more than five times as high as a week ago.",
@@ -416,7 +419,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "MovementStuck",
-        when: "max(quorate_movement_step{step=\"copying\"}) == 1 and max(changes(quorate_movement_bytes[1h])) == 0",
+        when: "max without (instance, pod, step) (quorate_movement_step{step=\"copying\"}) == 1 and max without (instance, pod, state) (changes(quorate_movement_bytes[1h])) == 0",
         lasting: "1h",
         pages: false,
         meaning: "A range movement has streamed no data for two hours.",
@@ -432,7 +435,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NotFinalized",
-        when: "max(quorate_level{of=\"build\"}) > max(quorate_level{of=\"cluster\"})",
+        when: "max without (instance, pod, of) (quorate_level{of=\"build\"}) > max without (instance, pod, of) (quorate_level{of=\"cluster\"})",
         lasting: "7d",
         pages: false,
         meaning: "An upgrade started a week ago and has not been finalized.",
