@@ -31,8 +31,16 @@ fn replace_same_name_erases_a_node_that_left_but_not_one_removed_as_dead() -> an
             Load::begin(cluster).await?.end().await?;
             let first = host_id(cluster, 4).await?;
             cluster
-                .admin(1, &["apply", "leave", &cluster.host(4)])
+                .admin(1, &["apply", "leave", &cluster.host(4), "--if-member"])
                 .await?;
+            let host = cluster.host(4);
+            until("node 1 knows that node 4 has left", MINUTE, async || {
+                let leave = ["apply", "leave", &host, "--if-member"];
+                let output = cluster.admin(1, &leave).await?;
+                ensure!(output.contains("is not a member"), "{output}");
+                Ok(())
+            })
+            .await?;
             let directory = cluster.data_directory(4)?;
             let data_directory = format!("data_directory={}", directory.display());
             let second_process = cluster.add_with(&["--set", &data_directory])?;

@@ -15,7 +15,7 @@
 //!
 //! | verb | object |
 //! |---|---|
-//! | `status`, `accept-data-loss` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build`, `full` (its disk), `conditions` (a list of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead`, `clock_behind`) |
+//! | `status`, `accept-data-loss` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build`, `full` (its disk), `conditions` (a list of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead`, `clock_behind`, `silent`) |
 //! | `ring` | `tokens`: `token`, `address`, `host_id`, `datacenter`, `rack`, `up`, `state`, `owns` |
 //! | `describecluster`, `recover` | `name`, `partitioner`, `epoch`, `schema_version`, `metadata_replicas`, `epochs`: (`epoch`, `addresses`), `unreachable`, `keyspaces`: name to replication |
 //! | `gossipinfo` | `endpoints`: `host_id`, `generation`, `heartbeat`, `up`, `phi`, `states`: name to value |
@@ -32,9 +32,8 @@
 //! | `plan` | `epoch`, `ranges`, `moving`, `nodes`: `address` (null for one that would join), `gained`, `lost`, `free` (null when it is not known): bytes; `partial_snapshots`: names |
 //! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second` |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
-//! | `doctor`, `top`, `tasks`, `settings`, `log-level`, `bundle`, `info`, `tpstats`, `tablehistograms`, `toppartitions` | see `docs/operate/diagnostics.md` |
-//! | `staleness`, `whatif` | see `docs/operate/staleness.md` |
-//! | `verify` | see `docs/operate/verify.md` |
+//! | `doctor`, `events`, `top`, `tasks`, `settings`, `log-level`, `bundle`, `info`, `tpstats`, `tablehistograms`, `toppartitions` | see `docs/operate/diagnostics.md` |
+//! | `staleness`, `whatif`, `verify` | see `docs/operate/staleness.md` |
 //! | `snapshot create` | `name`, `state` (`restorable`, `unknown` or `partial`), `cause`, `created_millis`, `expires_millis` (null without a TTL), `bytes`, `tables` |
 //! | `snapshot list` | `snapshots`: as for `snapshot create` |
 //! | `snapshot drop` | `dropped`: the name |
@@ -258,6 +257,40 @@ pub enum Verb {
     Backup(BackupVerb),
 }
 
+impl Verb {
+    /// Returns the node that a layout change names, and whether it may have left already.
+    fn named_node(&self) -> Option<(&str, bool)> {
+        let (Self::Plan { change } | Self::Apply { change, .. }) = self else {
+            return None;
+        };
+        match change {
+            LayoutChange::Leave { node, if_member } => Some((node.as_deref()?, *if_member)),
+            LayoutChange::Rack { node, .. } => Some((node.as_deref()?, false)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the command concerns only the node that answers, which its result does not name.
+    const fn is_local(&self) -> bool {
+        matches!(
+            self,
+            Self::TableStats { .. }
+                | Self::Flush { .. }
+                | Self::Compact { .. }
+                | Self::Drain
+                | Self::Restart { rolling: false }
+                | Self::ListPendingHints
+                | Self::Repair { why: true, .. }
+                | Self::Leave
+                | Self::Apply {
+                    change: LayoutChange::Leave { node: None, .. }
+                        | LayoutChange::Rack { node: None, .. },
+                    ..
+                }
+        )
+    }
+}
+
 /// A change to the placement of replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
@@ -272,6 +305,9 @@ pub enum LayoutChange {
     Leave {
         /// Address, hostname or pod name of the node (default: the node given by --host)
         node: Option<String>,
+        /// Succeed if no member has that name, for example because the node has already left
+        #[arg(long = "if-member", requires = "node")]
+        if_member: bool,
     },
     /// Remove dead nodes
     Remove {
@@ -283,6 +319,9 @@ pub enum LayoutChange {
     Rack {
         /// Name of the new rack
         rack: String,
+        /// Address, hostname or pod name of the node (default: the node given by --host)
+        #[arg(long)]
+        node: Option<String>,
     },
     /// Move tokens to even out ownership, for example after nodes have left
     Rebalance,
@@ -325,12 +364,20 @@ impl std::fmt::Display for LayoutChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Join { .. } => f.write_str("join"),
-            Self::Leave { .. } => f.write_str("leave"),
+            Self::Leave { node, .. } => {
+                f.write_str("leave")?;
+                node.iter()
+                    .try_for_each(|node| write!(f, " {}", terminal::shell_word(node)))
+            }
             Self::Remove { host_ids } => {
                 f.write_str("remove")?;
                 host_ids.iter().try_for_each(|id| write!(f, " {id}"))
             }
-            Self::Rack { rack } => write!(f, "rack {}", terminal::shell_word(rack)),
+            Self::Rack { rack, node } => {
+                write!(f, "rack {}", terminal::shell_word(rack))?;
+                node.iter()
+                    .try_for_each(|node| write!(f, " --node {}", terminal::shell_word(node)))
+            }
             Self::Rebalance => f.write_str("rebalance"),
             Self::Replication { keyspace, factors } => {
                 write!(f, "replication {}", terminal::shell_word(keyspace))?;
@@ -411,6 +458,14 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
     let mut service = rpc::connect(&args.host, access.clone())
         .await
         .with_context(|| format!("cannot reach {}", args.host))?;
+    if args.verb.is_local()
+        && args.output == Output::Text
+        && let Some(node) = member::answering(&mut service).await
+        && ![args.host.clone(), format!("{}:{}", args.host, rpc::PORT)]
+            .contains(&node.client_address)
+    {
+        terminal::note(&format!("{} leads to the node {}", args.host, node.address));
+    }
     let answer = match args.verb {
         Verb::AcceptDataLoss {
             ref host_ids,
@@ -419,18 +474,20 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
         Verb::Restart { rolling } => {
             restart::restart(&mut service, &args.host, &access, rolling).await
         }
-        Verb::Plan {
-            change: LayoutChange::Leave {
-                node: Some(ref name),
-            },
-        }
-        | Verb::Apply {
-            change: LayoutChange::Leave {
-                node: Some(ref name),
-            },
-            ..
-        } => rpc::execute_on_node(&mut service, &args.host, &access, name, &args.verb).await,
-        _ => rpc::execute(&mut service, &args.host, &args.verb).await,
+        _ => match args.verb.named_node() {
+            Some((name, if_member)) => {
+                rpc::execute_on_node(
+                    &mut service,
+                    &args.host,
+                    &access,
+                    name,
+                    if_member,
+                    &args.verb,
+                )
+                .await
+            }
+            None => rpc::execute(&mut service, &args.host, &args.verb).await,
+        },
     };
     let report = match answer {
         Ok(report) => report,
