@@ -166,7 +166,7 @@ class Release(unittest.TestCase):
         wait_for_members(4)
         in_pod("admin", "apply", "leave", "quorate-3")
         generation = get("statefulset", "quorate")["metadata"]["generation"]
-        patch = f"{{metadata: {{annotations: {{quorate/decommissioned: '{generation}'}}}}, spec: {{replicas: 3}}}}"
+        patch = f"\nmetadata: {{annotations: {{quorate/decommissioned: '{generation}'}}}}\nspec: {{replicas: 3}}"
         kubectl("patch", "statefulset/quorate", "--patch", patch)
         wait_for_members(3)
 
