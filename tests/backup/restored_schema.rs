@@ -162,6 +162,56 @@ fn a_new_cluster_keeps_the_revocations_and_masks_of_newer_backups_and_the_archiv
 }
 
 #[test]
+fn protection_survives_a_recreated_table_and_a_second_restore() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    let setup = || shop::setup(1).secured().set(&repository.setting());
+    with_cluster(setup(), async |cluster| {
+        cql(cluster, KEYSPACE).await?;
+        run(
+            cluster,
+            "CREATE TABLE k.t (k int PRIMARY KEY, card text); CREATE TABLE k.m (k int PRIMARY KEY, card text);
+             CREATE TABLE k.u (k int PRIMARY KEY);
+             INSERT INTO k.t (k, card) VALUES (1, '4111'); INSERT INTO k.m (k, card) VALUES (1, '4111');
+             CREATE ROLE app WITH LOGIN = true AND PASSWORD = 'secret'; GRANT SELECT ON KEYSPACE k TO app;
+             CREATE ROLE gone WITH LOGIN = true AND PASSWORD = 'secret'",
+        )
+        .await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        for changes in [
+            "ALTER TABLE k.m ALTER card MASKED WITH DEFAULT",
+            "DROP TABLE k.m; CREATE TABLE k.m (k int PRIMARY KEY); ALTER ROLE gone WITH LOGIN = false AND PASSWORD = 'other'",
+        ] {
+            run(cluster, changes).await?;
+            admin(cluster, "backup run main k.u").await?;
+        }
+        Ok(())
+    })?;
+    with_cluster(setup(), async |cluster| {
+        let report = admin(cluster, "restore main k.t --roles")
+            .await?
+            .to_string();
+        for warning in [
+            "gone does not regain LOGIN",
+            "the password of role gone has changed",
+        ] {
+            assert!(report.contains(warning), "{report}");
+        }
+        admin(cluster, "restore main k.m --roles").await?;
+        expect_read(cluster, "app", "k.m", "****").await?;
+        expect_read(cluster, "app", "k.t", "4111").await?;
+
+        admin(cluster, "backup init main --adopt").await?;
+        run(cluster, "ALTER TABLE k.t ALTER card MASKED WITH DEFAULT").await?;
+        admin(cluster, "backup run main k.m").await.map(drop)
+    })?;
+    with_cluster(setup(), async |cluster| {
+        admin(cluster, "restore main k.t --roles").await?;
+        expect_read(cluster, "app", "k.t", "****").await
+    })
+}
+
+#[test]
 fn a_restore_into_fewer_replicas_lowers_the_consistency_option() -> anyhow::Result<()> {
     with_cluster(shop::setup(2), async |cluster| {
         cql(cluster, KEYSPACE).await?;

@@ -92,10 +92,27 @@ impl Metadata {
         }
     }
 
+    /// Like [`Self::follow_later_catalogs`], for a cluster that has restored this catalog's tables and continues them
+    /// under their names.
+    pub fn follow_successor(
+        &mut self,
+        successor: &Self,
+        limits_roles: bool,
+        warnings: &mut Vec<String>,
+    ) {
+        self.follow_protection(successor, successor, warnings);
+        if limits_roles {
+            self.limit_roles_to(successor, warnings);
+        }
+    }
+
     fn limit_roles_to(&mut self, later: &Self, warnings: &mut Vec<String>) {
         for (name, role) in &mut self.roles {
             let Some(newer) = later.roles.get(name) else {
-                warnings.push(recreates(name));
+                // Another cluster may never have had the role.
+                if later.cluster_id == self.cluster_id {
+                    warnings.push(recreates(name));
+                }
                 continue;
             };
             let role = Arc::make_mut(role);
@@ -107,6 +124,16 @@ impl Metadata {
             if role.is_superuser && !newer.is_superuser {
                 role.is_superuser = false;
                 lost.push("SUPERUSER".to_owned());
+            }
+            if role.can_login && !newer.can_login {
+                role.can_login = false;
+                lost.push("LOGIN".to_owned());
+            }
+            // The change of the password may be what the operator wants to undo.
+            if later.cluster_id == self.cluster_id && role.salted_hash != newer.salted_hash {
+                warnings.push(format!(
+                    "the password of role {name} has changed since; --roles creates it with the former one"
+                ));
             }
             role.permissions.retain(|resource, permissions| {
                 // The DROP of an object also removes its grants, which is no revocation.

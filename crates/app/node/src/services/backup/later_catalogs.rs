@@ -3,11 +3,12 @@
 
 use super::BackupError;
 use super::archive_reader::read_catalog;
-use quorate_cluster::{Metadata, Refused};
+use quorate_cluster::{Metadata, Refused, TableSchema};
 use quorate_repository::Repository;
 use quorate_types::{ClusterId, Epoch};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 /// The catalogs that have been read for one restore. `None` stands for one that is missing or damaged.
 #[derive(Default)]
@@ -38,14 +39,18 @@ impl LaterCatalogs {
             if unknown.is_empty() {
                 return Ok(true);
             }
-        } else if let Entry::Vacant(entry) = self.archived.entry(cluster) {
-            entry.insert(newest_archived(repository, cluster, warnings).await?);
+        } else {
+            self.read_archive(repository, cluster, warnings).await?;
         }
         let ids = match self.backup_ids.take() {
             Some(ids) => ids,
             None => repository.backup_ids().await?,
         };
         let mut used = Vec::new();
+        // A table that was created again hides the last record of its predecessor.
+        let mut unseen: Vec<_> = unknown.iter().map(|table| table.id).collect();
+        // The newest backup of each cluster that has adopted the repository and has some of the tables.
+        let mut successors = BTreeMap::new();
         let (_, newer) = ids.split_at(ids.partition_point(|id| id.as_str() <= backup));
         for id in newer.iter().rev() {
             let later = match self.of_backups.entry(id.clone()) {
@@ -54,15 +59,25 @@ impl LaterCatalogs {
                     entry.insert(widest_catalog(repository, id, warnings).await?)
                 }
             };
-            let Some(later) = later.as_ref().filter(|later| later.cluster_id == cluster) else {
+            let Some(later) = later.as_ref() else {
                 continue;
             };
-            let count = unknown.len();
-            unknown.retain(|table| later.table(&table.keyspace, &table.name).is_err());
-            if used.is_empty() || unknown.len() < count {
+            let has = |table: &Arc<TableSchema>| later.table(&table.keyspace, &table.name).is_ok();
+            if later.cluster_id != cluster {
+                if later.cluster_id != live.cluster_id && unknown.iter().any(has) {
+                    successors
+                        .entry(later.cluster_id)
+                        .or_insert_with(|| id.clone());
+                }
+                continue;
+            }
+            let count = unknown.len() + unseen.len();
+            unknown.retain(|table| !has(table));
+            unseen.retain(|id| later.table_by_id(*id).is_none());
+            if used.is_empty() || unknown.len() + unseen.len() < count {
                 used.push(id.clone());
             }
-            if unknown.is_empty() {
+            if unknown.is_empty() && unseen.is_empty() {
                 break;
             }
         }
@@ -73,8 +88,32 @@ impl LaterCatalogs {
             .chain(self.archived.get(&cluster))
             .flatten()
             .collect();
-        catalog.follow_later_catalogs(later, adds_roles && !is_own, warnings);
+        let limits_roles = adds_roles && !is_own;
+        catalog.follow_later_catalogs(later, limits_roles, warnings);
+        for (successor, id) in successors {
+            self.read_archive(repository, successor, warnings).await?;
+            let records = self
+                .of_backups
+                .get(&id)
+                .into_iter()
+                .chain(self.archived.get(&successor));
+            for later in records.flatten() {
+                catalog.follow_successor(later, limits_roles, warnings);
+            }
+        }
         Ok(unknown.is_empty())
+    }
+
+    async fn read_archive(
+        &mut self,
+        repository: &Repository,
+        cluster: ClusterId,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), BackupError> {
+        if let Entry::Vacant(entry) = self.archived.entry(cluster) {
+            entry.insert(newest_archived(repository, cluster, warnings).await?);
+        }
+        Ok(())
     }
 }
 
