@@ -23,7 +23,7 @@ datacenter: dc1
 join: []
 
 # A node advertises POD.RELEASE.NAMESPACE followed by this suffix. To be reached from another Kubernetes
-# cluster, add the cluster's domain, as in svc.east.example.
+# cluster, add the cluster's domain, as in svc.east.example. It cannot change after the installation.
 dnsSuffix: svc
 
 zones:

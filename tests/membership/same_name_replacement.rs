@@ -30,6 +30,15 @@ fn replace_same_name_erases_a_node_that_left_but_not_one_removed_as_dead() -> an
         async |cluster| {
             Load::begin(cluster).await?.end().await?;
             let first = host_id(cluster, 4).await?;
+            for name in [first.to_string(), cluster.client_address(4)?] {
+                let plan = cluster
+                    .admin(1, &["plan", "leave", &name, "--if-member"])
+                    .await?;
+                assert!(
+                    plan.contains(&format!("apply leave {}:", cluster.host(4))),
+                    "{plan}"
+                );
+            }
             cluster
                 .admin(1, &["apply", "leave", &cluster.host(4), "--if-member"])
                 .await?;

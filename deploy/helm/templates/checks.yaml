@@ -38,6 +38,9 @@
       {{- fail (printf "clusterName, datacenter and zones.rack cannot change, because the nodes would refuse to start: %s is %q, not %q" $variable (get $installed $variable) $value) -}}
     {{- end -}}
   {{- end -}}
+  {{- if not (hasSuffix (printf "%s.%s" $.Release.Namespace $.Values.dnsSuffix) (get $installed "QUORATE_ADVERTISE_ADDRESS" | replace "$(POD_NAMESPACE)" $.Release.Namespace)) -}}
+    {{- fail "dnsSuffix cannot change, because the running nodes' certificates and addresses depend on it" -}}
+  {{- end -}}
 
   {{- $claim := (first .spec.volumeClaimTemplates).spec -}}
   {{- if ne ($claim.storageClassName | default "") $.Values.storage.className -}}

@@ -1,13 +1,14 @@
 {{- with include "quorate.shrinkingSet" . }}
 {{- $name := $.Release.Name }}
 # Decommissions the nodes whose pods this upgrade deletes. If the job fails, Helm changes nothing else.
+# A rollback can apply the revision of a failed upgrade, which the scale guard accepts, so it runs the job too.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-decommission
   labels: { {{- include "quorate.label" $ -}} }
   annotations:
-    helm.sh/hook: pre-upgrade
+    helm.sh/hook: pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
@@ -26,13 +27,14 @@ spec:
       {{- $last := int $.Values.replicas }}
       {{- $first := sub (int (fromJson .).spec.replicas) 1 | int }}
       {{- /* The image has no shell, so each node gets a container. Init containers run one at a time. */}}
-      {{- range $ordinal := untilStep $first (sub $last 1 | int) -1 }}
-      {{- if eq $ordinal $last }}
-      containers:
-      {{- else if eq $ordinal $first }}
+      {{- /* A node joins again if its pod restarts while the others leave, so all are checked a second time. */}}
       initContainers:
+      {{- range $pass := list "leave" "confirm" }}
+      {{- range $ordinal := untilStep $first (sub $last 1 | int) -1 }}
+      {{- if and (eq $pass "confirm") (eq $ordinal $last) }}
+      containers:
       {{- end }}
-        - name: leave-{{ $ordinal }}
+        - name: {{ $pass }}-{{ $ordinal }}
           {{- include "quorate.container" $ | nindent 10 }}
           args: [admin, apply, leave, {{ $name }}-{{ $ordinal }}.{{ include "quorate.domain" $ }}, --if-member]
           env:
@@ -49,5 +51,6 @@ spec:
             limits: {memory: 256Mi}
           volumeMounts:
             - {name: authority, mountPath: /etc/quorate/tls, readOnly: true}
+      {{- end }}
       {{- end }}
 {{- end }}

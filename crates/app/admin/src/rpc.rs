@@ -31,6 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between progress lines.
 pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The states of a node whose decommission is not complete.
+const LEAVING_STATES: &[&str] = &["Leaving", "Left"];
+
 /// The admin gRPC client for one node, which sends credentials with each call.
 pub(crate) type Service = AdminClient<InterceptedService<Channel, Access>>;
 
@@ -189,7 +192,7 @@ async fn apply(
     let id = begun.id;
     // A decommissioned node must still deliver its hints and batches after the movement.
     let leaves: &[&str] = match change {
-        LayoutChange::Leave { .. } => &["Leaving", "Left"],
+        LayoutChange::Leave { .. } => LEAVING_STATES,
         _ => &[],
     };
     let now = wait_for_movement(service, begun, leaves).await?;
@@ -293,9 +296,25 @@ pub(crate) async fn execute_on_node(
     verb: &Verb,
 ) -> Result<Report, Status> {
     let known = service.status(proto::StatusRequest::default()).await?;
-    let mut nodes = known.into_inner().nodes;
-    nodes.retain(|node| node.state != "Left" && matches_node_name(&node.address, name));
+    let host_id = Uuid::try_parse(name).ok();
+    let named = known.into_inner().nodes.into_iter().filter(|node| {
+        matches_node_name(&node.address, name)
+            || node.client_address == name
+            || host_id.is_some_and(|id| node.host_id == id.as_bytes().as_slice())
+    });
+    let (left, nodes): (Vec<_>, Vec<_>) = named.partition(|node| node.state == "Left");
     if if_member && nodes.is_empty() {
+        // A node that has left the ring may still be delivering its hints and batches.
+        for node in &left {
+            if let Ok(mut service) = Member::of(node).connect(contact_point, access).await {
+                let now = service
+                    .movement(proto::MovementRequest {})
+                    .await?
+                    .into_inner();
+                let now = proto::MovementResponse { id: 0, ..now };
+                wait_for_movement(&mut service, now, LEAVING_STATES).await?;
+            }
+        }
         let done = format!("Nothing to do: '{name}' is not a member of the cluster");
         return Ok(movement(service, None).await?.with_final_message(done));
     }
