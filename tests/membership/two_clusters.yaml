@@ -46,6 +46,16 @@ tests:
       - expr: count by (cluster) (ALERTS{alertname="QuorateSilent",alertstate="firing"})
         eval_time: 1h
         exp_samples: []
+  - name: not Silent, when the only node of a rack is down
+    interval: 30m
+    input_series:
+      - {series: 'up{job="quorate",instance="a",rack="a"}', values: 0x1}
+      - {series: 'up{job="quorate",instance="b",rack="b"}', values: 1x1}
+      - {series: 'quorate_build_info{job="quorate",instance="b",rack="b"}', values: 1x1}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="QuorateSilent",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
   - name: MetadataStuck
     interval: 30m
     input_series:

@@ -2,7 +2,7 @@ groups:
   - name: quorate
     rules:
       - alert: QuorateSilent
-        expr: "max without (instance, pod) (up{job=~\"quorate.*\"}) == 0 or (max without (instance, pod, version) (max_over_time(quorate_build_info[1h]) unless on (instance) quorate_build_info) unless max without (instance, pod, version) (quorate_build_info)) or on () absent(quorate_build_info)"
+        expr: "max by (job, namespace, cluster) (up{job=~\"quorate.*\"}) == 0 or (max by (job, namespace, cluster) (max_over_time(quorate_build_info[1h]) unless on (instance) quorate_build_info) unless max by (job, namespace, cluster) (quorate_build_info)) or on () absent(quorate_build_info)"
         for: 1m
         labels:
           severity: page
@@ -10,7 +10,7 @@ groups:
           summary: "Prometheus receives no metrics from any node of a Quorate cluster."
           description: "Check that the nodes are running, and read the end of their logs."
       - alert: QuorateNoQuorum
-        expr: "max without (instance, pod) (quorate_ranges_without_quorum) > 0"
+        expr: "max by (job, namespace, cluster, keyspace) (quorate_ranges_without_quorum) > 0"
         for: 1m
         labels:
           severity: page
@@ -130,7 +130,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} has less than 20% free space, or is predicted to fill up within a day."
           description: "Add a node. `quorate admin plan join` shows how much data it would take over."
       - alert: QuorateOneFailureAway
-        expr: "max without (instance, pod) (quorate_ranges_one_failure_from_it) > 0"
+        expr: "max by (job, namespace, cluster, keyspace) (quorate_ranges_one_failure_from_it) > 0"
         for: 15m
         labels:
           severity: ticket
@@ -138,7 +138,7 @@ groups:
           summary: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}."
           description: "Start or replace the node that is down."
       - alert: QuorateNodeDown
-        expr: "max without (instance, pod, state) (quorate_peers{state=\"down\"}) > 0"
+        expr: "max by (job, namespace, cluster) (quorate_peers{state=\"down\"}) > 0"
         for: 15m
         labels:
           severity: ticket
@@ -154,7 +154,7 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, so disk and certificate alerts cannot fire for that node."
           description: "Check the scrape error on the Targets page of Prometheus."
       - alert: QuorateMetadataStuck
-        expr: "max without (instance, pod) (quorate_metadata_majority) == 0"
+        expr: "max by (job, namespace, cluster) (quorate_metadata_majority) == 0"
         for: 5m
         labels:
           severity: ticket
@@ -170,7 +170,7 @@ groups:
           summary: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have not been fully repaired for three repair intervals."
           description: "Run `quorate admin repair --why` to see what blocks the repair."
       - alert: QuorateNeverCompared
-        expr: "max without (instance, pod) (quorate_ranges_never_compared) > 0"
+        expr: "max by (job, namespace, cluster, keyspace, table) (quorate_ranges_never_compared) > 0"
         for: 2d
         labels:
           severity: ticket
@@ -202,7 +202,7 @@ groups:
           summary: "More than 1% of the requests to {{ $labels.instance }} fail with Overloaded, Unavailable, a timeout or a server error."
           description: "Check quorate_requests_total on the dashboard to see which requests fail and with which result."
       - alert: QuorateSlow
-        expr: "histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05"
+        expr: "histogram_quantile(0.99, sum by (job, namespace, cluster, le, operation) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum by (job, namespace, cluster, le, operation) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05"
         for: 10m
         labels:
           severity: ticket
@@ -218,7 +218,7 @@ groups:
           summary: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers."
           description: "Check time synchronization on the nodes, for example with `chronyc tracking`."
       - alert: QuorateMovementStuck
-        expr: "max without (instance, pod, step) (quorate_movement_step{step=\"copying\"}) == 1 and max without (instance, pod, state) (changes(quorate_movement_bytes[1h])) == 0"
+        expr: "max by (job, namespace, cluster) (quorate_movement_step{step=\"copying\"}) == 1 and max by (job, namespace, cluster) (changes(quorate_movement_bytes[1h])) == 0"
         for: 1h
         labels:
           severity: ticket
@@ -234,7 +234,7 @@ groups:
           summary: "A TLS certificate of {{ $labels.instance }} expires within two weeks. New connections will fail after that."
           description: "Replace the certificate and key files. The node reloads them without a restart."
       - alert: QuorateNotFinalized
-        expr: "max without (instance, pod, of) (quorate_level{of=\"build\"}) > max without (instance, pod, of) (quorate_level{of=\"cluster\"})"
+        expr: "max by (job, namespace, cluster) (quorate_level{of=\"build\"}) > max by (job, namespace, cluster) (quorate_level{of=\"cluster\"})"
         for: 7d
         labels:
           severity: ticket

@@ -198,12 +198,12 @@ pub struct Alert {
 
 /// All alerts, the most urgent first.
 ///
-/// An alert about a whole cluster aggregates `without (instance, pod)`, so that it keeps the labels by
-/// which a Prometheus tells its clusters apart.
+/// An alert about a whole cluster aggregates `by (job, namespace, cluster)`, the labels by which a Prometheus tells
+/// its clusters apart. Other labels of a target, such as its rack, must not split a cluster.
 pub const ALERTS: &[Alert] = &[
     Alert {
         name: "Silent",
-        when: "max without (instance, pod) (up{job=~\"quorate.*\"}) == 0 or (max without (instance, pod, version) (max_over_time(quorate_build_info[1h]) unless on (instance) quorate_build_info) unless max without (instance, pod, version) (quorate_build_info)) or on () absent(quorate_build_info)",
+        when: "max by (job, namespace, cluster) (up{job=~\"quorate.*\"}) == 0 or (max by (job, namespace, cluster) (max_over_time(quorate_build_info[1h]) unless on (instance) quorate_build_info) unless max by (job, namespace, cluster) (quorate_build_info)) or on () absent(quorate_build_info)",
         lasting: "1m",
         pages: true,
         meaning: "Prometheus receives no metrics from any node of a Quorate cluster.",
@@ -211,7 +211,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NoQuorum",
-        when: "max without (instance, pod) (quorate_ranges_without_quorum) > 0",
+        when: "max by (job, namespace, cluster, keyspace) (quorate_ranges_without_quorum) > 0",
         lasting: "1m",
         pages: true,
         meaning: "LOCAL_QUORUM requests fail for part of keyspace {{ $labels.keyspace }} because too many replicas are down.",
@@ -331,7 +331,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "OneFailureAway",
-        when: "max without (instance, pod) (quorate_ranges_one_failure_from_it) > 0",
+        when: "max by (job, namespace, cluster, keyspace) (quorate_ranges_one_failure_from_it) > 0",
         lasting: "15m",
         pages: false,
         meaning: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}.",
@@ -339,7 +339,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NodeDown",
-        when: "max without (instance, pod, state) (quorate_peers{state=\"down\"}) > 0",
+        when: "max by (job, namespace, cluster) (quorate_peers{state=\"down\"}) > 0",
         lasting: "15m",
         pages: false,
         meaning: "At least one node sees another node as down.",
@@ -355,7 +355,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "MetadataStuck",
-        when: "max without (instance, pod) (quorate_metadata_majority) == 0",
+        when: "max by (job, namespace, cluster) (quorate_metadata_majority) == 0",
         lasting: "5m",
         pages: false,
         meaning: "A majority of the metadata replicas is down, so schema and topology changes fail.",
@@ -371,7 +371,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NeverCompared",
-        when: "max without (instance, pod) (quorate_ranges_never_compared) > 0",
+        when: "max by (job, namespace, cluster, keyspace, table) (quorate_ranges_never_compared) > 0",
         lasting: "2d",
         pages: false,
         meaning: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have been waiting for their first full repair for two days.",
@@ -403,7 +403,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "Slow",
-        when: "histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum without (instance, pod) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05",
+        when: "histogram_quantile(0.99, sum by (job, namespace, cluster, le, operation) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum by (job, namespace, cluster, le, operation) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05",
         lasting: "10m",
         pages: false,
         meaning: "The p99 latency of {{ $labels.operation }} requests is more than five times as high as a week ago.",
@@ -419,7 +419,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "MovementStuck",
-        when: "max without (instance, pod, step) (quorate_movement_step{step=\"copying\"}) == 1 and max without (instance, pod, state) (changes(quorate_movement_bytes[1h])) == 0",
+        when: "max by (job, namespace, cluster) (quorate_movement_step{step=\"copying\"}) == 1 and max by (job, namespace, cluster) (changes(quorate_movement_bytes[1h])) == 0",
         lasting: "1h",
         pages: false,
         meaning: "A range movement has streamed no data for two hours.",
@@ -435,7 +435,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NotFinalized",
-        when: "max without (instance, pod, of) (quorate_level{of=\"build\"}) > max without (instance, pod, of) (quorate_level{of=\"cluster\"})",
+        when: "max by (job, namespace, cluster) (quorate_level{of=\"build\"}) > max by (job, namespace, cluster) (quorate_level{of=\"cluster\"})",
         lasting: "7d",
         pages: false,
         meaning: "An upgrade started a week ago and has not been finalized.",
