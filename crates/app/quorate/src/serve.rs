@@ -188,9 +188,13 @@ async fn serve(
         up = node.bring_up() => up?,
         () = &mut stop_signal => {
             tracing::info!("stopped before startup was complete");
+            node.reports().record_stop().await;
             return Ok(());
         }
-        () = restart_during_startup(&mut command_rx) => return Ok(()),
+        () = restart_during_startup(&mut command_rx) => {
+            node.reports().record_stop().await;
+            return Ok(());
+        }
         reason = node.out_of_service() => return Err(stopped_because(&reason)),
     }
     let config = NativeConfig {

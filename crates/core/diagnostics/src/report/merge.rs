@@ -169,7 +169,9 @@ impl Report {
             .sort_by(|a, b| b.per_second().total_cmp(&a.per_second()));
         self.large_partitions
             .sort_by_key(|one| Reverse(weight(one)));
-        self.statements.sort_by_key(|one| Reverse(one.total_micros));
+        // Statements that have only waited must not displace the one that they waited for.
+        self.statements
+            .sort_by_key(|one| Reverse(one.work_micros()));
         self.slow_queries
             .sort_by_key(|one| Reverse(one.started_millis));
         self.running_queries
@@ -193,6 +195,7 @@ impl Report {
             (Section::Events, cut(&mut self.events, limit)),
             (Section::Tasks, cut(&mut self.tasks, TASKS_MAX)),
         ];
+        self.statements.sort_by_key(|one| Reverse(one.total_micros));
         for (section, was_cut) in lists {
             if was_cut {
                 self.mark_truncated(section);

@@ -101,6 +101,10 @@ impl<W: World> ReportService<W> {
             }
             _ => {}
         }
+        // A reply has room for fewer entries in a larger cluster, and all nodes have nearly the same newest events.
+        let me = self.local().me();
+        let has_own_events = section == Some(Section::Events) && hosts.contains(&me);
+        hosts.retain(|host| !has_own_events || *host != me);
         let request = PartRequest {
             query: query.clone(),
             nodes: hosts.len(),
@@ -139,6 +143,12 @@ impl<W: World> ReportService<W> {
                     node: service.local().shown_address(host),
                     reason: "its release does not have this section".to_owned(),
                 }));
+            if has_own_events {
+                report.append(Report {
+                    events: service.events().report(&report.node),
+                    ..Report::default()
+                });
+            }
             for copy in copies {
                 report.append(Report {
                     history: Some(copy),
