@@ -120,7 +120,7 @@ fn cost_of(cluster: &Cluster, command: &str) -> anyhow::Result<Cost> {
     let elapsed = thread::scope(|scope| {
         let running = scope.spawn(|| {
             let started_at = Instant::now();
-            cluster.admin(1, command).map(|_| started_at.elapsed())
+            cluster.admin(1, command).map(|()| started_at.elapsed())
         });
         while !running.is_finished() {
             for (now, before) in cluster.resident_mib()?.into_iter().zip(&before) {

@@ -93,7 +93,9 @@ def check_cqlshrc():
     )
     script("--cqlshrc", cqlshrc, "-e", "SELECT * FROM carts LIMIT 1")
     # The node refuses plaintext, so each of these has found its CA.
-    by_host = write(".cassandra/by_host", f"[connection]\nhostname = {HOST}\ntimeout = 60\n[certfiles]\n{HOST} = {CA}\n")
+    by_host = write(
+        ".cassandra/by_host", f"[connection]\nhostname = {HOST}\ntimeout = 60\n[certfiles]\n{HOST} = {CA}\n"
+    )
     script("--cqlshrc", by_host, "-e", ONE_ROW, QUORATE_HOST="other.invalid")
     script("--cqlshrc", by_host, "--host", ADDRESS, "-e", ONE_ROW)
     without_ca = write(".cassandra/without_ca", f"[connection]\nhostname = {HOST}\ntimeout = 60\n")

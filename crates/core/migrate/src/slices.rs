@@ -361,7 +361,7 @@ mod tests {
                 let layout = clustered_by(scalar, descending);
                 let mut keys: Vec<_> = texts
                     .iter()
-                    .map(|text| Bytes::from(parse_text(&scalar.into(), text).unwrap()))
+                    .map(|text| parse_text(&scalar.into(), text).unwrap())
                     .flat_map(|value| {
                         [1_i32, 2].map(|n| {
                             vec![

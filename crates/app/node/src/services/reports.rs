@@ -190,7 +190,7 @@ impl<W: World> LocalReporter<W> {
                 }
                 Section::History => report.history = self.history(request, &report.node),
                 Section::TableHistory => {
-                    report.table_history = self.table_history(request, &report.node)
+                    report.table_history = self.table_history(request, &report.node);
                 }
                 Section::LogFilters => self.add_log_filter(&mut report),
                 Section::Logs => self.add_log(request.text_bytes_max(), &mut report),
