@@ -1,7 +1,7 @@
 //! Tests `quorate check-config` beside a running node, and before a first start.
 
 use anyhow::ensure;
-use quorate_tests::{CertificateDefect, Setup, binary, paths_below, with_cluster};
+use quorate_tests::{CertificateDefect, Setup, binary, paths_below, program, with_cluster};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 fn check(config: &Path, settings: &[&str]) -> anyhow::Result<Output> {
-    let mut command = Command::new(binary()?);
+    let mut command = program()?;
     command.arg("check-config").arg("--config").arg(config);
     for setting in settings {
         command.args(["--set", setting]);
@@ -139,7 +139,7 @@ fn check_config_reports_directories_that_its_user_cannot_write() -> anyhow::Resu
     fs::set_permissions(&hints, Permissions::from_mode(0o555))?;
     // Another user may be unable to reach the program by its path, but can run an open file.
     let mut command = Command::new("/proc/self/fd/0");
-    command.stdin(fs::File::open(binary()?)?);
+    command.env_clear().stdin(fs::File::open(binary()?)?);
     if hints.metadata()?.uid() == 0 {
         command.uid(NOBODY).gid(NOBODY);
     }
