@@ -30,7 +30,7 @@ fn replace_same_name_erases_a_node_that_left_but_not_one_removed_as_dead() -> an
         async |cluster| {
             Load::begin(cluster).await?.end().await?;
             let first = host_id(cluster, 4).await?;
-            for name in [first.to_string(), cluster.client_address(4)?] {
+            for name in [first.clone(), cluster.client_address(4)?] {
                 let plan = cluster
                     .admin(1, &["plan", "leave", &name, "--if-member"])
                     .await?;
