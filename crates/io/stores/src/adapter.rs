@@ -185,6 +185,8 @@ fn rejects_range(error: &Error) -> bool {
         "status code: 416",
         "non-partial response",
         "range starting at",
+        // Azurite describes an empty object as "bytes 0--1/0".
+        "value for CONTENT_RANGE header",
     ]
     .iter()
     .any(|sign| text.contains(sign))
