@@ -1,7 +1,7 @@
 //! Implements [`Store`] with an `ObjectStore`: adds timeouts and classifies errors.
 
+use crate::directory;
 use crate::error::{SettingsError, describe, invalid};
-use crate::shared_directory;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
@@ -199,24 +199,11 @@ async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Fa
         .map_err(|_| None)
 }
 
-/// Writes an object if the store is a directory that is shared with its group. Returns whether it is.
-async fn put_shared(
-    root: Option<PathBuf>,
-    path: &Path,
-    bytes: Bytes,
-    replaces: bool,
-) -> Result<bool, Failure> {
-    let Some(root) = root else {
-        return Ok(false);
-    };
+async fn put_file(root: PathBuf, path: &Path, bytes: Bytes, replaces: bool) -> Result<(), Failure> {
     let name = path.to_string();
     let size = bytes.len() as u64;
-    let write = tokio::task::spawn_blocking(move || {
-        if !shared_directory::is_shared(&root) {
-            return Ok(false);
-        }
-        shared_directory::write(&root, &name, &bytes, replaces).map(|()| true)
-    });
+    let write =
+        tokio::task::spawn_blocking(move || directory::write(&root, &name, &bytes, replaces));
     let result = within(size, write).await?.map_err(Error::from)?;
     result.map_err(|error| {
         Some(Error::Generic {
@@ -230,8 +217,8 @@ impl Store for Adapter {
     fn put(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
         let root = self.root.clone();
         self.request(name, |store, path| async move {
-            if put_shared(root, &path, bytes.clone(), true).await? {
-                return Ok(());
+            if let Some(root) = root {
+                return put_file(root, &path, bytes, true).await;
             }
             within(bytes.len() as u64, store.put(&path, bytes.into())).await??;
             Ok(())
@@ -241,8 +228,8 @@ impl Store for Adapter {
     fn put_if_absent(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
         let root = self.root.clone();
         self.request(name, |store, path| async move {
-            if put_shared(root, &path, bytes.clone(), false).await? {
-                return Ok(());
+            if let Some(root) = root {
+                return put_file(root, &path, bytes, false).await;
             }
             match within(
                 bytes.len() as u64,

@@ -5,12 +5,12 @@
 mod adapter;
 mod azure;
 mod credentials;
+mod directory;
 mod error;
 mod http;
 mod renewal;
 mod s3;
 mod settings;
-mod shared_directory;
 #[cfg(test)]
 mod tests;
 

@@ -1,7 +1,8 @@
-//! Failures of an S3 server, produced by a mock on the loopback interface.
+//! Failures of a directory, and of a mock S3 server on the loopback interface.
 
 use super::server::{KEY_ID, SECRET};
 use super::{TOKEN, assert_fails, open};
+use crate::adapter::{Adapter, Threads};
 use bytes::Bytes;
 use quorate_repository::Store;
 use std::sync::Arc;
@@ -102,4 +103,25 @@ async fn a_conflict_with_an_unfinished_write_is_temporary() {
         "Unavailable",
         "concurrent write",
     );
+}
+
+#[tokio::test]
+async fn a_write_does_not_recreate_a_directory_that_has_just_been_moved() {
+    let parent = tempfile::tempdir().unwrap();
+    let root = parent.path().join("objects");
+    std::fs::create_dir(&root).unwrap();
+    let opened = Arc::new(object_store::local::LocalFileSystem::new_with_prefix(&root).unwrap());
+    std::fs::rename(&root, parent.path().join("moved")).unwrap();
+    let store = Adapter::local(
+        Threads::get().unwrap(),
+        root.clone(),
+        Arc::new(move || Ok(opened.clone() as _)),
+    );
+    for write in [
+        store.put("log/a", "x".into()),
+        store.put_if_absent("log/b", "x".into()),
+    ] {
+        assert_fails(write.await, "Refused", "No such file or directory");
+    }
+    assert!(!root.exists());
 }

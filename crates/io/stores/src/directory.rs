@@ -1,9 +1,13 @@
-//! Writes to a directory that nodes with different user IDs share through its group.
+//! Writes objects to a directory.
 //!
-//! The node's umask makes new files private. Each file and subdirectory is therefore created under a temporary name in
-//! the top directory, where it inherits the group, and is moved into place once the group has access. Changing the mode
-//! afterwards would fail another node's concurrent request, or all of them after a crash. Subdirectories do not need
-//! the set-group-ID bit, which systemd may forbid the node to set.
+//! The top directory is never created. If it has been moved or unmounted, a new one would take objects that no restore
+//! finds. `object_store` would create it.
+//!
+//! Nodes with different user IDs can share the directory through its group, but the node's umask makes new files
+//! private. Each file and subdirectory is therefore created under a temporary name in the top directory, where it
+//! inherits the group, and is moved into place once the group has access. Changing the mode afterwards would fail
+//! another node's concurrent request, or all of them after a crash. Subdirectories do not need the set-group-ID bit,
+//! which systemd may forbid the node to set.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
@@ -16,7 +20,7 @@ const SHARED_MODE: u32 = 0o2070;
 const ATTEMPTS: u32 = 16;
 
 /// Returns whether the operator has shared the directory with its group.
-pub(crate) fn is_shared(root: &Path) -> bool {
+fn is_shared(root: &Path) -> bool {
     fs::metadata(root).is_ok_and(|found| found.permissions().mode() & SHARED_MODE == SHARED_MODE)
 }
 
@@ -25,7 +29,9 @@ pub(crate) fn write(root: &Path, name: &str, bytes: &[u8], replaces: bool) -> io
     let staged = staging_path(root);
     let mut file = File::create_new(&staged)?;
     let mut fill_and_publish = || {
-        file.set_permissions(Permissions::from_mode(0o660))?;
+        if is_shared(root) {
+            file.set_permissions(Permissions::from_mode(0o660))?;
+        }
         file.write_all(bytes)?;
         file.sync_all()?;
         let mut attempt = 1;
@@ -70,17 +76,26 @@ fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
     }
     let parent = path.parent().unwrap_or(root);
     create_directory(root, parent)?;
+    let created = if is_shared(root) {
+        create_shared_directory(root, path)
+    } else {
+        fs::create_dir(path)
+    };
+    if created.is_err() && !path.is_dir() {
+        return created;
+    }
+    File::open(parent)?.sync_all()
+}
+
+fn create_shared_directory(root: &Path, path: &Path) -> io::Result<()> {
     let staged = staging_path(root);
     fs::create_dir(&staged)?;
     let moved = fs::set_permissions(&staged, Permissions::from_mode(0o770))
         .and_then(|()| fs::rename(&staged, path));
     if moved.is_err() {
         fs::remove_dir(&staged)?;
-        if !path.is_dir() {
-            return moved;
-        }
     }
-    File::open(parent)?.sync_all()
+    moved
 }
 
 fn staging_path(root: &Path) -> PathBuf {
