@@ -231,6 +231,15 @@ fn an_inherited_backup_takes_no_parts_from_the_original() -> anyhow::Result<()> 
         .await?;
         admin(cluster, &format!("job pause {job}")).await?;
         cluster.start(3)?;
+        until(
+            "every node has begun a timeline",
+            shop::WITHIN,
+            async || {
+                ensure!(cluster.log(1)?.matches("began backup timeline").count() == 3);
+                Ok(())
+            },
+        )
+        .await?;
         cluster.wait_until_ready().await?;
         let finish = async |cluster: &Cluster| {
             admin(cluster, &format!("job resume {job}")).await?;

@@ -4,7 +4,6 @@
 //! [`Lineage`] lists the timelines that a cluster has been on. Two copies share only those from before the copy.
 
 use quorate_types::{ClusterId, HostId};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -116,25 +115,14 @@ impl Lineage {
             .map(|timeline| timeline.id)
     }
 
-    /// Returns the last restart of a node that had run before, unless `since` is a later timeline. The cluster may be a
-    /// copy from that restart on.
+    /// Returns the last restart of any node, unless `since` is a later timeline. The cluster may be a copy from that
+    /// restart on.
     pub fn last_restart(&self, since: Option<TimelineId>) -> Option<&Timeline> {
-        let mut hosts = BTreeSet::new();
-        let mut restart = None;
-        for timeline in self.0.iter() {
-            if Some(timeline.id) == since {
-                restart = None;
-            } else if let TimelineCause::Run {
-                host, is_restart, ..
-            } = timeline.cause
-            {
-                let has_run = !hosts.insert(host) || self.horizon_secs().is_some();
-                if is_restart && has_run {
-                    restart = Some(timeline);
-                }
-            }
-        }
-        restart
+        self.0
+            .iter()
+            .rev()
+            .take_while(|timeline| Some(timeline.id) != since)
+            .find(|timeline| timeline.is_restart())
     }
 
     /// Returns whether a backup has started and no backup has ended since.
@@ -172,5 +160,34 @@ impl Lineage {
         }
         timelines.push(timeline);
         self.0 = timelines.into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use uuid::Uuid;
+
+    #[test]
+    fn a_restart_counts_although_the_node_has_no_earlier_run() {
+        let run = |host, is_restart| TimelineCause::Run {
+            host: HostId(Uuid::from_u128(host)),
+            uploaded: None,
+            is_restart,
+            disk: None,
+        };
+        let backup = TimelineCause::Backup { closes_gap: false };
+        let mut lineage = Lineage::default();
+        for (id, cause) in (1..).zip([run(1, true), backup, run(2, true), backup, run(3, false)]) {
+            lineage.push(Timeline {
+                id: TimelineId(id),
+                began_secs: 0,
+                cause,
+            });
+        }
+        let since = |id: Option<u64>| Some(lineage.last_restart(id.map(TimelineId))?.id.0);
+        assert_eq!(since(None), Some(3));
+        assert_eq!(since(Some(2)), Some(3));
+        assert_eq!(since(Some(4)), None);
     }
 }

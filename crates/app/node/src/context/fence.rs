@@ -55,6 +55,8 @@ pub(crate) struct Fence {
     times_raised: AtomicU64,
     /// The peers that **FN2** admits; `None` in the node's first run.
     checked_peers: ArcSwapOption<Vec<HostId>>,
+    /// Whether an earlier process has used the data directory, which may therefore be a copy.
+    pub(crate) is_restart: bool,
     state: Mutex<State>,
     /// Wakes the recovery service.
     pub(crate) work: Notify,
@@ -154,6 +156,7 @@ impl Fence {
             has_table_fences: AtomicBool::new(table.is_some()),
             times_raised: AtomicU64::new((reason.is_some() || table.is_some()).into()),
             checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
+            is_restart,
             state: Mutex::new(State {
                 attempt: 0,
                 unrepaired: None,

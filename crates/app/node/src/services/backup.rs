@@ -283,7 +283,14 @@ impl<W: World> Worker<W> {
         upload: &mut Option<upload::Upload>,
     ) -> Result<(), BackupError> {
         let context = self.context();
-        if job.is_paused || context.fence().cause().is_some() || context.has_left(context.me()) {
+        if context.fence().cause().is_some() || context.has_left(context.me()) {
+            return Ok(());
+        }
+        if job.is_paused {
+            // A node that joins during the pause must see that the cluster has restarted, and may be a copy.
+            if matches!(job.task, Task::Backup { .. }) && context.is_serving() {
+                self.service.begin_run().await?;
+            }
             return Ok(());
         }
         let summary = match &job.task {

@@ -67,7 +67,9 @@ impl<W: World> BackupService<W> {
                     uploaded: Cursor::load(self.context().world())
                         .uploaded
                         .map(|end| (end.secs, end.position)),
-                    is_restart: !state.has_earlier_run && self.is_owner(),
+                    is_restart: self.context().fence().is_restart
+                        && !state.has_earlier_run
+                        && self.is_owner(),
                     disk: self.context().world().disk_id(),
                 },
             });
