@@ -1,7 +1,7 @@
 //! The typed interface of the Rust driver against a real node, which sends packed rows.
 
 use quorate_client::{Client, Query, Row, UserType};
-use quorate_tests::{Setup, with_cluster};
+use quorate_tests::{Setup, integer, proto, with_cluster};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
@@ -98,6 +98,79 @@ fn cached_statement_follows_a_recreated_type() -> anyhow::Result<()> {
             assert_eq!((&stored, x), (&point, 1));
             run_all(&client, &["DROP KEYSPACE k"]).await?;
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn node_refuses_values_that_were_bound_before_two_fields_swapped_names() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = cluster.client().await?;
+        run_all(
+            &client,
+            &[
+                KEYSPACE,
+                "CREATE TYPE k.point (x int, y int)",
+                "CREATE TABLE k.t (k int PRIMARY KEY, l list<frozen<point>>)",
+            ],
+        )
+        .await?;
+        let service = cluster.direct(1)?.service;
+        let prepare = async || {
+            let request = proto::PrepareRequest {
+                cql: "INSERT INTO k.t (k, l) VALUES (?, ?)".to_owned(),
+                keyspace: String::new(),
+            };
+            anyhow::Ok(service.clone().prepare(request).await?.into_inner())
+        };
+        let errors = async |prepared: &proto::PrepareResponse| {
+            let values = vec![integer(1), proto::Value::default()];
+            let options = |statements| {
+                Some(proto::Options {
+                    marker_digest: prepared.marker_digest.wrapping_mul(statements),
+                    ..Default::default()
+                })
+            };
+            let execute = proto::ExecuteRequest {
+                statement: Some(proto::execute_request::Statement::PreparedId(
+                    prepared.id.clone(),
+                )),
+                values: values.clone(),
+                options: options(1),
+                ..Default::default()
+            };
+            let entry = proto::batch_request::Statement {
+                statement: Some(proto::batch_request::statement::Statement::PreparedId(
+                    prepared.id.clone(),
+                )),
+                values,
+            };
+            let batch = proto::BatchRequest {
+                statements: vec![entry; 2],
+                options: options(2),
+                ..Default::default()
+            };
+            [
+                service.clone().execute(execute).await,
+                service.clone().batch(batch).await,
+            ]
+            .map(|result| result.err().map(|status| status.code()))
+        };
+        let old = prepare().await?;
+        run_all(&client, &["ALTER TABLE k.t ADD unrelated int"]).await?;
+        assert_eq!(errors(&old).await, [None; 2]);
+        run_all(
+            &client,
+            &[
+                "ALTER TYPE k.point RENAME x TO z",
+                "ALTER TYPE k.point RENAME y TO x",
+                "ALTER TYPE k.point RENAME z TO y",
+            ],
+        )
+        .await?;
+        let new = prepare().await?;
+        assert_eq!(errors(&old).await, [Some(tonic::Code::NotFound); 2]);
+        assert_eq!(errors(&new).await, [None; 2]);
         Ok(())
     })
 }

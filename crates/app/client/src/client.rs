@@ -485,6 +485,7 @@ impl Client {
             operation_repeated: operation.is_some_and(|(_, was_sent)| was_sent),
             typed_values: false,
             packed_rows: false,
+            marker_digest: overrides.marker_digest,
             max_staleness_micros: overrides
                 .max_staleness
                 .map(|bound| u64::try_from(bound.as_micros()).unwrap_or(u64::MAX)),

@@ -1,6 +1,7 @@
 //! Conversions between the driver's types and protobuf messages.
 
 use crate::page::ColumnCache;
+use crate::params::ambiguous_marker;
 use crate::prepared::Prepared;
 use crate::{
     ColumnSpec, Decision, PreparedStatement, QueryResult, Receipt, ReplicaReceipt, Row,
@@ -181,13 +182,16 @@ pub(crate) fn prepared(
         columns.into_iter().map(column).collect()
     };
     let positions = response.partition_key_markers.iter();
+    let markers = columns(response.markers)?;
     Ok(PreparedStatement {
         inner: Arc::new(Prepared {
             id: response.id,
+            ambiguous_marker: ambiguous_marker(&cql, &markers).map(str::to_owned),
             cql,
             keyspace,
             key_markers: positions.map(|position| *position as usize).collect(),
-            markers: columns(response.markers)?,
+            markers,
+            marker_digest: response.marker_digest,
             result_columns: columns(response.result_columns)?,
             idempotent: response.idempotent,
             reads: response.reads,

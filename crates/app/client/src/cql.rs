@@ -4,6 +4,7 @@
 mod options;
 mod batch;
 mod pager;
+mod rebinding;
 mod stream;
 
 pub use batch::CqlBatch;
@@ -19,6 +20,7 @@ use crate::{
 };
 use bytes::Bytes;
 use pager::Pager;
+use rebinding::Rebinding;
 use std::borrow::Cow;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -36,6 +38,7 @@ pub struct Cql<'a, P = ()> {
     params: P,
     options: RequestOptions,
     overrides: Overrides,
+    rebinding: Rebinding,
 }
 
 impl Client {
@@ -58,6 +61,7 @@ impl Client {
             params: (),
             options: RequestOptions::default(),
             overrides: Overrides::default(),
+            rebinding: Rebinding::default(),
         }
     }
 
@@ -79,7 +83,7 @@ impl Client {
         // The values may fit a schema of which this client has not heard yet.
         let is_suspect = cached.is_some();
         if let Some(statement) = cached
-            && let Ok(values) = values_for(params, text, statement.markers())
+            && let Ok(values) = values_for(params, &statement)
         {
             return Ok((statement, Values::Positional(values)));
         }
@@ -92,8 +96,7 @@ impl Client {
             .await
             .map_err(|_| ClientError::Timeout)??;
         *spent += started.elapsed();
-        let values =
-            values_for(params, text, statement.markers()).map_err(ClientError::InvalidArgument)?;
+        let values = values_for(params, statement).map_err(ClientError::InvalidArgument)?;
         Ok((statement.clone(), Values::Positional(values)))
     }
 }
@@ -107,6 +110,7 @@ impl<'a> Cql<'a> {
             params,
             options: self.options,
             overrides: self.overrides,
+            rebinding: self.rebinding,
         }
     }
 }
@@ -134,23 +138,14 @@ impl<P: Params + Sync> Cql<'_, P> {
     }
 
     /// Runs the statement. The response has the rows, warnings and receipts of all pages.
-    pub async fn execute(mut self) -> Result<Response, Failure> {
-        let (mut statement, spent) = self.take_statement().await?;
-        let mut pager = Pager::new(self.client, &mut statement, spent)?;
-        let mut response = pager.next_response().await?;
-        while response.paging_state.is_some() {
-            response.append(pager.next_response().await?);
-        }
-        Ok(response)
+    pub fn execute(self) -> impl Future<Output = Result<Response, Failure>> {
+        self.respond(true)
     }
 
     /// Returns one page, whose `paging_state` is set if more rows may follow. A page can be short or empty although it
     /// is not the last.
-    pub async fn fetch_page(mut self) -> Result<Response, Failure> {
-        let (mut statement, spent) = self.take_statement().await?;
-        Pager::new(self.client, &mut statement, spent)?
-            .next_response()
-            .await
+    pub fn fetch_page(self) -> impl Future<Output = Result<Response, Failure>> {
+        self.respond(false)
     }
 
     /// Returns the only row. It is an error if there is none, or more than one.
@@ -170,8 +165,27 @@ impl<P: Params + Sync> Cql<'_, P> {
 
     /// Starts to read a result of any size. The stream fetches one page ahead, and borrows nothing.
     pub async fn fetch_stream<T: FromRow>(mut self) -> Result<RowStream<T>, Failure> {
-        let (statement, spent) = self.take_statement().await?;
-        RowStream::start(self.client.clone(), statement, spent).await
+        loop {
+            let (statement, spent) = self.take_statement().await?;
+            let started = RowStream::start(self.client.clone(), statement, spent).await;
+            if let Some(stream) = self.rebinding.check(self.client, started)? {
+                return Ok(stream);
+            }
+        }
+    }
+
+    async fn respond(mut self, all_pages: bool) -> Result<Response, Failure> {
+        loop {
+            let (mut statement, spent) = self.take_statement().await?;
+            let mut pager = Pager::new(self.client, &mut statement, spent)?;
+            let first = pager.next_response().await;
+            if let Some(mut response) = self.rebinding.check(self.client, first)? {
+                while all_pages && response.paging_state.is_some() {
+                    response.append(pager.next_response().await?);
+                }
+                return Ok(response);
+            }
+        }
     }
 
     /// Reads pages until the result ends or has more than `rows_max` rows.
@@ -180,16 +194,17 @@ impl<P: Params + Sync> Cql<'_, P> {
         rows_max: usize,
         finish: fn(Vec<T>) -> Result<R, ClientError>,
     ) -> Result<R, Failure> {
-        let (mut statement, spent) = self.take_statement().await?;
-        let reads = statement.reads();
-        let mut pager = Pager::new(self.client, &mut statement, spent)?;
-        let mut rows = Vec::new();
         loop {
-            let page = pager.next_page().await?;
-            page.read(&mut rows)
-                .map_err(|error| Failure::of_result(error, reads))?;
-            if page.paging_state.is_none() || rows.len() > rows_max {
-                return finish(rows).map_err(|error| Failure::of_result(error, reads));
+            let (mut statement, spent) = self.take_statement().await?;
+            let reads = statement.reads();
+            let mut pager = Pager::new(self.client, &mut statement, spent)?;
+            let mut rows = Vec::new();
+            while let Some(page) = self.rebinding.check(self.client, pager.next_page().await)? {
+                page.read(&mut rows)
+                    .map_err(|error| Failure::of_result(error, reads))?;
+                if page.paging_state.is_none() || rows.len() > rows_max {
+                    return finish(rows).map_err(|error| Failure::of_result(error, reads));
+                }
             }
         }
     }
@@ -197,8 +212,8 @@ impl<P: Params + Sync> Cql<'_, P> {
     /// Returns the statement to send, and the time that its preparation took.
     async fn take_statement(&mut self) -> Result<(Statement, Duration), Failure> {
         let options = std::mem::take(&mut self.options);
-        let overrides = std::mem::take(&mut self.overrides);
-        let mut spent = Duration::ZERO;
+        let mut overrides = std::mem::take(&mut self.overrides);
+        let mut spent = self.rebinding.spent();
         if !needs_preparation(&self.text, &self.params) {
             let query = Query {
                 options,
@@ -212,6 +227,11 @@ impl<P: Params + Sync> Cql<'_, P> {
             .bind_cached(&self.text, &self.params, &options, &mut spent)
             .await
             .map_err(|error| Failure::unsent(error, &options))?;
+        overrides.marker_digest = statement.inner.marker_digest;
+        self.rebinding.expect(overrides.marker_digest, spent);
+        if overrides.marker_digest != 0 {
+            (self.options, self.overrides) = (options.clone(), overrides.clone());
+        }
         Ok((
             BoundStatement {
                 statement,

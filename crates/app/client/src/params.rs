@@ -1,7 +1,8 @@
 //! Binds Rust values to the markers of a prepared statement.
 
 use crate::derive_support::bind_named;
-use crate::{ColumnSpec, ToValue, Value, Values};
+use crate::{ColumnSpec, PreparedStatement, ToValue, Value, Values};
+use std::collections::BTreeSet;
 
 /// The values for all markers of a statement: a tuple, a struct with `#[derive(Params)]`, or [`Values`].
 #[diagnostic::on_unimplemented(
@@ -20,31 +21,32 @@ pub trait Params {
     }
 }
 
-/// Returns the values for the markers of the statement `text`. A `?` has the name of its column, so binding by name
-/// would give both markers of `SET v = ? ... IF v = ?` the same value.
+/// Returns a name that several `?` markers of the statement `text` have. A `?` has the name of its column, so binding by
+/// name would give both markers of `SET v = ? ... IF v = ?` the same value.
+pub(crate) fn ambiguous_marker<'a>(text: &str, markers: &'a [ColumnSpec]) -> Option<&'a str> {
+    if !text.contains('?') {
+        return None;
+    }
+    let text = text.to_lowercase().replace('"', "");
+    let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
+    markers
+        .iter()
+        .map(|marker| marker.name.as_str())
+        .filter(|name| !seen.insert(*name) && repeated.insert(*name))
+        .find(|name| !text.contains(&format!(":{}", name.to_lowercase())))
+}
+
+/// Returns the values for the markers of a statement.
 pub(crate) fn values_for(
     params: &dyn Params,
-    text: &str,
-    markers: &[ColumnSpec],
+    statement: &PreparedStatement,
 ) -> Result<Vec<Value>, String> {
-    if params.is_by_name() && text.contains('?') {
-        for (index, ColumnSpec { name, .. }) in markers.iter().enumerate() {
-            if markers
-                .iter()
-                .take(index)
-                .any(|earlier| earlier.name == *name)
-                && !text
-                    .to_lowercase()
-                    .replace('"', "")
-                    .contains(&format!(":{}", name.to_lowercase()))
-            {
-                return Err(format!(
-                    "several ? markers have the name '{name}'; write :name for each, or bind a tuple"
-                ));
-            }
-        }
+    match &statement.inner.ambiguous_marker {
+        Some(name) if params.is_by_name() => Err(format!(
+            "several ? markers have the name '{name}'; write :name for each, or bind a tuple"
+        )),
+        _ => params.to_values(statement.markers()),
     }
-    params.to_values(markers)
 }
 
 pub(crate) fn bind(value: &dyn ToValue, marker: &ColumnSpec) -> Result<Value, String> {
@@ -127,31 +129,43 @@ mod tests {
         v: f64,
     }
 
-    fn markers(scalar: Scalar, count: usize) -> Vec<ColumnSpec> {
+    fn markers(scalar: Scalar) -> Vec<ColumnSpec> {
         let marker = ColumnSpec {
             keyspace: String::new(),
             table: String::new(),
             name: "v".to_owned(),
             cql_type: scalar.into(),
         };
-        vec![marker; count]
+        vec![marker]
     }
 
     #[test]
     fn one_field_is_bound_to_two_markers_only_if_the_statement_names_them() {
-        let (update, markers) = (Update { v: 1.0 }, markers(Scalar::Double, 2));
-        let error = values_for(&&update, "SET v = ? IF v = ?", &markers).unwrap_err();
+        let prepare = |text: &str| {
+            let marker = crate::proto::Column {
+                name: "v".to_owned(),
+                r#type: "double".to_owned(),
+                ..Default::default()
+            };
+            let response = crate::proto::PrepareResponse {
+                markers: vec![marker; 2],
+                ..Default::default()
+            };
+            crate::convert::prepared(text.to_owned(), String::new(), response).unwrap()
+        };
+        let update = Update { v: 1.0 };
+        let error = values_for(&&update, &prepare("SET v = ? IF v = ?")).unwrap_err();
         assert!(
             error.starts_with("several ? markers have the name 'v'"),
             "{error}"
         );
-        assert!(values_for(&update, "SET v = :V, w = '?' IF v != :v", &markers).is_ok());
-        assert!(values_for(&(1.0, 2.0), "SET v = ? IF v = ?", &markers).is_ok());
+        assert!(values_for(&update, &prepare("SET v = :V, w = '?' IF v != :v")).is_ok());
+        assert!(values_for(&(1.0, 2.0), &prepare("SET v = ? IF v = ?")).is_ok());
     }
 
     #[test]
     fn finite_number_does_not_overflow_a_float() {
-        let bind = |v, scalar| Update { v }.to_values(&markers(scalar, 1));
+        let bind = |v, scalar| Update { v }.to_values(&markers(scalar));
         assert!(
             bind(-1e300, Scalar::Float)
                 .unwrap_err()

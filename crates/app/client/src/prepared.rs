@@ -21,6 +21,9 @@ pub(crate) struct Prepared {
     /// The keyspace for unqualified names at the time of preparation.
     pub(crate) keyspace: String,
     pub(crate) markers: Vec<ColumnSpec>,
+    pub(crate) marker_digest: u64,
+    /// A name that several `?` markers have, so that they cannot be bound by name.
+    pub(crate) ambiguous_marker: Option<String>,
     pub(crate) result_columns: Vec<ColumnSpec>,
     /// Positions of the markers that form the partition key. Empty unless markers cover the whole key.
     pub(crate) key_markers: Vec<usize>,
@@ -118,6 +121,8 @@ mod tests {
                 cql: String::new(),
                 keyspace: String::new(),
                 markers: markers.collect(),
+                marker_digest: 0,
+                ambiguous_marker: None,
                 result_columns: Vec::new(),
                 key_markers: key_markers.to_vec(),
                 idempotent: true,

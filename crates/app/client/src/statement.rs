@@ -14,6 +14,8 @@ pub(crate) struct Overrides {
     pub(crate) receipt: bool,
     pub(crate) max_staleness: Option<Duration>,
     pub(crate) traceparent: Option<Box<str>>,
+    /// The sum of the digests of the statements to which the driver has bound the values, or 0.
+    pub(crate) marker_digest: u64,
 }
 
 impl Overrides {

@@ -66,6 +66,7 @@ fn prepared() -> Action {
         idempotent: true,
         reads: false,
         conditional: false,
+        marker_digest: 0,
     }))
 }
 

@@ -390,6 +390,7 @@ fn prepared(cql: &str) -> proto::PrepareResponse {
         idempotent: true,
         reads,
         conditional: false,
+        marker_digest: 0,
     }
 }
 

@@ -5,10 +5,12 @@
 //! and encodes the [`Response`] or [`Failure`]. The crate also accounts for the memory that clients use
 //! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
+mod markers;
 mod memory;
 mod shedding;
 mod throttle;
 
+pub use markers::{check_marker_digest, marker_digest};
 pub use memory::{
     FREE_BYTES, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, Reservation, SLOW_AFTER,
     SLOW_BYTES, Share,
@@ -74,6 +76,8 @@ pub struct Options {
     pub caches_result_metadata: bool,
     /// Whether a result may have [`ResultSet::encoded_rows`].
     pub accepts_encoded_rows: bool,
+    /// The sum of the [`marker_digest`]s with which the client bound the values, or 0 to skip the check.
+    pub marker_digest: u64,
     /// Whether to record a trace of the request in `system_traces`.
     pub trace: bool,
     /// The client's address, for traces and logs.

@@ -119,6 +119,7 @@ pub(crate) fn options(
         // gRPC results always include their column metadata.
         caches_result_metadata: false,
         accepts_encoded_rows: options.packed_rows,
+        marker_digest: options.marker_digest,
         trace: false,
         client: None,
         login: None,
@@ -233,5 +234,6 @@ pub(crate) fn prepared(statement: &PreparedStatement) -> proto::PrepareResponse 
         idempotent: statement.is_idempotent,
         reads: statement.is_select,
         conditional: statement.is_conditional,
+        marker_digest: quorate_request::marker_digest(&statement.markers),
     }
 }

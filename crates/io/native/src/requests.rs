@@ -247,6 +247,7 @@ impl<F: Frontend> RequestContext<F> {
             operation: self.operation,
             max_staleness: payload.and_then(|options| options.max_staleness),
             session_token: payload.and_then(|options| options.session_token.clone()),
+            marker_digest: 0,
             traceparent: payload.and_then(|options| options.traceparent.map(Box::new)),
             client: Some(self.session.address.ip()),
             login: self.session.login(),

@@ -2,12 +2,12 @@
 
 use super::needs_preparation;
 use super::pager::Pager;
+use super::rebinding::Rebinding;
 use crate::statement::Overrides;
 use crate::{Batch, Client, Failure, Params, RequestOptions, Response};
 use quorate_proto::v1::batch_request::Kind;
 use std::borrow::Cow;
 use std::fmt;
-use std::time::Duration;
 
 /// Several modifications that are sent as one request, from [`Client::cql_batch`].
 #[must_use = "a batch does nothing until it is executed"]
@@ -76,13 +76,23 @@ impl<'a> CqlBatch<'a> {
 
     /// Runs the batch.
     pub async fn execute(self) -> Result<Response, Failure> {
+        let mut rebinding = Rebinding::default();
+        loop {
+            let result = self.bind_and_send(&mut rebinding).await;
+            if let Some(response) = rebinding.check(self.client, result)? {
+                return Ok(response);
+            }
+        }
+    }
+
+    async fn bind_and_send(&self, rebinding: &mut Rebinding) -> Result<Response, Failure> {
         let mut batch = Batch {
             kind: self.kind,
             entries: Vec::with_capacity(self.entries.len()),
-            options: self.options,
-            overrides: self.overrides,
+            options: self.options.clone(),
+            overrides: self.overrides.clone(),
         };
-        let mut spent = Duration::ZERO;
+        let (mut spent, mut digest) = (rebinding.spent(), 0_u64);
         for Entry { text, params } in &self.entries {
             if needs_preparation(text, &**params) {
                 let (statement, values) = self
@@ -90,11 +100,14 @@ impl<'a> CqlBatch<'a> {
                     .bind_cached(text, &**params, &batch.options, &mut spent)
                     .await
                     .map_err(|error| Failure::unsent(error, &batch.options))?;
+                digest = digest.wrapping_add(statement.inner.marker_digest);
                 batch.push_prepared(&statement, values);
             } else {
                 batch = batch.statement(&**text, ());
             }
         }
+        batch.overrides.marker_digest = digest;
+        rebinding.expect(digest, spent);
         Pager::new(self.client, &mut batch.into(), spent)?
             .next_response()
             .await

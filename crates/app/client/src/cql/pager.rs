@@ -64,6 +64,8 @@ impl<'a> Pager<'a> {
         if let (Some(state), Some(options)) = (paging_state, self.job.options()) {
             // A clone would keep the whole page in memory.
             options.paging_state = Bytes::copy_from_slice(state);
+            // All pages must use the same values, even if a field is renamed in between.
+            options.marker_digest = 0;
             self.set_timeout(self.page_timeout);
         }
     }

@@ -1,9 +1,10 @@
 //! `Client::cql`: paging, binding and the statement cache.
 
-use super::{Request, answer, builder, client, prepared, rows};
-use crate::{FromRow, Outcome, Params};
+use super::{ID, Request, Response, answer, builder, client, column, integer, prepared, rows};
+use crate::{FromRow, Outcome, Params, RequestError, proto};
 use futures_util::future::try_join_all;
-use quorate_mock::MockCluster;
+use quorate_mock::{Action, MockCluster};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Debug, PartialEq, FromRow)]
 struct Key<T> {
@@ -169,4 +170,64 @@ async fn full_cache_keeps_the_statement_in_use() {
             .unwrap();
     }
     assert_eq!(client.metrics().prepares, 32);
+}
+
+#[tokio::test]
+async fn every_call_binds_again_after_an_unannounced_change_of_a_type() {
+    #[derive(crate::UserType)]
+    struct Point {
+        x: i32,
+    }
+    // The field x is the first one in even versions, and the second one in odd versions.
+    static VERSION: AtomicU64 = AtomicU64::new(1);
+    let cluster = MockCluster::start(1, |_, request| {
+        let version = VERSION.load(Ordering::SeqCst);
+        let (options, values) = match request {
+            Request::Execute(request) => (&request.options, &request.values),
+            Request::Batch(batch) => (&batch.options, &batch.statements[0].values),
+            _ => {
+                let mut fields = ["x", "y"].map(|name| proto::user_type::Field {
+                    name: name.to_owned(),
+                    r#type: "int".to_owned(),
+                });
+                fields.rotate_left(version as usize % 2);
+                let mut marker = column("p");
+                marker.r#type = "point".to_owned();
+                marker.user_types.push(proto::UserType {
+                    keyspace: "shop".to_owned(),
+                    name: "point".to_owned(),
+                    fields: fields.into(),
+                });
+                return Action::Answer(Response::Prepare(proto::PrepareResponse {
+                    id: ID.into(),
+                    markers: vec![marker],
+                    marker_digest: version,
+                    ..Default::default()
+                }));
+            }
+        };
+        let options = options.as_ref().unwrap();
+        if ![0, version].contains(&options.marker_digest) {
+            return Action::Refuse(RequestError::Unprepared(ID.into()));
+        }
+        let Some(proto::value::Kind::Parts(point)) = &values[0].kind else {
+            panic!("{values:?}")
+        };
+        VERSION.fetch_add(1, Ordering::SeqCst);
+        let is_right =
+            point.parts[version as usize % 2] == integer(7) && options.timestamp == Some(5);
+        rows([is_right.into()], "")
+    });
+    let client = client(&cluster).await;
+    let call = || client.cql("INSERT").bind((Point { x: 7 },)).timestamp(5);
+    assert_eq!(call().execute().await.unwrap().one(), Ok((1,)));
+    assert_eq!(call().fetch_page().await.unwrap().one(), Ok((1,)));
+    assert_eq!(call().fetch_one::<(i32,)>().await.unwrap(), (1,));
+    let mut stream = call().fetch_stream().await.unwrap();
+    assert_eq!(stream.try_next().await.unwrap(), Some((1,)));
+    let batch = client
+        .cql_batch()
+        .statement("INSERT", (Point { x: 7 },))
+        .timestamp(5);
+    assert_eq!(batch.execute().await.unwrap().one(), Ok((1,)));
 }

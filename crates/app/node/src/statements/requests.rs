@@ -57,7 +57,7 @@ use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
     Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, Outcome,
-    PreparedStatement, Reservation, Response, ResultColumns, Statement,
+    PreparedStatement, Reservation, Response, ResultColumns, Statement, check_marker_digest,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
@@ -241,6 +241,7 @@ impl<W: World> Executor<W> {
             cached,
             &mut summary.audit,
         )?;
+        check_marker_digest(execute.options.marker_digest, [&cached.prepared])?;
         let _computed = if cached.prepared.computes_values() {
             let (values, names) = (&mut execute.values, execute.names.take());
             Some(Box::pin(self.compute_values(&request, cached, values, names)).await?)
@@ -290,6 +291,10 @@ impl<W: World> Executor<W> {
             }
             prepared.push((cached, values.as_slice()));
         }
+        check_marker_digest(
+            batch.options.marker_digest,
+            prepared.iter().map(|(cached, _)| &cached.prepared),
+        )?;
         let statements = prepared.iter().map(|(cached, values)| {
             let plan = cached.prepared.modification()?;
             Ok::<_, RequestError>((plan, *values))
