@@ -4,18 +4,13 @@
 use crate::rpc::{self, Service};
 use anyhow::{anyhow, bail};
 use bytes::Bytes;
-use quorate_client::{Access, proto};
+use quorate_client::{Access, proto, search_node};
 use quorate_proto::HOST_ID_HEADER;
-use std::collections::BTreeSet;
 use tonic::Response;
 use uuid::Uuid;
 
 /// The most connections to open in search of a node behind a load balancer.
 const SEARCH_CONNECTIONS_MAX: usize = 64;
-/// After this many connections to one node, the address is taken to lead to no other.
-const SAME_NODE_CONNECTIONS_MAX: usize = 8;
-/// After this many failed connections in a row, the address is taken to lead to no node.
-const FAILURES_IN_A_ROW_MAX: usize = 3;
 
 type StatusResponse = Response<proto::StatusResponse>;
 
@@ -78,28 +73,11 @@ impl Member {
     }
 
     async fn search(&self, host: &str, access: &Access) -> Option<Service> {
-        let expected = self.host_id.as_ref()?;
-        let (mut others, mut failures) = (BTreeSet::new(), 0);
-        for connections in 1..=SEARCH_CONNECTIONS_MAX {
-            let Ok((service, status)) = identify(host, access).await else {
-                // A load balancer may still have a dead node in its rotation.
-                failures += 1;
-                if failures == FAILURES_IN_A_ROW_MAX {
-                    break;
-                }
-                continue;
-            };
-            failures = 0;
-            let host_id = sender(&status)?;
-            if host_id == expected {
-                return Some(service);
-            }
-            others.insert(host_id);
-            if others.len() == 1 && connections >= SAME_NODE_CONNECTIONS_MAX {
-                break;
-            }
-        }
-        None
+        search_node(self.host_id.as_ref()?, SEARCH_CONNECTIONS_MAX, || async {
+            let (service, status) = identify(host, access).await.ok()?;
+            Some((sender(&status)?, service))
+        })
+        .await
     }
 }
 

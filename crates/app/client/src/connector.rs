@@ -14,11 +14,10 @@ use crate::error::with_causes;
 use crate::metrics::Counters;
 use crate::settings::Settings;
 use crate::task_group::TaskGroup;
-use crate::{Access, ClusterView};
+use crate::{Access, ClusterView, search_node};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_proto::CLUSTER_ID_HEADER;
 use quorate_types::HostId;
-use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
@@ -28,10 +27,6 @@ use tonic::{Request, Status};
 
 /// The most connections to open in one search for a node behind a load balancer.
 const SEARCH_CONNECTIONS_MAX: usize = 32;
-/// After this many connections to one node, a contact point is taken to lead to no other.
-const SAME_NODE_CONNECTIONS_MAX: usize = 4;
-/// After this many failed connections in a row, a contact point is taken to lead to no node.
-const FAILURES_IN_A_ROW_MAX: usize = 3;
 
 /// The state that all connections of a client share.
 #[derive(Debug)]
@@ -151,26 +146,11 @@ impl Connector {
     }
 
     async fn search(&self, address: &str, target: Target<'_>) -> Option<OpenedSession> {
-        let (mut others, mut failures) = (BTreeSet::new(), 0);
-        for connections in 1..=SEARCH_CONNECTIONS_MAX {
-            let Ok(session) = self.open_at(address, target).await else {
-                // A load balancer may still have a dead node in its rotation.
-                failures += 1;
-                if failures == FAILURES_IN_A_ROW_MAX {
-                    break;
-                }
-                continue;
-            };
-            failures = 0;
-            if session.host_id == target.host_id {
-                return Some(session);
-            }
-            others.insert(session.host_id);
-            if others.len() == 1 && connections >= SAME_NODE_CONNECTIONS_MAX {
-                break;
-            }
-        }
-        None
+        search_node(&target.host_id, SEARCH_CONNECTIONS_MAX, || async {
+            let session = self.open_at(address, target).await.ok()?;
+            Some((session.host_id, session))
+        })
+        .await
     }
 
     async fn open_at(&self, address: &str, target: Target<'_>) -> Result<OpenedSession, String> {

@@ -110,6 +110,7 @@ mod response;
 mod result;
 mod retry;
 mod routing;
+mod search;
 mod session;
 mod settings;
 mod speculation;
@@ -144,6 +145,8 @@ pub use receipt::{
 pub use response::{Failure, Response};
 pub use result::{ColumnIndex, ColumnSpec, QueryResult, Row, SchemaChange};
 pub use retry::{RetryContext, RetryDecision, RetryPolicy};
+#[doc(hidden)]
+pub use search::search_node;
 pub use session::{Session, SessionToken};
 pub use speculation::Speculation;
 pub use statement::{BoundStatement, Statement};
