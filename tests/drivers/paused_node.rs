@@ -21,61 +21,64 @@ fn keyed<'a>(client: &'a Client, text: &'a str, key: i32) -> Cql<'a, (i32,)> {
     statement.idempotency_key(Operation::new())
 }
 
-#[test]
-fn keyed_requests_leave_a_paused_node_whose_late_attempts_change_nothing() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
-        let client = Client::builder()
-            .contact_points([cluster.client_address(1)?])
-            .keep_alive(Duration::from_hours(1))
-            .request_timeout(Duration::from_mins(1))
-            .build()
-            .await?;
-        for statement in SCHEMA {
-            client.cql(statement).execute().await?;
-        }
-        let view = client.cluster();
-        // The paused node must know the statements, or it would reject its late attempts as unprepared.
-        for node in &view.nodes {
-            for text in [ADD, CHANGE] {
-                let statement = keyed(&client, text, -1).coordinator(node.host_id);
-                statement.execute().await?;
-            }
-        }
-
-        cluster.pause(3)?;
-        let requests = (0..KEYS).map(async |key| {
-            let add = keyed(&client, ADD, key).execute();
-            let (_, change) = tokio::try_join!(add, keyed(&client, CHANGE, key).execute())?;
-            assert!(!change.applied());
-            // The condition of the late attempt holds from now on.
-            assert!(keyed(&client, CREATE, key).execute().await?.applied());
-            anyhow::Ok(())
-        });
-        try_join_all(requests).await?;
-        assert_ne!(client.metrics().retries, 0);
-        cluster.resume(3)?;
-
-        for node in &view.nodes {
-            for key in 0..KEYS {
-                let read = |text| client.cql(text).bind((key,)).coordinator(node.host_id);
-                let value =
-                    read("SELECT v FROM k.t WHERE k = ?").consistency(ConsistencyLevel::Serial);
-                assert_eq!(value.fetch_one::<(i32,)>().await?, (1,));
-                let count =
-                    read("SELECT c FROM k.n WHERE k = ?").consistency(ConsistencyLevel::Quorum);
-                assert_eq!(count.fetch_one::<(i64,)>().await?, (1,));
-            }
-        }
-        Ok(())
-    })
-}
-
 mod real_time {
+    use super::*;
     use anyhow::{Context, ensure};
-    use quorate_tests::{Setup, program, with_cluster};
+    use quorate_tests::program;
     use std::process::Stdio;
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+    /// On a busy machine, a healthy node can miss its probe before the paused one does.
+    #[test]
+    fn keyed_requests_leave_a_paused_node_whose_late_attempts_change_nothing() -> anyhow::Result<()>
+    {
+        with_cluster(Setup::nodes(3), async |cluster| {
+            let client = Client::builder()
+                .contact_points([cluster.client_address(1)?])
+                .keep_alive(Duration::from_hours(1))
+                .request_timeout(Duration::from_mins(1))
+                .build()
+                .await?;
+            for statement in SCHEMA {
+                client.cql(statement).execute().await?;
+            }
+            let view = client.cluster();
+            // The paused node must know the statements, or it would reject its late attempts as unprepared.
+            for node in &view.nodes {
+                for text in [ADD, CHANGE] {
+                    let statement = keyed(&client, text, -1).coordinator(node.host_id);
+                    statement.execute().await?;
+                }
+            }
+
+            cluster.pause(3)?;
+            let requests = (0..KEYS).map(async |key| {
+                let add = keyed(&client, ADD, key).execute();
+                let (_, change) = tokio::try_join!(add, keyed(&client, CHANGE, key).execute())?;
+                assert!(!change.applied());
+                // The condition of the late attempt holds from now on.
+                assert!(keyed(&client, CREATE, key).execute().await?.applied());
+                anyhow::Ok(())
+            });
+            try_join_all(requests).await?;
+            assert_ne!(client.metrics().retries, 0);
+            cluster.resume(3)?;
+
+            for node in &view.nodes {
+                for key in 0..KEYS {
+                    let read = |text| client.cql(text).bind((key,)).coordinator(node.host_id);
+                    let value =
+                        read("SELECT v FROM k.t WHERE k = ?").consistency(ConsistencyLevel::Serial);
+                    assert_eq!(value.fetch_one::<(i32,)>().await?, (1,));
+                    let count =
+                        read("SELECT c FROM k.n WHERE k = ?").consistency(ConsistencyLevel::Quorum);
+                    assert_eq!(count.fetch_one::<(i64,)>().await?, (1,));
+                }
+            }
+            Ok(())
+        })
+    }
 
     #[test]
     fn another_node_answers_a_read_within_half_a_second() -> anyhow::Result<()> {

@@ -159,7 +159,9 @@ impl<'a> Dispatch<'a> {
                 .view
                 .nodes
                 .iter()
-                .any(|node| !node.up && node.state != "Left");
+                .enumerate()
+                .filter(|(_, node)| node.state != "Left")
+                .any(|(other, node)| !node.up || other != index && !routing.is_responsive(other));
         let mut state = lock(&self.state);
         let has_alternative = state.plan.iter().any(|other| {
             routing.is_same_datacenter(index, *other) && routing.is_responsive(*other)
