@@ -482,7 +482,8 @@ impl Client {
             operation: operation
                 .map(|(id, _)| Bytes::copy_from_slice(id.as_bytes()))
                 .unwrap_or_default(),
-            operation_repeated: operation.is_some_and(|(_, was_sent)| was_sent),
+            operation_repeated: operation
+                .is_some_and(|(_, was_sent)| was_sent && !overrides.is_rebound),
             typed_values: false,
             packed_rows: false,
             marker_digest: overrides.marker_digest,

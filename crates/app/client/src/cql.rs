@@ -213,7 +213,7 @@ impl<P: Params + Sync> Cql<'_, P> {
     async fn take_statement(&mut self) -> Result<(Statement, Duration), Failure> {
         let options = std::mem::take(&mut self.options);
         let mut overrides = std::mem::take(&mut self.overrides);
-        let mut spent = self.rebinding.spent();
+        let mut spent = self.rebinding.pause().await;
         if !needs_preparation(&self.text, &self.params) {
             let query = Query {
                 options,
@@ -227,8 +227,8 @@ impl<P: Params + Sync> Cql<'_, P> {
             .bind_cached(&self.text, &self.params, &options, &mut spent)
             .await
             .map_err(|error| Failure::unsent(error, &options))?;
-        overrides.marker_digest = statement.inner.marker_digest;
-        self.rebinding.expect(overrides.marker_digest, spent);
+        self.rebinding
+            .expect(statement.inner.marker_digest, spent, &mut overrides);
         if overrides.marker_digest != 0 {
             (self.options, self.overrides) = (options.clone(), overrides.clone());
         }

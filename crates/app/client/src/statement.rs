@@ -16,6 +16,8 @@ pub(crate) struct Overrides {
     pub(crate) traceparent: Option<Box<str>>,
     /// The sum of the digests of the statements to which the driver has bound the values, or 0.
     pub(crate) marker_digest: u64,
+    /// Whether all earlier attempts were refused for their digest, so that this one is not a retry.
+    pub(crate) is_rebound: bool,
 }
 
 impl Overrides {

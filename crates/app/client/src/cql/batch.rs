@@ -92,7 +92,7 @@ impl<'a> CqlBatch<'a> {
             options: self.options.clone(),
             overrides: self.overrides.clone(),
         };
-        let (mut spent, mut digest) = (rebinding.spent(), 0_u64);
+        let (mut spent, mut digest) = (rebinding.pause().await, 0_u64);
         for Entry { text, params } in &self.entries {
             if needs_preparation(text, &**params) {
                 let (statement, values) = self
@@ -106,8 +106,7 @@ impl<'a> CqlBatch<'a> {
                 batch = batch.statement(&**text, ());
             }
         }
-        batch.overrides.marker_digest = digest;
-        rebinding.expect(digest, spent);
+        rebinding.expect(digest, spent, &mut batch.overrides);
         Pager::new(self.client, &mut batch.into(), spent)?
             .next_response()
             .await

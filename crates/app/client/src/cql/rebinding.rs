@@ -1,21 +1,36 @@
 //! Binds a statement again if a user-defined type has changed and the client has not heard of it yet.
 
+use crate::statement::Overrides;
 use crate::{Client, ClientError, Failure, Outcome, RequestError};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+
+/// The node that prepares the statement may need a moment to learn of the change.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// The start of a request that has bound a user-defined type. All its attempts share one timeout.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Rebinding(Option<Instant>);
 
 impl Rebinding {
-    /// Returns the time that earlier attempts took.
-    pub(super) fn spent(&self) -> Duration {
-        self.0.map_or(Duration::ZERO, |started| started.elapsed())
+    /// Pauses if an attempt was refused, and returns the time since the start.
+    pub(super) async fn pause(&self) -> Duration {
+        let Some(started) = self.0 else {
+            return Duration::ZERO;
+        };
+        Box::pin(sleep(PAUSE)).await;
+        started.elapsed()
     }
 
-    /// Records the digest that the next attempt sends, after `spent` of its timeout.
-    pub(super) fn expect(&mut self, marker_digest: u64, spent: Duration) {
+    /// Sets the digest of the next attempt, which begins after `spent` of the timeout.
+    pub(super) fn expect(
+        &mut self,
+        marker_digest: u64,
+        spent: Duration,
+        overrides: &mut Overrides,
+    ) {
+        overrides.marker_digest = marker_digest;
+        overrides.is_rebound = self.0.is_some();
         self.0 = (marker_digest != 0).then(|| Instant::now() - spent);
     }
 
