@@ -126,6 +126,11 @@ impl<W: World> BackupService<W> {
         let metadata = self.context().current_metadata();
         if metadata.backups.archive_in(repository).is_some() {
             self.ask_nodes_to_archive(&metadata, until_secs).await;
+            // If a restarted node has begun its run meanwhile, the others must confirm their uploads on that timeline.
+            let later = self.context().current_metadata();
+            if later.lineage.last_run() != metadata.lineage.last_run() {
+                self.ask_nodes_to_archive(&later, until_secs).await;
+            }
         }
     }
 
