@@ -22,6 +22,8 @@ const LONG_PAUSE_MIN: Duration = Duration::from_secs(5);
 pub(super) struct Watched {
     members: MemberWatch,
     long_pause: Option<Pause>,
+    /// The time of the last observation. A pause can begin during an observation, too.
+    observed: Option<Monotonic>,
 }
 
 /// A period in which this node did not run.
@@ -34,9 +36,11 @@ pub(super) struct Pause {
 impl<W: World> LocalReporter<W> {
     /// Waits for one interval, and then records what has changed.
     pub(crate) async fn watch_round(&self, events: &EventStore) {
-        let due = self.now().after(WATCH_INTERVAL);
+        let begun = self.now();
         self.world().sleep(WATCH_INTERVAL).await;
         let now = self.now();
+        let previous = lock(&self.0.watched).observed.replace(now);
+        let due = previous.unwrap_or(begun).after(WATCH_INTERVAL);
         if now.since(due) >= PAUSE_MIN {
             self.record_pause(
                 Pause {
