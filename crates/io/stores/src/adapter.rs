@@ -202,8 +202,10 @@ async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Fa
 async fn put_file(root: PathBuf, path: &Path, bytes: Bytes, replaces: bool) -> Result<(), Failure> {
     let name = path.to_string();
     let size = bytes.len() as u64;
-    let write =
-        tokio::task::spawn_blocking(move || directory::write(&root, &name, &bytes, replaces));
+    let write = tokio::task::spawn_blocking(move || {
+        directory::write(&root, &name, &bytes, replaces)
+            .map_err(|error| format!("cannot write in {}: {error}", root.display()))
+    });
     let result = within(size, write).await?.map_err(Error::from)?;
     result.map_err(|error| {
         Some(Error::Generic {

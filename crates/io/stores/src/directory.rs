@@ -1,6 +1,6 @@
 //! Writes objects to a directory.
 //!
-//! The top directory is never created. If it has been moved or unmounted, a new one would take objects that no restore
+//! The top directory is never created. If it has just been moved, a new one would take objects that no restore
 //! finds. `object_store` would create it.
 //!
 //! Nodes with different user IDs can share the directory through its group, but the node's umask makes new files
