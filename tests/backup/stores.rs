@@ -4,7 +4,7 @@ use crate::repository::TestRepository;
 use crate::shop::{self, admin, cql, number};
 use anyhow::ensure;
 use quorate_harness::bucket::{Bucket, write_credentials};
-use quorate_tests::{Cluster, Setup, paths_below, with_cluster};
+use quorate_tests::{Cluster, Setup, paths_below, until, with_cluster};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -63,62 +63,6 @@ fn requests_do_not_grow_with_tables_times_ranges() -> anyhow::Result<()> {
             );
         }
         assert_eq!(number(cluster, "SELECT count(*) FROM copy.t3").await?, 30);
-        Ok(())
-    })
-}
-
-#[test]
-fn every_job_keeps_several_requests_in_flight() -> anyhow::Result<()> {
-    let bucket = Bucket::start()?;
-    with_cluster(setup(1, &bucket), async |cluster| {
-        create(cluster, 1, 270_000).await?;
-        admin(cluster, "backup init main --no-encryption").await?;
-        bucket.state().delay = Duration::from_millis(200);
-        let expect_concurrency = async |command| {
-            bucket.state().in_flight_max = 0;
-            let output = admin(cluster, command).await?;
-            let peak = bucket.state().in_flight_max;
-            ensure!(peak >= 4, "{command} sent {peak} requests at once");
-            Ok(output)
-        };
-        let output = expect_concurrency("backup run main").await?;
-        expect_concurrency("backup verify main").await?;
-        expect_concurrency("restore main k --as copy").await?;
-        assert_eq!(number(cluster, "SELECT count(*) FROM copy.t0").await?, 30);
-        // Pruning deletes the parts of a complete backup at once.
-        let id = output
-            .get("backup")
-            .and_then(|id| id.as_str())
-            .unwrap_or_default();
-        for part in 0..8 {
-            let name = format!("parts/{id}/00000000-0000-0000-0000-{part:012}");
-            bucket.state().objects.insert(name, [0].into());
-        }
-        expect_concurrency("backup prune main --keep 1")
-            .await
-            .map(drop)
-    })
-}
-
-#[test]
-fn a_verification_overlaps_the_requests_around_its_checks() -> anyhow::Result<()> {
-    let bucket = Bucket::start()?;
-    with_cluster(setup(1, &bucket), async |cluster| {
-        create(cluster, 1, 10).await?;
-        for command in [
-            "backup init main --no-encryption",
-            "backup run main",
-            "backup run main",
-        ] {
-            admin(cluster, command).await?;
-        }
-        // Each request waits long enough for all that do not depend on it to be sent.
-        bucket.state().delay = Duration::from_millis(500);
-        bucket.state().round_trips = 0;
-        admin(cluster, "backup verify main").await?;
-        // Two find the newest backup, one reads it, and two check its objects and the archive.
-        let round_trips = bucket.state().round_trips;
-        ensure!(round_trips <= 5, "{round_trips} round trips");
         Ok(())
     })
 }
@@ -194,4 +138,87 @@ fn only_a_setgid_directory_is_shared_with_its_group() -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// These tests need the node to send its next request within the bucket's delay.
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn every_job_keeps_several_requests_in_flight() -> anyhow::Result<()> {
+        let bucket = Bucket::start()?;
+        with_cluster(setup(1, &bucket), async |cluster| {
+            create(cluster, 1, 270_000).await?;
+            admin(cluster, "backup init main --no-encryption").await?;
+            bucket.state().delay = Duration::from_millis(200);
+            let expect_concurrency = async |command| {
+                bucket.state().in_flight_max = 0;
+                let output = admin(cluster, command).await?;
+                let peak = bucket.state().in_flight_max;
+                ensure!(peak >= 4, "{command} sent {peak} requests at once");
+                Ok(output)
+            };
+            let output = expect_concurrency("backup run main").await?;
+            expect_concurrency("backup verify main").await?;
+            expect_concurrency("restore main k --as copy").await?;
+            assert_eq!(number(cluster, "SELECT count(*) FROM copy.t0").await?, 30);
+            // Pruning deletes the parts of a complete backup at once.
+            let id = output
+                .get("backup")
+                .and_then(|id| id.as_str())
+                .unwrap_or_default();
+            for part in 0..8 {
+                let name = format!("parts/{id}/00000000-0000-0000-0000-{part:012}");
+                bucket.state().objects.insert(name, [0].into());
+            }
+            expect_concurrency("backup prune main --keep 1")
+                .await
+                .map(drop)
+        })
+    }
+
+    #[test]
+    fn a_verification_overlaps_the_requests_around_its_checks() -> anyhow::Result<()> {
+        let bucket = Bucket::start()?;
+        with_cluster(setup(1, &bucket), async |cluster| {
+            create(cluster, 1, 10).await?;
+            for command in [
+                "backup init main --no-encryption",
+                "backup run main",
+                "backup run main",
+            ] {
+                admin(cluster, command).await?;
+            }
+            // After a backup, the node stores its lineage and looks for copies in the background.
+            until(
+                "the node sends no more requests",
+                shop::WITHIN,
+                async || {
+                    let state = bucket.state();
+                    let last =
+                        ["PUT manifests/", "PUT timelines/", "prefix=timelines/"].map(|text| {
+                            state
+                                .requests
+                                .iter()
+                                .rposition(|request| request.contains(text))
+                        });
+                    ensure!(
+                        last.is_sorted() && state.in_flight == 0,
+                        "{:?}",
+                        state.requests
+                    );
+                    Ok(())
+                },
+            )
+            .await?;
+            // Each request waits long enough for all that do not depend on it to be sent.
+            bucket.state().delay = Duration::from_millis(500);
+            bucket.state().round_trips = 0;
+            admin(cluster, "backup verify main").await?;
+            // Two find the newest backup, one reads it, and two check its objects and the archive.
+            let round_trips = bucket.state().round_trips;
+            ensure!(round_trips <= 5, "{round_trips} round trips");
+            Ok(())
+        })
+    }
 }

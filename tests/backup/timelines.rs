@@ -217,14 +217,14 @@ fn an_inherited_backup_takes_no_parts_from_the_original() -> anyhow::Result<()> 
             "two nodes have done their share",
             shop::WITHIN,
             async || {
-                // The third file is the marker of the start.
-                ensure!(
-                    paths_below(&repository.path("objects/parts"))
-                        .iter()
-                        .filter(|path| path.is_file())
-                        .count()
-                        >= 3
-                );
+                for number in 1..=2 {
+                    ensure!(
+                        cluster
+                            .data_directory(number)?
+                            .join("blobs/backup-parts")
+                            .exists()
+                    );
+                }
                 Ok(())
             },
         )

@@ -266,46 +266,6 @@ fn filtering_scan_is_traced_to_its_statement() -> anyhow::Result<()> {
 }
 
 #[test]
-fn queue_with_tombstones_is_named_and_ranked_by_its_work() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1).set("slow_query_ms=1"), async |cluster| {
-        let client = create_table(cluster, 1).await?;
-        for start in (0..6_000).step_by(200) {
-            let rows: Vec<_> = (start..start + 200).map(|c: i32| c.to_string()).collect();
-            let delete = format!(
-                "DELETE FROM shop.events WHERE k = 0 AND c IN ({})",
-                rows.join(", ")
-            );
-            client.execute(&delete, ()).await?;
-        }
-        insert(&client, [(0, 6_000)].into_iter(), 8).await?;
-        let poll = async || {
-            client
-                .execute("SELECT c FROM shop.events WHERE k = 0 LIMIT 1", ())
-                .await?;
-            anyhow::Ok(())
-        };
-        let finding = during(poll, diagnose(cluster, 1, "tombstone_scan", "shop.events")).await?;
-        ensure!(
-            finding.message.contains("up to 6000 tombstones"),
-            "{finding:?}"
-        );
-        follow(cluster, &finding, "6000").await?;
-        let queries = report(cluster, 1, "slow_queries").await?.slow_queries;
-        ensure!(
-            queries
-                .iter()
-                .any(|query| query.tombstones == 6_000 && query.waiting_micros == 0),
-            "{queries:?}"
-        );
-
-        cluster
-            .admin(1, &["settings", "set", "tombstone_warn_threshold", "6000"])
-            .await?;
-        until_healthy(cluster).await
-    })
-}
-
-#[test]
 fn paused_node_is_healthy_in_no_view_and_reports_its_pause() -> anyhow::Result<()> {
     // With this threshold, a paused node is never marked down.
     with_cluster(
@@ -374,6 +334,47 @@ fn paused_node_is_healthy_in_no_view_and_reports_its_pause() -> anyhow::Result<(
 /// A partition is hot only above a request rate, which a loaded machine may not reach.
 mod real_time {
     use super::*;
+
+    #[test]
+    fn queue_with_tombstones_is_named_and_ranked_by_its_work() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(1).set("slow_query_ms=1"), async |cluster| {
+            let client = create_table(cluster, 1).await?;
+            for start in (0..6_000).step_by(200) {
+                let rows: Vec<_> = (start..start + 200).map(|c: i32| c.to_string()).collect();
+                let delete = format!(
+                    "DELETE FROM shop.events WHERE k = 0 AND c IN ({})",
+                    rows.join(", ")
+                );
+                client.execute(&delete, ()).await?;
+            }
+            insert(&client, [(0, 6_000)].into_iter(), 8).await?;
+            let poll = async || {
+                client
+                    .execute("SELECT c FROM shop.events WHERE k = 0 LIMIT 1", ())
+                    .await?;
+                anyhow::Ok(())
+            };
+            let finding =
+                during(poll, diagnose(cluster, 1, "tombstone_scan", "shop.events")).await?;
+            ensure!(
+                finding.message.contains("up to 6000 tombstones"),
+                "{finding:?}"
+            );
+            follow(cluster, &finding, "6000").await?;
+            let queries = report(cluster, 1, "slow_queries").await?.slow_queries;
+            ensure!(
+                queries
+                    .iter()
+                    .any(|query| query.tombstones == 6_000 && query.waiting_micros == 0),
+                "{queries:?}"
+            );
+
+            cluster
+                .admin(1, &["settings", "set", "tombstone_warn_threshold", "6000"])
+                .await?;
+            until_healthy(cluster).await
+        })
+    }
 
     #[test]
     fn hot_key_is_named() -> anyhow::Result<()> {

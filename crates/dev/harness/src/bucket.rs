@@ -37,7 +37,8 @@ pub struct State {
     pub in_flight_max: usize,
     /// The length of the longest series of requests of which each was sent after the previous one was answered.
     pub round_trips: usize,
-    in_flight: usize,
+    /// The number of requests that are waiting.
+    pub in_flight: usize,
 }
 
 /// An HTTP request.
