@@ -1,7 +1,8 @@
 # Optional: kubectl apply -f scale-guard.yaml. For another namespace, change the selector and the names.
 #
 # Refuses to lower the replica count unless the same request declares the nodes decommissioned. The declaration
-# is the StatefulSet's generation, so it is valid only once, and a rollback cannot reuse it.
+# is the StatefulSet's generation, so it is valid only once, and a rollback cannot reuse it. The chart declares
+# "job-GENERATION", which counts only with the Role that Helm creates once the decommission job has succeeded.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -16,14 +17,26 @@ spec:
         operations: [UPDATE]
         resources: [statefulsets, statefulsets/scale]
         resourceNames: ["quorate"]
+  variables:
+    - name: declared
+      expression: object.metadata.?annotations[?'quorate/decommissioned'].orValue('')
+    - name: generation
+      expression: string(oldObject.metadata.generation)
+    - name: jobSucceeded
+      expression: >-
+        authorizer.serviceAccount(request.namespace, request.name + '-decommission')
+        .group('apps').resource('statefulsets').namespace(request.namespace)
+        .name([string(oldObject.metadata.uid), variables.generation, string(object.spec.replicas)].join(':'))
+        .check('get').allowed()
   validations:
     - expression: >-
         object.?spec.?replicas.orValue(0) >= oldObject.?spec.?replicas.orValue(0) ||
         request.?subResource.orValue('') == '' &&
-        object.metadata.?annotations[?'quorate/decommissioned'].orValue('') == string(oldObject.metadata.generation)
+        (variables.declared == variables.generation ||
+        variables.declared == 'job-' + variables.generation && variables.jobSucceeded)
       message: >-
         deleting these pods would leave their nodes in the cluster as failed replicas. Lower "replicas" with
-        helm upgrade, which decommissions them first, or see "Removing nodes" in docs/operate/kubernetes-tasks.md
+        helm upgrade, whose hooks decommission them first, or see "Removing nodes" in docs/operate/kubernetes-tasks.md
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

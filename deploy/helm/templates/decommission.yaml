@@ -1,14 +1,14 @@
 {{- with include "quorate.shrinkingSet" . }}
 {{- $name := $.Release.Name }}
 # Decommissions the nodes whose pods this upgrade deletes. If the job fails, Helm changes nothing else.
-# A rollback can apply the revision of a failed upgrade, which the scale guard accepts, so it runs the job too.
+# A rollback must not run it: the nodes that it names may have been added again since.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-decommission
   labels: { {{- include "quorate.label" $ -}} }
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:

@@ -13,8 +13,8 @@ metadata:
   annotations:
     quorate/replicas: {{ .Values.replicas | int | quote }}
     {{- with include "quorate.shrinkingSet" . }}
-    # Helm applies this object only after the decommission job has succeeded.
-    quorate/decommissioned: {{ (fromJson .).metadata.generation | int | quote }}
+    # Without scaleGuard, the job leaves no record, but a guard that was installed earlier may still be in effect.
+    quorate/decommissioned: "{{ if $.Values.scaleGuard }}job-{{ end }}{{ (fromJson .).metadata.generation | int }}"
     {{- end }}
 spec:
   replicas: {{ int .Values.replicas }}
