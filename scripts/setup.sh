@@ -44,6 +44,10 @@ declare -rA deployment_tools=(
     [kubernetes-client]="kubernetes-client-1.34.3-h6950dcc_0 1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e kubectl"
     [kubernetes-node]="kubernetes-node-1.34.3-h6950dcc_0 d1f62e267993e810823d9feecd9937b0295115d285a703e345630a9df4131c16 kubelet"
     [kubernetes-server]="kubernetes-server-1.34.3-h6950dcc_0 631a0431adb3dde7c9599b4dc0f8b8b2c53d2c7bb3b1dc558f66adef0024c907 kube-apiserver"
+    ["kubernetes-server-1.30"]="kubernetes-server-1.30.3-haa56f51_0 f56586392571c56af013cdf364167ae8dc7d7ab93acc06bab90d5133f62a60f6 kube-apiserver"
+    ["kubernetes-server-1.31"]="kubernetes-server-1.31.4-h6d84b8b_0 ff4ff75dcfa1b8642d89129c31eca5b10898364553d1e4a8815766a5e8a636f8 kube-apiserver"
+    ["kubernetes-server-1.32"]="kubernetes-server-1.32.3-h6d84b8b_0 2eef4c59ad4505b7b42c3e5aff72bb62fffa1d1c58f8ed8c90a339ff5f58cf6d kube-apiserver"
+    ["kubernetes-server-1.33"]="kubernetes-server-1.33.4-hc050d84_0 a961963d4f91b4763933e3ca79fe67572a9a3a3826b1dfea4e159d0aca2f4cb9 kube-apiserver"
     [compose]="docker-compose-5.5.1-hfc2019e_0 3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0 docker-compose"
 )
 readonly azurite_version=3.37.0
@@ -136,7 +140,7 @@ check() { # job
             need_program containerd containerd "runs the kubelet's containers"
             need_program catatonit catatonit "holds the namespaces of a pod"
             [[ -x /usr/lib/cni/bridge ]] || need containernetworking-plugins "connects the kubelet's pods"
-            for tool in helm kubernetes-{client,node,server}; do
+            for tool in helm kubernetes-{client,node,server} kubernetes-server-1.{30..33}; do
                 need_deployment_tool "$tool"
             done
             ;;

@@ -1,6 +1,7 @@
 """Starts a Kubernetes cluster of one machine, runs a command against it, and exits with its status.
 
     cluster.py IMAGE_FOLDER COMMAND...
+    cluster.py --api-server=PROGRAM COMMAND...   starts only etcd and this API server
 
 etcd, the API server, the controller manager, the scheduler, the kubelet and containerd are the real programs.
 The name server is in names.py, volumes are in memory, and there is no kube-proxy. This must be the first process
@@ -44,7 +45,7 @@ def write(name: str, content: str | dict[str, Any]) -> Path:
 
 
 def start(program: str, *arguments: str) -> None:
-    with (TOP / f"{program}.log").open("w") as log:
+    with (TOP / f"{Path(program).name}.log").open("w") as log:
         subprocess.Popen([program, *arguments], stdout=log, stderr=log)
 
 
@@ -68,10 +69,10 @@ def create_control_group() -> None:
         run("umount", path)
         run("mount", "-t", "cgroup", "-o", options, "cgroup", path)
     for path in hierarchies or ["/sys/fs/cgroup"]:
-        Path(path, os.environ["QUORATE_CGROUP"]).mkdir()
+        Path(path, os.environ["QUORATE_CGROUP"]).mkdir(exist_ok=True)
 
 
-def start_control_plane() -> str:
+def start_api_server(program: str, *options: str) -> str:
     """Returns the administrator's token."""
     token, key, certificate = secrets.token_hex(16), TOP / "server.key", TOP / "server.crt"
     new_certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test"
@@ -87,7 +88,8 @@ def start_control_plane() -> str:
     os.environ.update(KUBECONFIG=str(kubeconfig), HOME=str(TOP))
     start("etcd", f"--data-dir={TOP}/etcd")
     start(
-        "kube-apiserver",
+        program,
+        "--authorization-mode=RBAC",
         "--etcd-servers=http://127.0.0.1:2379",
         f"--advertise-address={ADDRESS}",
         f"--tls-cert-file={certificate}",
@@ -98,11 +100,9 @@ def start_control_plane() -> str:
         "--service-account-issuer=test",
         "--service-cluster-ip-range=10.2.0.0/24",
         "--kubelet-preferred-address-types=InternalIP",
-        "--feature-gates=PodTopologyLabelsAdmission=true",  # the default from 1.35
+        *options,
     )
     until("the API server is ready", lambda: kubectl("get", "--raw", "/readyz"))
-    for program in ["kube-controller-manager", "kube-scheduler"]:
-        start(program, f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--secure-port=0")
     return token
 
 
@@ -191,16 +191,26 @@ def create_volumes() -> None:
     apply(storage_class, *volumes)
 
 
+def start_cluster(image: Path) -> None:
+    # This feature gate is on by default from 1.35.
+    token = start_api_server("kube-apiserver", "--feature-gates=PodTopologyLabelsAdmission=true")
+    for program in ["kube-controller-manager", "kube-scheduler"]:
+        start(program, f"--kubeconfig={os.environ['KUBECONFIG']}", "--leader-elect=false", "--secure-port=0")
+    names.start(ADDRESS, SERVER, TOP / "server.crt", token)
+    create_volumes()
+    start_runtime(image)
+    start_kubelet()
+
+
 def main() -> int:
     if os.getpid() != 1:
         sys.exit("cluster.py changes mounts and the network, so start it with run.sh")
     prepare_namespaces()
     try:
-        token = start_control_plane()
-        names.start(ADDRESS, SERVER, TOP / "server.crt", token)
-        create_volumes()
-        start_runtime(Path(sys.argv[1]))
-        start_kubelet()
+        if sys.argv[1].startswith("--api-server="):
+            start_api_server(sys.argv[1].partition("=")[2])
+        else:
+            start_cluster(Path(sys.argv[1]))
     except (AssertionError, OSError):
         for log in sorted(TOP.glob("*.log")):
             print(f"== {log.name}", *log.read_text().splitlines()[-15:], sep="\n")

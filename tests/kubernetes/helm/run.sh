@@ -1,18 +1,16 @@
 #!/usr/bin/env bash
-# Tests the Helm chart: first its rendering, then in the Kubernetes cluster of cluster.py. Needs root.
+# Tests the Helm chart: its rendering, then against the API servers of older Kubernetes versions, and then in
+# the cluster of cluster.py. Needs root.
 #
-#   run.sh IMAGE_FOLDER [COMMAND...]   with the image of scripts/image.sh; COMMAND, such as bash, replaces the tests
+#   run.sh IMAGE_FOLDER              all tests, with the image of scripts/image.sh
+#   run.sh IMAGE_FOLDER COMMAND...   only COMMAND, such as bash, in the cluster
+#   run.sh --no-image                only the tests that start no pod
 set -euo pipefail
-image=$(realpath -- "${1:?the folder of the image}")
-shift
+image=$(realpath -- "${1:?the folder of the image, or --no-image}")
 cd "$(dirname "${BASH_SOURCE[0]}")"
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
 PATH=$(printf '%s/bin:' "$cache"/{helm,kubernetes-{client,node,server}})$PATH:/usr/sbin
 export PYTHONDONTWRITEBYTECODE=1
-if (($# == 0)); then
-    python3 -m unittest --verbose test_rendering
-    set -- python3 -m unittest --verbose --failfast test_release
-fi
 
 # The kubelet keeps its pods below this control group.
 export QUORATE_CGROUP=quorate-kubelet-$$
@@ -22,4 +20,18 @@ namespaces=(--net --mount --pid)
 [[ -e /sys/fs/cgroup/cgroup.controllers ]] || namespaces+=(--cgroup)
 
 # Processes, addresses and mounts in these namespaces end with this script, however it ends.
-setpriv --pdeathsig KILL unshare "${namespaces[@]}" --fork --kill-child --mount-proc python3 cluster.py "$image" "$@"
+in_cluster() { # arguments of cluster.py
+    setpriv --pdeathsig KILL unshare "${namespaces[@]}" --fork --kill-child --mount-proc python3 cluster.py "$@"
+}
+
+if (($# > 1)); then
+    in_cluster "$image" "${@:2}"
+    exit
+fi
+python3 -m unittest --verbose test_rendering
+for version in 1.{30..33}; do
+    echo "Kubernetes $version"
+    in_cluster "--api-server=$cache/kubernetes-server-$version/bin/kube-apiserver" \
+        python3 -m unittest --verbose --failfast test_api_server
+done
+[[ $1 == --no-image ]] || in_cluster "$image" python3 -m unittest --verbose --failfast test_release

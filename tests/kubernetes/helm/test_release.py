@@ -10,11 +10,25 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tools import CHART, PRODUCTION, REPOSITORY, CommandError, apply, get, kubectl, run, until
+from cluster import MACHINE
+from tools import (
+    CHART,
+    GUARD_MESSAGE,
+    PRODUCTION,
+    REPOSITORY,
+    CommandError,
+    apply,
+    get,
+    kubectl,
+    last_revision,
+    run,
+    until,
+    upgrade,
+    upgrading,
+)
 
 ROWS = 100
 IMAGE = "--set=image.repository=localhost/quorate,image.tag=quorate"
-GUARD_MESSAGE = "would leave their nodes in the cluster"
 ZONE = "topology.kubernetes.io/zone"
 
 
@@ -26,10 +40,6 @@ def create_namespace(name: str) -> None:
 
 def install(namespace: str, *values: str) -> None:
     run("helm", "install", "quorate", CHART, "-n", namespace, IMAGE, *values)
-
-
-def upgrade(*values: str) -> None:
-    run("helm", "upgrade", "quorate", CHART, "--reuse-values", *values)
 
 
 def in_pod(*command: str, namespace: str = "east") -> str:
@@ -70,6 +80,26 @@ def forwarded(port: int) -> Iterator[None]:
             yield
         finally:
             forward.terminate()
+
+
+@contextmanager
+def upgrading_until(container: str, *values: str) -> Iterator[None]:
+    """Runs an upgrade, and holds its job before this container for the duration of the block."""
+    job = ["pods", "--selector=job-name=quorate-decommission"]
+
+    def is_held() -> bool:
+        statuses = get(*job)["items"][0]["status"].get("initContainerStatuses", [])
+        return any(status["state"].get("waiting", {}).get("reason") == "InvalidImageName" for status in statuses)
+
+    kubectl("cordon", MACHINE)
+    with upgrading(*values):
+        until("the job has a pod", lambda: get(*job)["items"])
+        image = get(*job)["items"][0]["spec"]["containers"][0]["image"]
+        kubectl("set", "image", *job, f"{container}=INVALID")
+        kubectl("uncordon", MACHINE)
+        until(f"the job has reached {container}", is_held)
+        yield
+        kubectl("set", "image", *job, f"{container}={image}")
 
 
 class Release(unittest.TestCase):
@@ -128,6 +158,7 @@ class Release(unittest.TestCase):
         for value, reason in [
             ("zones.rack=other", "cannot change"),
             ("datacenter=other", "cannot change"),
+            ("dnsSuffix=svc.cluster.local", "dnsSuffix cannot change"),
             ("storage.size=3Gi", "Growing the volumes"),
         ]:
             with self.subTest(value), self.assertRaisesRegex(CommandError, reason):
@@ -141,6 +172,7 @@ class Release(unittest.TestCase):
             ["kubectl", "scale", "statefulset/quorate", "--replicas=0"],
             ["kubectl", "patch", "statefulset/quorate", '--patch={"spec": {"replicas": 4}}'],
             ["helm", "rollback", "quorate"],
+            ["helm", "upgrade", "quorate", str(CHART), "--reuse-values", "--set=replicas=4", "--no-hooks"],
         ]:
             with self.subTest(command), self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
                 run(*command)
@@ -149,7 +181,11 @@ class Release(unittest.TestCase):
     def test_06_upgrade_decommissions_before_it_deletes_pods(self) -> None:
         # An earlier attempt may have ended after the first node.
         in_pod("admin", "apply", "leave", "quorate-4")
-        upgrade("--set=replicas=3")
+        with upgrading_until("confirm-4", "--set=replicas=3"):
+            self.assertEqual(len(members()), 3)
+            # A node that has left joins again when its pod restarts.
+            kubectl("delete", "pod", "quorate-4")
+            until("the node has joined again", lambda: members().get("quorate-4.east", {}).get("state") == "Normal")
         wait_for_members(3)
         self.assert_rows()
 
@@ -157,6 +193,8 @@ class Release(unittest.TestCase):
         with self.assertRaisesRegex(CommandError, "quorate-decommission"):
             upgrade("--set=replicas=2")
         self.assertIn("shop", kubectl("logs", "job/quorate-decommission", "--all-containers", "--ignore-errors"))
+        with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
+            run("helm", "rollback", "quorate", last_revision())
         wait_for_members(3)
 
     def test_08_pods_added_by_hand_are_removed_only_by_hand(self) -> None:
@@ -189,8 +227,11 @@ class Release(unittest.TestCase):
             kubectl("create", "-n", "west", "--filename=-", text=copy)
         west = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "west"}}}]
         upgrade(f"--set-json=networkPolicy.nodes={json.dumps(west)}")
-        install("west", "--set=replicas=1,datacenter=dc2,join={quorate-0.quorate.east.svc}")
+        install("west", "--set=replicas=2,datacenter=dc2,join={quorate-0.quorate.east.svc},dnsSuffix=svc.cluster.local")
+        wait_for_pods(2, "west")
+        upgrade("--namespace=west", "--set=replicas=1")
         wait_for_pods(1, "west")
+        self.assertEqual([name for name in members() if "west" in name], ["quorate-0.west.svc.cluster.local:7000"])
         in_pod("admin", "apply", "replication", "shop", "dc1=3", "dc2=1")
         self.assert_rows("LOCAL_QUORUM", namespace="west")
 

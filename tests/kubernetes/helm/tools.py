@@ -3,13 +3,16 @@
 import json
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 CHART = REPOSITORY / "deploy/helm"
 PRODUCTION = f"--values={CHART}/production.yaml"
+GUARD_MESSAGE = "would leave their nodes in the cluster"
 TIMEOUT_SECONDS = 300
 
 Object = dict[str, Any]
@@ -36,6 +39,23 @@ def get(*arguments: str) -> Any:
 
 def apply(*objects: Object) -> None:
     kubectl("apply", "--filename=-", text=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+
+
+def upgrade(*values: str) -> None:
+    run("helm", "upgrade", "quorate", CHART, "--reuse-values", *values)
+
+
+@contextmanager
+def upgrading(*values: str) -> Iterator[None]:
+    """Runs an upgrade beside the block, and then waits for its result."""
+    with ThreadPoolExecutor() as executor:
+        result = executor.submit(upgrade, *values)
+        yield
+        result.result()
+
+
+def last_revision() -> str:
+    return str(json.loads(run("helm", "history", "quorate", "--output=json"))[-1]["revision"])
 
 
 def until(what: str, condition: Callable[[], object]) -> None:
