@@ -152,6 +152,7 @@ impl NodeConfig {
 
 impl Default for NodeConfig {
     fn default() -> Self {
+        let duration = |setting: Setting| Duration::from_millis(setting.default_value());
         Self {
             cluster_name: "quorate".to_owned(),
             seeds: Vec::new(),
@@ -164,9 +165,9 @@ impl Default for NodeConfig {
             num_tokens: 16,
             default_consistency: ConsistencyLevel::LocalQuorum,
             page_size: 5_000,
-            read_timeout: Duration::from_secs(5),
-            range_timeout: Duration::from_secs(10),
-            write_timeout: Duration::from_secs(2),
+            read_timeout: duration(Setting::ReadTimeout),
+            range_timeout: duration(Setting::RangeTimeout),
+            write_timeout: duration(Setting::WriteTimeout),
             truncate_timeout: Duration::from_mins(1),
             metadata_timeout: Duration::from_secs(5),
             requests_in_flight_max: 16_384,
@@ -177,7 +178,7 @@ impl Default for NodeConfig {
                 bytes_per_host_max: 4 << 30,
             },
             hint_dispatch_interval: Duration::from_secs(10),
-            hint_bytes_per_second: 16 << 20,
+            hint_bytes_per_second: Setting::HintRate.default_value(),
             barrier_interval: Duration::from_secs(1),
             barrier_interval_min: Duration::from_millis(20),
             log_syncs_before_ack: true,
@@ -194,7 +195,7 @@ impl Default for NodeConfig {
             node_certificate_name: None,
             sweep_interval: Duration::from_hours(1),
             purge_delay: Duration::from_mins(1),
-            repair_interval: Some(Duration::from_hours(24)),
+            repair_interval: Some(duration(Setting::RepairInterval)),
             live: BTreeMap::new(),
             shown_defaults: BTreeMap::new(),
             shown_settings: Vec::new(),
