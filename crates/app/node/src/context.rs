@@ -21,7 +21,6 @@ pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod losses;
 pub(crate) mod peer_calls;
-pub(crate) mod pending;
 pub(crate) mod runs;
 pub(crate) mod silence;
 pub(crate) mod sources;

@@ -1,11 +1,12 @@
 //! This node's state for replica lag, both as a replica and as a coordinator. `quorate_lag` has the rules, and
 //! `services/barriers.rs` exchanges the messages. A successful plain read or write does not lock this state.
 
+pub(crate) mod pending;
 mod saved;
 
 use super::NodeContext;
-use super::pending::PendingChanges;
 use crate::World;
+use pending::PendingChanges;
 use quorate_cluster::{Metadata, NodeState};
 use quorate_lag::{
     Backlog, Demand, GapCause, HintLedger, LagTracker, LossLog, ReplicaLag, SuspendDetector,

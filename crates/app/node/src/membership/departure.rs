@@ -1,7 +1,7 @@
 //! Decides when the data directory of a node that has left the cluster may be erased.
 //!
 //! This matters where hostnames outlive disks, as with Kubernetes pods. There, an empty node may also replace the
-//! member with the same name, which `node/startup.rs` decides.
+//! member with the same name, which `node/startup/replacement.rs` decides.
 //!
 //! # Invariants
 //!

@@ -12,9 +12,9 @@
 //! * **DW5** A write enters its next stage before it leaves the previous one, and a barrier inspects the stages in
 //!   order. The barrier therefore finds the write in at least one of them.
 
-use super::NodeContext;
-use super::lag::LagState;
+use super::LagState;
 use crate::World;
+use crate::context::NodeContext;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_data::Mutation;

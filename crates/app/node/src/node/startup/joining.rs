@@ -1,0 +1,330 @@
+//! Finds or creates the cluster, joins it, and waits for this node's ranges.
+//!
+//! A node joins only after a member has contacted it, which proves that its advertised address works.
+//!
+//! Only one seed creates the cluster, and only when every other seed has confirmed that it is not in one. A node that
+//! has lost its disk must not create a second cluster while the others are unreachable.
+
+use super::replacement::HeartbeatWatch;
+use super::{SEED_TIMEOUT, StartError, Startup};
+use crate::World;
+use crate::membership::gossip::{Gossiper, STARTUP_GOSSIP_INTERVAL};
+use crate::membership::metadata_log::CommitError;
+use crate::services::movement::{LayoutChange, SILENCE};
+use bytes::Bytes;
+use futures_util::future::{Either, join_all, select};
+use quorate_cluster::{NodeChange, NodeState, Transformation};
+use quorate_internode::{Answered, PeerReply, PeerRequest};
+use quorate_types::{ClusterId, Endpoint, Epoch};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The pause between attempts to reach the seeds or to commit an entry.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// How long a joining node waits for other nodes to join in the same range movement.
+const RANGES_PAUSE: Duration = Duration::from_secs(1);
+
+impl<W: World> Startup<W> {
+    /// Fetches the metadata from a seed, or creates the cluster if this node is the seed that must do so.
+    pub(super) async fn find_cluster(&self) -> Result<(), StartError> {
+        let me = &self.identity().internode;
+        let seeds = &self.config().seeds;
+        // Compare the configured names, which are the same on all nodes, and not the addresses that they
+        // resolve to here.
+        let founder = seeds.iter().min().ok_or(StartError::NoSeeds)?;
+        let mut last_logged = None;
+        loop {
+            let own_names = self.inner().own_names.load_full();
+            let is_me = |seed: &Endpoint| seed == me || own_names.contains(seed);
+            let founds = is_me(founder);
+            let others: Vec<&Endpoint> = seeds.iter().filter(|seed| !is_me(seed)).collect();
+            let answers = join_all(others.iter().map(|seed| self.ask_seed(seed))).await;
+            if let Some(bytes) = answers.iter().find_map(|answer| answer.as_ref()?.as_ref()) {
+                match self.metadata_service().install_snapshot(bytes).await {
+                    Err(error @ CommitError::Refused(_)) => return Err(start_error(error)),
+                    Err(error) => {
+                        tracing::warn!(%error, "failed to install the cluster's metadata from a seed; will retry");
+                        self.world().sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                    Ok(()) => return Ok(()),
+                }
+            }
+            let silent: Vec<&Endpoint> = others
+                .iter()
+                .zip(&answers)
+                .filter(|(_, answer)| answer.is_none())
+                .map(|(seed, _)| *seed)
+                .collect();
+            if self.config().found_cluster || (founds && silent.is_empty()) {
+                return self.found().await;
+            }
+            self.log_wait(&mut last_logged, wait_for_cluster(founds, founder, &silent));
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns a seed's metadata, `Some(None)` if the seed is in no cluster, or `None` if it does not reply.
+    async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
+        let call = self.world().call(
+            self.destination_at(seed.clone()),
+            self.message_header(),
+            SEED_TIMEOUT,
+            PeerRequest::MetadataSnapshot,
+        );
+        match call.await {
+            Ok(Answered {
+                reply: PeerReply::MetadataSnapshot(state),
+                ..
+            }) => Some(state),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    async fn found(&self) -> Result<(), StartError> {
+        if self.config().authentication && self.config().initial_superuser.is_none() {
+            return Err(StartError::NoSuperuser);
+        }
+        let (high, low) = (self.world().random(), self.world().random());
+        let cluster_id = ClusterId(Uuid::from_u64_pair(high, low));
+        tracing::info!(cluster = self.config().cluster_name, %cluster_id, "creating a new cluster");
+        let founding = Transformation::Nodes(NodeChange::Initialize {
+            cluster_id,
+            cluster_name: self.config().cluster_name.clone(),
+            first: self.as_cluster_node(),
+            num_tokens: self.config().num_tokens,
+        });
+        match self.metadata_service().commit(founding).await {
+            Ok(_) => Ok(()),
+            // The creation that a previous run of this node had started was completed instead.
+            Err(CommitError::Refused(_)) if self.epoch() != Epoch::NONE => Ok(()),
+            Err(error) => Err(start_error(error)),
+        }
+    }
+
+    /// Waits until a member has contacted this node at its advertised address.
+    async fn wait_to_be_called(&self) {
+        // Do not log a short wait.
+        let mut last_logged = Some(self.now());
+        while !self.gossiper().was_contacted().load(Ordering::Relaxed) {
+            self.gossiper().gossip_round();
+            self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
+            let me = &self.identity().internode;
+            let what = format!(
+                "waiting to join: no node of the cluster has connected to this node at {me}; if this persists, \
+                 check advertise_address, the firewall rules for that port and, with TLS, this node's \
+                 certificate"
+            );
+            self.log_wait(&mut last_logged, what);
+        }
+    }
+
+    pub(super) async fn join(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
+        tracing::info!(cluster = self.config().cluster_name, "joining the cluster");
+        self.wait_to_be_called().await;
+        self.admit_operators();
+        heartbeats.begun = self.now();
+        let mut last_logged = None;
+        loop {
+            self.refresh_from_seeds().await;
+            if self.current_metadata().nodes.contains_key(&self.me()) {
+                // A previous run joined, possibly with another address, but did not learn the outcome.
+                self.jobs().spawn(
+                    "address registration",
+                    self.gossiper(),
+                    Gossiper::announce_addresses,
+                );
+                return Ok(());
+            }
+            let node = self.as_cluster_node();
+            let same_name_node = self
+                .same_name_node()
+                .filter(|_| self.config().replaces.is_none());
+            if let Some(same_name_node) = same_name_node
+                && let Some(what) = self
+                    .wait_for_same_name_node(same_name_node, heartbeats)
+                    .await
+            {
+                self.log_wait(&mut last_logged, what);
+                self.world().sleep(RANGES_PAUSE).await;
+                continue;
+            }
+            let joining = match self
+                .config()
+                .replaces
+                .or(same_name_node.map(|(host, _)| host))
+            {
+                Some(dead) if self.is_alive(dead, heartbeats) => {
+                    let why = format!(
+                        "node {dead} is up and cannot be replaced; to decommission it, run `quorate admin leave` on it"
+                    );
+                    return Err(StartError::Refused(why));
+                }
+                Some(dead) if self.is_leaving(dead) => {
+                    let what = format!(
+                        "node {dead} is leaving the cluster and cannot be replaced while that is in progress"
+                    );
+                    self.log_wait(&mut last_logged, what);
+                    self.world().sleep(RANGES_PAUSE).await;
+                    continue;
+                }
+                Some(dead)
+                    if self.is_peer_up(dead) || self.now().since(heartbeats.begun) < SILENCE =>
+                {
+                    let what =
+                        format!("waiting about 30 seconds to confirm that node {dead} is down");
+                    self.log_wait(&mut last_logged, what);
+                    self.world().sleep(RANGES_PAUSE).await;
+                    continue;
+                }
+                Some(dead) => NodeChange::Replace { node, dead },
+                None => NodeChange::Join {
+                    node,
+                    num_tokens: self.config().num_tokens,
+                },
+            };
+            match self
+                .metadata_service()
+                .commit(Transformation::Nodes(joining))
+                .await
+            {
+                Ok(_) => return Ok(()),
+                Err(
+                    error @ (CommitError::NoMajority { .. }
+                    | CommitError::Overtaken
+                    | CommitError::Unconfirmed(_)
+                    | CommitError::Disk(_)),
+                ) => {
+                    tracing::warn!(%error, "failed to join the cluster; will retry");
+                    self.world().sleep(RETRY_PAUSE).await;
+                }
+                Err(_) if self.current_metadata().nodes.contains_key(&self.me()) => {}
+                Err(error) => return Err(start_error(error)),
+            }
+        }
+    }
+
+    /// Waits until the range movement that bootstraps this node has finished.
+    pub(super) async fn wait_for_ranges(
+        &self,
+        heartbeats: &mut HeartbeatWatch,
+    ) -> Result<(), StartError> {
+        let mut last_logged = None;
+        loop {
+            let moved = pin!(self.metadata_service().log().moved.notified());
+            let metadata = self.current_metadata();
+            match metadata.nodes.get(&self.me()).map(|node| node.state) {
+                Some(NodeState::Joining) => {}
+                Some(NodeState::Left) | None => return Err(self.end_as_left().await),
+                Some(NodeState::Normal | NodeState::Leaving) => return Ok(()),
+            }
+            let what = match &metadata.movement {
+                Some(movement) => format!(
+                    "this node is bootstrapping: range movement {} is in step '{}' and is waiting for {} of the nodes",
+                    movement.id,
+                    movement.step.name(),
+                    movement.waits_for.len()
+                ),
+                None if self.config().replaces.is_some() => {
+                    "waiting to confirm that the node to be replaced is down".to_owned()
+                }
+                None => "this node is about to start bootstrapping".to_owned(),
+            };
+            self.log_wait(&mut last_logged, what);
+            let pause = pin!(self.world().sleep(RANGES_PAUSE));
+            let has_moved = select(moved, pause).await;
+            // After a restart, gossip has now had time to bring the current roles.
+            self.admit_operators();
+            if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
+                continue;
+            }
+            let waiting = metadata.waiting.get(&self.me());
+            let replaced = waiting.and_then(|waiting| waiting.replaces);
+            // A node that has left needs no replacement.
+            let replaced = replaced.filter(|host| !self.has_left(*host));
+            if metadata
+                .present_nodes()
+                .all(|node| node.host_id == self.me() || !self.is_peer_up(node.host_id))
+            {
+                // This node reaches no peer, so the silence proves nothing.
+                heartbeats.begun = self.now();
+            }
+            if let Some(replaced) = replaced {
+                if self.is_alive(replaced, heartbeats) {
+                    // Leave permanently. Otherwise a later restart of the other node could be mistaken for
+                    // its death.
+                    let out = LayoutChange::TakeOut {
+                        hosts: BTreeSet::from([self.me()]),
+                        are_dead: false,
+                    };
+                    if let Err(error) = self.movements().change_layout(&out, None).await {
+                        tracing::warn!(%error, "failed to cancel the replacement of a node that is up again; will retry");
+                        continue;
+                    }
+                    return Err(StartError::Refused(format!(
+                        "node {replaced}, which this node was to replace, is up again"
+                    )));
+                }
+                if self.now().since(heartbeats.begun) < SILENCE {
+                    continue;
+                }
+            }
+            // The movement includes all nodes that are waiting to join.
+            let nobody_leaves = LayoutChange::TakeOut {
+                hosts: BTreeSet::new(),
+                are_dead: false,
+            };
+            if let Err(error) = self.movements().change_layout(&nobody_leaves, None).await {
+                self.log_wait(
+                    &mut last_logged,
+                    format!("this node cannot start bootstrapping yet: {error}"),
+                );
+            }
+        }
+    }
+
+    /// Fetches the metadata from a seed again, because it may have changed.
+    async fn refresh_from_seeds(&self) {
+        for seed in &self.config().seeds {
+            if let Some(Some(bytes)) = self.ask_seed(seed).await {
+                if let Err(error) = self.metadata_service().install_snapshot(&bytes).await {
+                    tracing::warn!(%error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");
+                }
+                return;
+            }
+        }
+    }
+
+    /// Sets the seeds that are other names of this node, for use while it looks for its cluster.
+    pub(crate) fn set_seed_aliases(&self, own_names: Vec<Endpoint>) {
+        self.inner().own_names.store(Arc::new(own_names));
+    }
+}
+
+fn wait_for_cluster(founds: bool, founder: &Endpoint, silent: &[&Endpoint]) -> String {
+    let silent: Vec<String> = silent.iter().map(ToString::to_string).collect();
+    let silent = silent.join(", ");
+    if founds {
+        format!(
+            "no cluster found yet; this node will create one when started with --found-cluster, \
+             or when these seeds confirm that they are not in a cluster either: {silent}"
+        )
+    } else if silent.is_empty() {
+        format!("no seed is in a cluster yet: waiting for {founder} to create it")
+    } else {
+        format!(
+            "waiting for {founder} to create the cluster, or for a seed that is already in one; no answer from {silent}"
+        )
+    }
+}
+
+fn start_error(error: CommitError) -> StartError {
+    match error {
+        CommitError::Refused(refused) => StartError::Refused(refused.to_string()),
+        other => StartError::Commit(other),
+    }
+}
