@@ -1,14 +1,13 @@
 //! The context layer: the state and helpers that all services of a node share.
 //!
-//! [`NodeContext`] holds the `World`, the settings, the current metadata snapshot and the gossip state. The submodules
-//! add clocks, liveness, the fence, the table of requests in progress, replica lag, the sampled history, and calls
-//! to peers.
+//! [`NodeContext`] holds the `World`, the settings, and one part for each kind of shared state. A part owns its state and
+//! names the parts that it reads. The context's own methods, such as calls to peers, combine several parts.
 
 pub(crate) mod clocks;
+pub(crate) mod cluster;
 pub(crate) mod conditions;
 pub(crate) mod config;
 pub(crate) mod detach_on_drop;
-mod disk_space;
 mod evaluation;
 pub(crate) mod events;
 pub(crate) mod fence;
@@ -30,25 +29,24 @@ pub(crate) mod world;
 
 use crate::metrics::Metrics;
 use crate::{Liveness, NodeConfig, World};
-use arc_swap::{ArcSwap, ArcSwapOption, Guard};
-use clocks::PeerClocks;
-use conditions::Conditions;
+use arc_swap::{ArcSwapOption, Guard};
+use clocks::Clock;
+use cluster::ClusterView;
+use conditions::Health;
 use fence::Fence;
+use forks::Forks;
 use in_progress::Requests;
-use quorate_cluster::{
-    Keyspace, Metadata, Node as ClusterNode, NodeState, PeerHistories, TableSchema,
-};
-use quorate_coordinator::{HybridClock, LatencyTracker};
+use live_settings::LiveSettings;
+use quorate_cluster::{Keyspace, Metadata, TableSchema};
+use quorate_coordinator::LatencyTracker;
 use quorate_data::Mutation;
 use quorate_engine::{Engine, TableStats};
-use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
-use quorate_internode::Destination;
+use quorate_gossip::Gossip;
 use quorate_request::Memory;
 use quorate_types::sync::lock;
-use quorate_types::{Endpoint, Epoch, HostId, Monotonic, NowInSeconds, TokenRange};
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_types::{Endpoint, Epoch, HostId, Monotonic, TokenRange};
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -86,48 +84,34 @@ pub(crate) trait EpochListener: Send + Sync {
     fn peer_is_ahead(self: Arc<Self>, peer: HostId, epoch: Epoch);
 }
 
-/// The state that all services share. A clone is another handle to the same state.
-///
-/// Every service dereferences to its context, so it calls these methods as its own.
-#[derive(Clone)]
-pub(crate) struct NodeContext<W: World>(Arc<Inner<W>>);
-
-struct Inner<W: World> {
-    world: W,
-    identity: Identity,
-    config: NodeConfig,
-    live: live_settings::LiveSettings,
+/// The state that all services share.
+pub(crate) struct NodeContext<W: World> {
+    pub(crate) world: W,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) live: LiveSettings<W>,
+    pub(crate) cluster: Arc<ClusterView>,
+    pub(crate) clock: Arc<Clock<W>>,
+    pub(crate) liveness: Liveness,
+    pub(crate) silence: Arc<silence::Silence>,
+    pub(crate) health: Health<W>,
+    pub(crate) fence: Arc<Fence>,
+    pub(crate) forks: Arc<Forks<W>>,
+    pub(crate) requests: Requests,
+    pub(crate) lag: lag::Lag<W>,
+    pub(crate) runs: runs::Runs,
+    pub(crate) loss_store: losses::LossStore,
+    pub(crate) superseded_log: superseded_log::SupersededLog,
+    pub(crate) tasks: tasks::TaskRegistry,
+    pub(crate) metrics: Metrics,
     leader_memory: Arc<Memory>,
     overflow_memory: Arc<Memory>,
-    metadata: ArcSwap<Metadata>,
-    gossip: Mutex<Gossip>,
-    liveness: Liveness,
-    silence: silence::Silence,
     critical_failure: jobs::CriticalFailure,
-    /// The peers that have gossiped that their disk is full.
-    full_peers: ArcSwap<Vec<HostId>>,
-    conditions: Conditions,
-    fence: Fence,
-    clock: HybridClock,
-    peer_clocks: PeerClocks,
     latencies: Mutex<LatencyTracker>,
-    requests: Requests,
-    lag: lag::Lag,
-    runs: runs::Runs,
-    peer_histories: Mutex<PeerHistories>,
-    losses: losses::LossStore,
-    history: history::History,
-    superseded_log: superseded_log::SupersededLog,
-    tasks: tasks::TaskRegistry,
-    metrics: Metrics,
-    /// A cache of peer addresses, cleared whenever an address may have changed.
-    routes: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
-    in_flight: AtomicUsize,
     serving: AtomicBool,
     has_served: AtomicBool,
     admits_operators: AtomicBool,
     /// The reason why a starting node does not serve clients yet, or `None` once it does.
-    waits_for: ArcSwapOption<String>,
+    pub(crate) waits_for: ArcSwapOption<String>,
     /// Counts changes. This is not a `watch` channel, which wakes its receivers in random order and would
     /// make the simulator nondeterministic.
     changes: (AtomicU64, Notify),
@@ -142,176 +126,119 @@ impl<W: World> NodeContext<W> {
         metadata: Metadata,
         gossip: Gossip,
         fence: Fence,
-    ) -> Self {
-        Self(Arc::new(Inner {
+    ) -> Arc<Self> {
+        let (config, fence, silence) = (Arc::new(config), Arc::new(fence), Arc::default());
+        let cluster = Arc::new(ClusterView::new(identity, metadata, gossip));
+        let clock = Arc::new(Clock::new(&world, &cluster));
+        let forks = Arc::new(Forks::new(&world, &config, &cluster));
+        Arc::new(Self {
             leader_memory: Memory::new(config.leader_memory_bytes),
             overflow_memory: Memory::new(config.overflow_memory_bytes),
-            live: live_settings::LiveSettings::new(&config, &metadata),
-            lag: lag::Lag::new(identity.host_id, fence.incarnation),
+            live: LiveSettings::new(&world, &config, &cluster),
+            health: Health::new(&world, &config, &cluster, &fence, &clock, &silence, &forks),
+            lag: lag::Lag::new(&world, &cluster, &fence),
             runs: runs::Runs::default(),
-            peer_clocks: PeerClocks::new(&world),
-            peer_histories: Mutex::new(PeerHistories::new(identity.host_id, &metadata)),
-            losses: losses::LossStore::load(&world, &metadata, identity.host_id),
-            history: history::History::new(&world, identity.host_id),
+            loss_store: losses::LossStore::load(&world, &cluster.peek(), cluster.me()),
             superseded_log: superseded_log::SupersededLog::default(),
-            tasks: tasks::TaskRegistry::new(identity.host_id),
+            tasks: tasks::TaskRegistry::new(cluster.me()),
             world,
-            identity,
             config,
+            cluster,
+            clock,
+            silence,
             fence,
-            metadata: ArcSwap::from_pointee(metadata),
-            gossip: Mutex::new(gossip),
+            forks,
             liveness: Liveness::default(),
-            silence: silence::Silence::default(),
             critical_failure: jobs::CriticalFailure::default(),
-            full_peers: ArcSwap::default(),
-            conditions: Conditions::default(),
-            clock: HybridClock::new(),
             latencies: Mutex::new(LatencyTracker::new()),
             requests: Requests::default(),
             metrics: Metrics::default(),
-            routes: ArcSwap::default(),
-            in_flight: AtomicUsize::new(0),
             serving: AtomicBool::new(false),
             has_served: AtomicBool::new(false),
             admits_operators: AtomicBool::new(false),
             waits_for: ArcSwapOption::from_pointee(STARTING.to_owned()),
             changes: (AtomicU64::new(1), Notify::new()),
             epoch_listener: OnceLock::new(),
-        }))
-    }
-
-    fn inner(&self) -> &Inner<W> {
-        &self.0
-    }
-
-    /// Returns the clock for write timestamps.
-    pub(crate) fn clock(&self) -> &HybridClock {
-        &self.0.clock
-    }
-
-    /// Returns the number of client requests in progress.
-    pub(crate) fn in_flight(&self) -> &AtomicUsize {
-        &self.0.in_flight
-    }
-
-    /// Returns which peers are up.
-    pub(crate) fn liveness(&self) -> &Liveness {
-        &self.0.liveness
-    }
-
-    /// Returns the nodes that are up but have stopped answering.
-    pub(crate) fn silence(&self) -> &silence::Silence {
-        &self.0.silence
+        })
     }
 
     /// Returns the supervisor of background jobs.
-    pub(crate) const fn jobs(&self) -> jobs::Jobs<'_, W> {
+    pub(crate) const fn jobs(self: &Arc<Self>) -> jobs::Jobs<'_, W> {
         jobs::Jobs(self)
-    }
-
-    /// Returns the offsets of the peers' clocks.
-    pub(crate) fn peer_clocks(&self) -> &PeerClocks {
-        &self.0.peer_clocks
-    }
-
-    /// Returns the runs and monotonic times that barrier replies have reported.
-    pub(crate) fn runs(&self) -> &runs::Runs {
-        &self.0.runs
-    }
-
-    /// Returns the reads and writes in progress.
-    pub(crate) fn requests(&self) -> &Requests {
-        &self.0.requests
-    }
-
-    /// Returns the reason why a starting node does not serve clients yet, or `None` once it does.
-    pub(crate) fn waits_for(&self) -> &ArcSwapOption<String> {
-        &self.0.waits_for
     }
 
     /// Admits admin commands during a step of startup that can take hours or need an operator.
     pub(crate) fn admit_operators(&self) {
-        self.0.admits_operators.store(true, Ordering::Release);
+        self.admits_operators.store(true, Ordering::Release);
     }
 
     pub(crate) fn admits_operators(&self) -> bool {
-        self.0.admits_operators.load(Ordering::Acquire)
+        self.admits_operators.load(Ordering::Acquire)
     }
 
     /// Makes `metadata` the current snapshot. Only the metadata service calls this.
     pub(crate) fn store_metadata(&self, metadata: Metadata) {
-        self.update_lag_state(&metadata);
-        self.live().update(self.config(), &metadata);
-        self.0.metadata.store(Arc::new(metadata));
-        self.lag().repair_due.notify_one();
+        self.lag.on_metadata(&metadata);
+        self.live.update(&metadata);
+        self.cluster.store_metadata(metadata);
+        self.lag.wake_repair();
     }
 
     /// Registers the receiver of newer epochs. It holds this context, so the reference is weak.
     pub(crate) fn set_epoch_listener(&self, listener: Weak<dyn EpochListener>) {
-        self.0.epoch_listener.get_or_init(|| listener);
+        self.epoch_listener.get_or_init(|| listener);
     }
 
     #[cold]
     fn report_newer_epoch(&self, peer: HostId, epoch: Epoch) {
-        if let Some(listener) = self.0.epoch_listener.get().and_then(Weak::upgrade) {
+        if let Some(listener) = self.epoch_listener.get().and_then(Weak::upgrade) {
             listener.peer_is_ahead(peer, epoch);
         }
     }
 
-    /// Returns the node's environment.
-    pub(crate) fn world(&self) -> &W {
-        &self.0.world
-    }
-
     /// Returns the storage engine.
     pub(crate) fn engine(&self) -> &W::Engine {
-        self.0.world.engine()
+        self.world.engine()
     }
 
     /// Returns the node's identity.
     pub(crate) fn identity(&self) -> &Identity {
-        &self.0.identity
-    }
-
-    /// Returns the node's settings.
-    pub(crate) fn config(&self) -> &NodeConfig {
-        &self.0.config
+        self.cluster.identity()
     }
 
     pub(crate) fn me(&self) -> HostId {
-        self.0.identity.host_id
+        self.cluster.me()
     }
 
     /// Returns the current metadata. The snapshot is immutable, so a request can use it throughout.
     pub(crate) fn current_metadata(&self) -> Arc<Metadata> {
-        self.0.metadata.load_full()
+        self.cluster.current_metadata()
     }
 
     /// Like [`Self::current_metadata`], but cheaper. The guard must be held only briefly.
     pub(crate) fn peek(&self) -> Guard<Arc<Metadata>> {
-        self.0.metadata.load()
+        self.cluster.peek()
     }
 
     pub(crate) fn epoch(&self) -> Epoch {
-        self.0.metadata.load().epoch
+        self.cluster.epoch()
     }
 
     pub(crate) fn notify_change(&self) {
-        self.0.changes.0.fetch_add(1, Ordering::SeqCst);
-        self.0.changes.1.notify_waiters();
+        self.changes.0.fetch_add(1, Ordering::SeqCst);
+        self.changes.1.notify_waiters();
     }
 
     /// Returns the sequence number of the last change.
     pub(crate) fn last_change(&self) -> u64 {
-        self.0.changes.0.load(Ordering::SeqCst)
+        self.changes.0.load(Ordering::SeqCst)
     }
 
     /// Waits for a change after `seen`, and returns its sequence number.
     pub(crate) async fn change_after(&self, seen: u64) -> u64 {
         loop {
             // Create the future before checking, so that no notification is missed.
-            let notified = self.0.changes.1.notified();
+            let notified = self.changes.1.notified();
             let last = self.last_change();
             if last > seen {
                 return last;
@@ -321,24 +248,15 @@ impl<W: World> NodeContext<W> {
     }
 
     pub(crate) fn gossip(&self) -> MutexGuard<'_, Gossip> {
-        lock(&self.0.gossip)
+        self.cluster.gossip()
     }
 
     pub(crate) fn latencies(&self) -> MutexGuard<'_, LatencyTracker> {
-        lock(&self.0.latencies)
+        lock(&self.latencies)
     }
 
     pub(crate) fn now(&self) -> Monotonic {
-        self.0.world.monotonic()
-    }
-
-    pub(crate) fn unix_millis(&self) -> u64 {
-        u64::try_from(self.unix_micros() / 1_000).unwrap_or(0)
-    }
-
-    /// Returns the time at which a request that starts now evaluates TTLs.
-    pub(crate) fn now_in_seconds(&self) -> NowInSeconds {
-        NowInSeconds(u32::try_from(self.unix_millis() / 1_000).unwrap_or(u32::MAX))
+        self.world.monotonic()
     }
 
     /// Returns whether requests should be sent to a node: it is reachable and not fenced.
@@ -351,96 +269,27 @@ impl<W: World> NodeContext<W> {
         let now = self.now();
         move |host| {
             if host == self.me() {
-                !self.0.fence.is_raised()
+                !self.fence.is_raised()
             } else {
-                self.0.liveness.is_up(host, now)
+                self.liveness.is_up(host, now)
             }
-        }
-    }
-
-    /// Like [`Self::destination_of`], but cached, because every request needs it.
-    fn route_to(&self, host: HostId) -> Option<Arc<Destination>> {
-        if let Some(route) = self.0.routes.load().get(&host) {
-            return Some(Arc::clone(route));
-        }
-        let route = Arc::new(self.destination_of(host)?);
-        self.0.routes.rcu(|routes| {
-            let mut routes = BTreeMap::clone(routes);
-            routes.insert(host, Arc::clone(&route));
-            routes
-        });
-        Some(route)
-    }
-
-    /// Clears the address cache. A stale address that is inserted concurrently remains until the next gossip
-    /// message.
-    pub(crate) fn clear_routes(&self) {
-        self.0.routes.store(Arc::default());
-    }
-
-    /// Returns the destination of a cluster member, or `None` if its address is unknown.
-    pub(crate) fn destination_of(&self, host: HostId) -> Option<Destination> {
-        Some(Destination {
-            host: Some(host),
-            ..self.destination_at(self.address_of(host)?)
-        })
-    }
-
-    /// Returns a destination for messages that any node at `address` may answer.
-    pub(crate) fn destination_at(&self, address: Endpoint) -> Destination {
-        Destination {
-            address,
-            host: None,
-            cluster: self.0.metadata.load().cluster_id,
-        }
-    }
-
-    /// Returns the address that a node has gossiped, or else its address in the metadata.
-    pub(crate) fn address_of(&self, host: HostId) -> Option<Endpoint> {
-        if host == self.me() {
-            return Some(self.0.identity.internode.clone());
-        }
-        let gossiped = self
-            .gossip()
-            .endpoint(host)
-            .and_then(EndpointState::internode_address);
-        gossiped.or_else(|| {
-            self.0
-                .metadata
-                .load()
-                .nodes
-                .get(&host)
-                .map(|node| node.internode.clone())
-        })
-    }
-
-    /// Formats a node's host id and address for log messages.
-    pub(crate) fn named(&self, host: HostId) -> String {
-        match self.address_of(host) {
-            Some(address) => format!("{host} at {address}"),
-            None => host.to_string(),
         }
     }
 
     /// Returns whether the node accepts client requests.
     pub(crate) fn is_serving(&self) -> bool {
-        self.0.serving.load(Ordering::Acquire)
+        self.serving.load(Ordering::Acquire)
     }
 
     /// Returns whether this node has served clients since it started.
     pub(crate) fn has_served(&self) -> bool {
-        self.0.has_served.load(Ordering::Acquire)
+        self.has_served.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_serving(&self, serving: bool) {
-        self.0.has_served.fetch_or(serving, Ordering::AcqRel);
-        self.0.serving.store(serving, Ordering::Release);
+        self.has_served.fetch_or(serving, Ordering::AcqRel);
+        self.serving.store(serving, Ordering::Release);
         self.notify_change();
-    }
-
-    /// Returns the generation in which gossip knows a node.
-    pub(crate) fn generation_of(&self, host: HostId) -> Option<Generation> {
-        Some(self.gossip().endpoint(host)?.generation)
     }
 
     /// Runs `work` on its own task. Work that takes the metadata log's lock must do so. The lock is fair, so
@@ -451,28 +300,17 @@ impl<W: World> NodeContext<W> {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let (done, outcome) = oneshot::channel();
-        self.world().spawn(async move {
+        self.world.spawn(async move {
             // The caller may have been dropped.
             let _ = done.send(work.await);
         });
         outcome.await.ok()
     }
 
-    pub(crate) fn metrics(&self) -> &Metrics {
-        &self.inner().metrics
-    }
-
     pub(crate) async fn wait_while_paused(&self) {
         while is_paused(&self.current_metadata()) {
-            self.world().sleep(PAUSE_POLL_INTERVAL).await;
+            self.world.sleep(PAUSE_POLL_INTERVAL).await;
         }
-    }
-
-    /// Returns whether a node is not, or no longer, a member of the cluster.
-    pub(crate) fn has_left(&self, host: HostId) -> bool {
-        let metadata = self.current_metadata();
-        let node = metadata.nodes.get(&host);
-        node.is_none_or(|node| node.state == NodeState::Left)
     }
 
     /// Returns the size in bytes of a keyspace's data on this node.
@@ -483,25 +321,6 @@ impl<W: World> NodeContext<W> {
             stats.bytes_on_disk + stats.memtable_bytes
         });
         bytes.sum()
-    }
-
-    /// Returns a number that a node has gossiped about itself.
-    pub(crate) fn gossiped_number(&self, host: HostId, what: ApplicationState) -> Option<u64> {
-        let gossip = self.gossip();
-        gossip.endpoint(host)?.value(what)?.parse().ok()
-    }
-
-    /// Returns the gossip state of every known node, starting with this one.
-    pub(crate) fn gossip_states(&self) -> Vec<(HostId, EndpointState, Option<Verdict>)> {
-        let gossip = self.gossip();
-        let mine = gossip
-            .endpoint(self.me())
-            .cloned()
-            .map(|state| (self.me(), state, None));
-        let peers = gossip
-            .peers()
-            .map(|(host, state, verdict)| (host, state.clone(), Some(verdict)));
-        mine.into_iter().chain(peers).collect()
     }
 
     /// Returns the tables with these names. An empty name matches every keyspace or table.
@@ -531,14 +350,14 @@ impl<W: World> NodeContext<W> {
     /// Waits until all requests in progress are answered, or until `timeout` expires.
     pub(crate) async fn wait_for_requests(&self, timeout: Duration) {
         let ends = self.now().after(timeout);
-        while self.inner().in_flight.load(Ordering::Relaxed) > 0 && self.now() < ends {
-            self.world().sleep(Duration::from_millis(10)).await;
+        while self.requests.in_flight.load(Ordering::Relaxed) > 0 && self.now() < ends {
+            self.world.sleep(Duration::from_millis(10)).await;
         }
     }
 
     /// Splits data read from a replica into mutations that fit into the commit log.
     pub(crate) fn split_mutation(&self, mutation: Mutation) -> Vec<Mutation> {
-        mutation.pieces(self.config().mutation_bytes_max)
+        mutation.pieces(self.config.mutation_bytes_max)
     }
 
     /// Returns whether this node is the first live replica of a range.
@@ -559,24 +378,9 @@ impl<W: World> NodeContext<W> {
             tracing::warn!("{what}");
         }
         // A node that has served before answers operators regardless of what it waits for.
-        let waits_for = &self.inner().waits_for;
+        let waits_for = &self.waits_for;
         if waits_for.load().is_some() {
             waits_for.store(Some(Arc::new(what)));
-        }
-    }
-
-    pub(crate) fn as_cluster_node(&self) -> ClusterNode {
-        let identity = self.identity();
-        ClusterNode {
-            host_id: identity.host_id,
-            internode: identity.internode.clone(),
-            client: identity.client.clone(),
-            native: identity.native.clone(),
-            datacenter: identity.datacenter.to_string(),
-            rack: identity.rack.to_string(),
-            state: NodeState::Normal,
-            tokens: BTreeSet::new(),
-            build: identity.build.clone(),
         }
     }
 }

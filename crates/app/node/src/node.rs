@@ -79,16 +79,16 @@ impl<W: World> Node<W> {
 
     /// Returns the conditions of this node, or those that a peer has published.
     pub fn conditions_of(&self, host: HostId) -> Vec<Condition> {
-        self.0.context.conditions_of(host)
+        self.0.context.health.conditions_of(host)
     }
 
     /// Returns whether this node has restarted, and waits for other members before it changes the metadata.
     pub fn holds_metadata_changes(&self) -> bool {
-        !self.0.context.awaited_members().is_empty()
+        !self.0.context.forks.awaited_members().is_empty()
     }
 
     /// Returns the service for snapshots, backups and restores.
-    pub fn backups(&self) -> &BackupService<W> {
+    pub fn backups(&self) -> &Arc<BackupService<W>> {
         &self.0.data.backups
     }
 
@@ -98,13 +98,13 @@ impl<W: World> Node<W> {
     }
 
     /// Returns the service that builds reports.
-    pub fn reports(&self) -> &ReportService<W> {
+    pub fn reports(&self) -> &Arc<ReportService<W>> {
         &self.0.reports
     }
 
     /// Returns the node's environment.
     pub fn world(&self) -> &W {
-        self.0.context.world()
+        &self.0.context.world
     }
 
     /// Returns the storage engine.
@@ -119,7 +119,7 @@ impl<W: World> Node<W> {
 
     /// Returns the node's settings.
     pub fn config(&self) -> &NodeConfig {
-        self.0.context.config()
+        &self.0.context.config
     }
 
     /// Returns the current metadata. The snapshot is immutable, so a request can use it throughout.
@@ -139,7 +139,7 @@ impl<W: World> Node<W> {
 
     /// Returns the gossip state of every known node, starting with this one.
     pub fn gossip_states(&self) -> Vec<(HostId, EndpointState, Option<Verdict>)> {
-        self.0.context.gossip_states()
+        self.0.context.cluster.gossip_states()
     }
 
     /// Returns the tables with these names. An empty name matches every keyspace or table.
@@ -164,7 +164,7 @@ impl<W: World> Node<W> {
 
     /// Returns whether a node rejects new data. For a peer, the result lags by a few gossip rounds.
     pub fn is_full(&self, host: HostId) -> bool {
-        self.0.context.is_full(host)
+        self.0.context.health.is_full(host)
     }
 
     /// Commits a transformation as the next entry of the log, and waits until the live nodes have it. A
@@ -421,11 +421,11 @@ impl<W: World> Frontend for Node<W> {
         self.0.executor.execute_reported(request)
     }
 
-    fn prepare(
+    async fn prepare(
         &self,
         text: String,
         options: Options,
-    ) -> impl Future<Output = Result<PreparedStatement, RequestError>> + Send {
+    ) -> Result<PreparedStatement, RequestError> {
         self.0.executor.prepare(text, options)
     }
 
@@ -444,7 +444,7 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {
-        Frontend::waits_for(&self.0.executor)
+        self.0.context.waits_for.load_full()
     }
 
     fn answers_operators(&self) -> bool {
@@ -452,7 +452,7 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn requires_authentication(&self) -> bool {
-        self.0.executor.requires_authentication()
+        self.config().authentication
     }
 
     fn authenticate(
@@ -469,11 +469,11 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn metadata(&self) -> Arc<Metadata> {
-        self.0.executor.metadata()
+        self.0.context.current_metadata()
     }
 
     fn is_up(&self, host: HostId) -> bool {
-        self.0.executor.is_up(host)
+        self.0.context.is_peer_up(host)
     }
 
     fn is_ready(&self, host: HostId) -> bool {
@@ -481,11 +481,11 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn host_id(&self) -> HostId {
-        self.0.executor.host_id()
+        self.0.context.me()
     }
 
     fn changed(&self, seen: u64) -> impl Future<Output = u64> + Send {
-        self.0.executor.changed(seen)
+        self.0.context.change_after(seen)
     }
 }
 
@@ -495,7 +495,7 @@ impl<W: World> Handler for Node<W> {
         caller: &Introduction,
         certificate: Option<&Certificate>,
     ) -> Result<(), AdmissionError> {
-        self.0.peer_handler.admit(caller, certificate)
+        peer_admission::admit(&self.0.context, caller, certificate)
     }
 
     fn handle(
@@ -509,15 +509,15 @@ impl<W: World> Handler for Node<W> {
     }
 
     fn address(&self) -> Option<&Endpoint> {
-        self.0.peer_handler.address()
+        Some(&self.identity().internode)
     }
 
     fn cluster(&self) -> ClusterId {
-        self.0.peer_handler.cluster()
+        self.current_metadata().cluster_id
     }
 
     fn sends_trailers(&self) -> bool {
-        self.0.peer_handler.sends_trailers()
+        self.0.base.replica.sends_trailers()
     }
 
     fn header(&self) -> MessageHeader {

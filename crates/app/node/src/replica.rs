@@ -33,7 +33,6 @@ use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, TokenRange};
 use quorate_verify::RateLimit;
 use std::future::Future;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::oneshot;
@@ -52,11 +51,8 @@ pub(crate) trait CounterListener<W: World>: Send + Sync {
 }
 
 /// This node in its role as a replica: local reads and writes, Paxos state and repair watermarks.
-#[derive(Clone)]
-pub(crate) struct LocalReplica<W: World>(Arc<LocalReplicaInner<W>>);
-
-struct LocalReplicaInner<W: World> {
-    context: NodeContext<W>,
+pub(crate) struct LocalReplica<W: World> {
+    context: Arc<NodeContext<W>>,
     acceptor: Acceptor,
     repair_state: RepairState,
     counter_listener: Arc<dyn CounterListener<W>>,
@@ -69,22 +65,14 @@ struct LocalReplicaInner<W: World> {
     suspect_checks: RateLimit<{ superseded::CHECKS_PER_SECOND }>,
 }
 
-impl<W: World> Deref for LocalReplica<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> LocalReplica<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
+        context: &Arc<NodeContext<W>>,
         acceptor: Acceptor,
         repair_state: RepairState,
         counter_listener: Arc<dyn CounterListener<W>>,
-    ) -> Self {
-        Self(Arc::new(LocalReplicaInner {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             acceptor,
             repair_state,
@@ -94,50 +82,44 @@ impl<W: World> LocalReplica<W> {
             lacks_catalog: AtomicBool::new(false),
             client_requests: AtomicU32::new(0),
             suspect_checks: RateLimit::default(),
-        }))
-    }
-
-    fn inner(&self) -> &LocalReplicaInner<W> {
-        &self.0
+        })
     }
 
     /// Returns the Paxos acceptor for LWTs.
     pub(crate) fn acceptor(&self) -> &Acceptor {
-        &self.0.acceptor
+        &self.acceptor
     }
 
     /// Makes the batch log reject new batches, or accept them again.
     pub(crate) fn set_batch_log_closed(&self, is_closed: bool) {
-        self.0
-            .is_batch_log_closed
-            .store(is_closed, Ordering::SeqCst);
+        self.is_batch_log_closed.store(is_closed, Ordering::SeqCst);
     }
 
     /// Sends a replica, which may be this node, the data that a read found it to lack.
     pub(crate) async fn send_repair(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         lacking: Mutation,
         read_at: NowInSeconds,
         deadline: Deadline,
     ) -> Result<(), PeerFailure> {
         let (table, rows) = (lacking.table, lacking.entries.len());
-        for piece in self.split_mutation(lacking) {
-            if host == self.me() {
+        for piece in self.context.split_mutation(lacking) {
+            if host == self.context.me() {
                 self.apply_repair(piece.into(), read_at).await?;
             } else {
                 let mutation = piece.encode();
                 let request = PeerRequest::Repair { mutation, read_at };
-                self.ask_peer(host, request, deadline).await?;
+                self.context.ask_peer(host, request, deadline).await?;
             }
         }
-        self.metrics().repaired(table, rows);
+        self.context.metrics.repaired(table, rows);
         Ok(())
     }
 
     /// Applies a mutation locally, unless a metadata change has invalidated its plan.
     pub(crate) async fn apply_planned(
-        &self,
+        self: &Arc<Self>,
         access: Access,
         mutation: EncodedMutation,
     ) -> Result<(), PeerFailure> {
@@ -154,10 +136,10 @@ impl<W: World> LocalReplica<W> {
     /// Like [`Self::apply_planned`], but calls `on_complete` once, on any thread. The callback must not
     /// block.
     fn apply_planned_then(
-        &self,
+        self: &Arc<Self>,
         access: Access,
         mutation: EncodedMutation,
-        on_complete: impl FnOnce(&Self, Result<Suspect, PeerFailure>) + Send + 'static,
+        on_complete: impl FnOnce(&Arc<Self>, Result<Suspect, PeerFailure>) + Send + 'static,
     ) {
         let plan = (mutation.table, mutation.epoch);
         let range = || TokenRange::only(mutation.token());
@@ -195,10 +177,14 @@ impl<W: World> LocalReplica<W> {
         };
         // Only the reads of clients limit the number of tombstones.
         let is_for_client = command.limits.tombstones != u32::MAX;
-        let reply = self.engine().read(self.limit_purge_cutoff(command)).await?;
+        let reply = self
+            .context
+            .engine()
+            .read(self.limit_purge_cutoff(command))
+            .await?;
         self.end_load_sample(sample);
         // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.
-        if self.fence().has_emptied(plan.0) && is_for_client {
+        if self.context.fence.has_emptied(plan.0) && is_for_client {
             return Err(PeerFailure::new(
                 FailureReason::NodeDown,
                 "the replica was fenced during the read",
@@ -214,7 +200,7 @@ impl<W: World> LocalReplica<W> {
     /// have.
     pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
         if command.purge_before_secs > 0 {
-            let metadata = self.peek();
+            let metadata = self.context.peek();
             let table = metadata.table_by_id(command.table);
             let range = command.target.tokens();
             let cutoff = match command.target {
@@ -233,11 +219,11 @@ impl<W: World> LocalReplica<W> {
         command: &ReadCommand,
         deadline: Deadline,
     ) -> Result<DataReply, PeerFailure> {
-        if host == self.me() {
+        if host == self.context.me() {
             return self.read_locally(command.clone()).await;
         }
         let request = PeerRequest::Read(command.encode());
-        match self.ask_peer(host, request, deadline).await? {
+        match self.context.ask_peer(host, request, deadline).await? {
             PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::corrupt),
             _ => Err(PeerFailure::corrupt("the replica's reply contains no data")),
         }
@@ -249,7 +235,7 @@ impl<W: World> LocalReplica<W> {
         mutation: &Mutation,
         wanted: DiskAdmission,
     ) -> Result<(), EngineError> {
-        let admission = self.engine().disk_admission();
+        let admission = self.context.engine().disk_admission();
         let wanted = if admission < wanted && mutation.only_deletes() {
             DiskAdmission::Deletions
         } else {
@@ -257,12 +243,12 @@ impl<W: World> LocalReplica<W> {
         };
         admission
             .check(wanted)
-            .inspect_err(|_| self.metrics().dropped(Dropped::DiskFull))
+            .inspect_err(|_| self.context.metrics.dropped(Dropped::DiskFull))
     }
 
     /// Applies a mutation locally without checking its plan.
     pub(crate) fn apply_here(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (reply_tx, reply_rx) = oneshot::channel();
@@ -275,7 +261,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Like [`Self::apply_here`], but calls `on_complete` once, on any thread. The callback must not block.
     pub(crate) fn apply_here_then(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
         admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
@@ -285,7 +271,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Passes a mutation to the engine, unless it is refused or diverted.
     fn submit(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
         admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>, Suspect) + Send + 'static,
@@ -294,7 +280,7 @@ impl<W: World> LocalReplica<W> {
             return on_complete(Err(full), None);
         }
         if admission == DiskAdmission::Everything
-            && let Some(guard) = self.inner().diversion.admit(&mutation)
+            && let Some(guard) = self.diversion.admit(&mutation)
         {
             return self.divert(
                 &mutation,
@@ -305,18 +291,19 @@ impl<W: World> LocalReplica<W> {
         if mutation.has_paxos_state() {
             let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));
             return self
-                .world()
+                .context
+                .world
                 .apply_with_callback(mutation, move |applied, _| {
                     if applied.is_ok() {
-                        replica.inner().acceptor.note(&replica, outcomes);
+                        replica.acceptor.note(&replica, outcomes);
                     }
                     on_complete(applied, None);
                 });
         }
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let table = metadata.table_by_id(mutation.table);
         if mutation.table == batches_table_id()
-            && self.inner().is_batch_log_closed.load(Ordering::SeqCst)
+            && self.is_batch_log_closed.load(Ordering::SeqCst)
             && !mutation.only_deletes()
         {
             // The log is about to be emptied. The coordinator chooses another node.
@@ -324,12 +311,16 @@ impl<W: World> LocalReplica<W> {
             return on_complete(Err(EngineError::Io(message.to_owned())), None);
         }
         if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
-            return self.world().apply_with_callback(mutation, on_complete);
+            return self
+                .context
+                .world
+                .apply_with_callback(mutation, on_complete);
         }
         let replica = self.clone();
-        self.world()
+        self.context
+            .world
             .apply_with_callback(mutation, move |applied, _| {
-                replica.inner().counter_listener.rows_deleted();
+                replica.counter_listener.rows_deleted();
                 on_complete(applied, None);
             });
     }

@@ -180,10 +180,10 @@ impl TestCluster {
             .await
             .unwrap();
         node.context().set_serving(true);
-        node.context().peer_histories().confirm();
+        node.context().forks.peer_histories().confirm();
         for peer in self.nodes() {
-            node.context().fence().mark_checked(peer.me());
-            node.context().liveness().set(peer.me(), true, node.now());
+            node.context().fence.mark_checked(peer.me());
+            node.context().liveness.set(peer.me(), true, node.now());
         }
         lock(&self.0.nodes)[number as usize - 1] = node;
     }
@@ -207,12 +207,13 @@ impl TestCluster {
     pub(crate) fn set_up(&self, number: u32, up: bool) {
         for node in self.nodes() {
             if node.me() != host(number) {
-                let liveness = node.context().liveness();
+                let liveness = &node.context().liveness;
                 liveness.set(host(number), up, node.now());
                 if up {
                     node.context()
+                        .clock
                         .observe_peer_clock(host(number), node.world().unix_micros());
-                    node.context().update_cluster_time();
+                    node.context().clock.update_cluster_time();
                 }
             }
         }

@@ -3,8 +3,6 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::LocalReplica;
-use crate::services::repair::RepairService;
 use crate::services::verify::Verifier;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -12,6 +10,7 @@ use quorate_cluster::Level;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_predict::{SampleQuery, SamplesByTable, decode_samples, encode_samples};
 use quorate_types::{Deadline, HostId, RequestError, TableId, Token, TokenRange};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time after which a report does without the samples of a node.
@@ -34,19 +33,15 @@ pub struct Collected {
 /// The node's part of the commands that measure, predict and verify consistency.
 #[derive(Clone)]
 pub struct ConsistencyAdmin<W: World> {
-    context: NodeContext<W>,
+    context: Arc<NodeContext<W>>,
     verifier: Verifier<W>,
 }
 
 impl<W: World> ConsistencyAdmin<W> {
-    pub(crate) fn new(
-        context: &NodeContext<W>,
-        replica: &LocalReplica<W>,
-        repairs: &RepairService<W>,
-    ) -> Self {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>, verifier: Verifier<W>) -> Self {
         Self {
             context: context.clone(),
-            verifier: Verifier::new(replica, repairs),
+            verifier,
         }
     }
 
@@ -57,7 +52,10 @@ impl<W: World> ConsistencyAdmin<W> {
 
     /// Returns the lag that this replica would report with a read of `token`, or `None` if it has no bound.
     pub fn replica_lag(&self, table: TableId, token: Token) -> Option<Duration> {
-        self.context.replica_lag(table, TokenRange::only(token)).lag
+        self.context
+            .lag
+            .replica_lag(table, TokenRange::only(token))
+            .lag
     }
 
     /// Collects the samples of the requests to `tables` that began within `window`.
@@ -121,9 +119,9 @@ impl<W: World> ConsistencyAdmin<W> {
     }
 }
 
-fn local_samples<W: World>(context: &NodeContext<W>, query: &SampleQuery) -> SamplesByTable {
+fn local_samples<W: World>(context: &Arc<NodeContext<W>>, query: &SampleQuery) -> SamplesByTable {
     context
-        .metrics()
+        .metrics
         .sampler()
         .store()
         .query(query, context.now())
@@ -131,7 +129,7 @@ fn local_samples<W: World>(context: &NodeContext<W>, query: &SampleQuery) -> Sam
 
 /// Answers a peer's request for the samples of this node.
 pub(crate) fn answer_samples<W: World>(
-    context: &NodeContext<W>,
+    context: &Arc<NodeContext<W>>,
     request: &Bytes,
 ) -> Result<PeerReply, PeerFailure> {
     let query = SampleQuery::decode(request).map_err(PeerFailure::corrupt)?;

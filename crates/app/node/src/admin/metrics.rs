@@ -14,72 +14,49 @@ use quorate_coordinator::BlockFor;
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
 use quorate_types::ConsistencyLevel;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Samples the node's state for the metrics endpoint.
-#[derive(Clone)]
-pub(crate) struct MetricsReader<W: World>(Arc<MetricsReaderInner<W>>);
-
-struct MetricsReaderInner<W: World> {
-    context: NodeContext<W>,
-    readiness_probe: ReadinessProbe<W>,
-    repairer: RepairService<W>,
-    backups: BackupService<W>,
-    system_tables: SystemTables<W>,
-}
-
-impl<W: World> Deref for MetricsReader<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct MetricsReader<W: World> {
+    context: Arc<NodeContext<W>>,
+    readiness_probe: Arc<ReadinessProbe<W>>,
+    repairer: Arc<RepairService<W>>,
+    backups: Arc<BackupService<W>>,
+    system_tables: Arc<SystemTables<W>>,
 }
 
 impl<W: World> MetricsReader<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        readiness_probe: &ReadinessProbe<W>,
-        repairer: &RepairService<W>,
-        backups: &BackupService<W>,
-        system_tables: &SystemTables<W>,
-    ) -> Self {
-        Self(Arc::new(MetricsReaderInner {
+        context: &Arc<NodeContext<W>>,
+        readiness_probe: &Arc<ReadinessProbe<W>>,
+        repairer: &Arc<RepairService<W>>,
+        backups: &Arc<BackupService<W>>,
+        system_tables: &Arc<SystemTables<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
             backups: backups.clone(),
             system_tables: system_tables.clone(),
-        }))
-    }
-
-    fn readiness_probe(&self) -> &ReadinessProbe<W> {
-        &self.0.readiness_probe
-    }
-
-    fn repairer(&self) -> &RepairService<W> {
-        &self.0.repairer
-    }
-
-    fn system_tables(&self) -> &SystemTables<W> {
-        &self.0.system_tables
+        })
     }
 
     /// Adds the node's counters and gauges to `samples`.
     pub(crate) fn read_metrics(&self, samples: &mut Samples) {
-        self.metrics().read_all(samples);
-        for (labels, count) in self.live().violation_counts() {
+        let context = &self.context;
+        context.metrics.read_all(samples);
+        for (labels, count) in context.live.violation_counts() {
             samples.put(&catalogue::GUARDRAILS, &labels, count as f64);
         }
-        let metadata = self.current_metadata();
-        self.metrics().read_tables(&metadata, samples);
-        self.metrics().read_peers(&metadata, samples);
-        let is_full = self.is_full(self.me());
+        let metadata = context.current_metadata();
+        context.metrics.read_tables(&metadata, samples);
+        context.metrics.read_peers(&metadata, samples);
+        let is_full = context.health.is_full(context.me());
         samples.put(&catalogue::DISK_REFUSES, &[], f64::from(is_full));
         for condition in Condition::ALL {
-            let is_present = self.has_condition(self.me(), condition);
+            let is_present = context.health.has_condition(context.me(), condition);
             samples.put(
                 &catalogue::CONDITION,
                 &[condition.name()],
@@ -89,12 +66,12 @@ impl<W: World> MetricsReader<W> {
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);
-        if let Some(lag) = self.delivery_lag().lag {
+        if let Some(lag) = context.lag.delivery_lag().lag {
             samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
         }
-        let in_flight = self.in_flight().load(Relaxed) as f64;
+        let in_flight = context.requests.in_flight.load(Relaxed) as f64;
         samples.put(&catalogue::IN_FLIGHT, &[], in_flight);
-        let clients = self.system_tables().clients().views();
+        let clients = self.system_tables.clients().views();
         // Native protocol versions start at 3, so any other connection uses gRPC.
         let drivers = clients
             .iter()
@@ -106,32 +83,36 @@ impl<W: World> MetricsReader<W> {
             &["grpc"],
             (clients.len() - drivers) as f64,
         );
-        let mut hints = self.engine().hint_summary();
+        let mut hints = context.engine().hint_summary();
         // The diverted writes of a bootstrap are not overdue hints.
-        hints.retain(|backlog| backlog.target != self.me());
+        hints.retain(|backlog| backlog.target != context.me());
         let bytes = hints.iter().map(|backlog| backlog.bytes).sum::<u64>();
         samples.put(&catalogue::HINTS_WAITING, &[], bytes as f64);
         let waiting = hints.iter().filter(|backlog| backlog.hints > 0);
         let oldest = waiting.filter_map(|backlog| backlog.oldest_millis).min();
-        let oldest = oldest.map_or(0, |oldest| self.unix_millis().saturating_sub(oldest));
+        let oldest = oldest.map_or(0, |oldest| {
+            context.clock.unix_millis().saturating_sub(oldest)
+        });
         samples.put(&catalogue::HINTS_OLDEST, &[], oldest as f64 / 1e3);
     }
 
     fn read_backups(&self, samples: &mut Samples) {
-        let backups = &self.current_metadata().backups;
+        let backups = &self.context.current_metadata().backups;
         samples.put(&catalogue::JOBS, &[], backups.jobs.len() as f64);
-        let archive = self.0.backups.archive_state();
-        let lag = archive
-            .pending_since_secs
-            .map_or(0, |since| self.now_in_seconds().0.saturating_sub(since));
+        let archive = self.backups.archive_state();
+        let lag = archive.pending_since_secs.map_or(0, |since| {
+            self.context.clock.now_in_seconds().0.saturating_sub(since)
+        });
         samples.put(&catalogue::ARCHIVE_LAG, &[], f64::from(lag));
         let age = match archive.restorable_secs {
-            Some(secs) if backups.archive.is_some() => self.now_in_seconds().0.saturating_sub(secs),
+            Some(secs) if backups.archive.is_some() => {
+                self.context.clock.now_in_seconds().0.saturating_sub(secs)
+            }
             _ => 0,
         };
         samples.put(&catalogue::ARCHIVE_RESTORABLE_AGE, &[], f64::from(age));
         samples.put(&catalogue::ARCHIVE_GAPS, &[], archive.gaps as f64);
-        let stored = self.engine().stored_snapshots();
+        let stored = self.context.engine().stored_snapshots();
         let bytes: u64 = stored
             .iter()
             .flat_map(|snapshot| snapshot.tables.values())
@@ -143,7 +124,7 @@ impl<W: World> MetricsReader<W> {
                 .last_backup_secs
                 .or(schedule.map(|schedule| schedule.since_secs))
             {
-                let age = self.now_in_seconds().0.saturating_sub(since);
+                let age = self.context.clock.now_in_seconds().0.saturating_sub(since);
                 samples.put(&catalogue::BACKUP_AGE, &[name], f64::from(age));
             }
             if let Some(schedule) = schedule {
@@ -170,23 +151,24 @@ impl<W: World> MetricsReader<W> {
     }
 
     fn read_cluster(&self, samples: &mut Samples) {
-        let metadata = self.current_metadata();
-        let is_up = self.liveness_check();
-        samples.put(&catalogue::BUILD_INFO, &[&self.identity().build], 1.0);
-        if let Some(me) = metadata.nodes.get(&self.me()) {
+        let context = &self.context;
+        let metadata = context.current_metadata();
+        let is_up = context.liveness_check();
+        samples.put(&catalogue::BUILD_INFO, &[&context.identity().build], 1.0);
+        if let Some(me) = metadata.nodes.get(&context.me()) {
             samples.put(&catalogue::NODE_STATE, &[me.state.name()], 1.0);
             samples.put(&catalogue::LEVEL, &["cluster"], f64::from(metadata.level.0));
             samples.put(&catalogue::LEVEL, &["build"], f64::from(Level::NEWEST.0));
         }
-        let is_ready = self.readiness_probe().readiness().is_ok();
+        let is_ready = self.readiness_probe.readiness().is_ok();
         samples.put(&catalogue::READY, &[], f64::from(is_ready));
         let others = metadata.present_nodes();
-        let others = others.filter(|node| node.host_id != self.me());
+        let others = others.filter(|node| node.host_id != context.me());
         let (up, down): (Vec<_>, Vec<_>) = others.partition(|node| is_up(node.host_id));
         samples.put(&catalogue::PEERS, &["up"], up.len() as f64);
         samples.put(&catalogue::PEERS, &["down"], down.len() as f64);
         samples.put(&catalogue::METADATA_EPOCH, &[], metadata.epoch.0 as f64);
-        if let Some(interval) = self.live().repair_interval() {
+        if let Some(interval) = context.live.repair_interval() {
             let interval = interval.as_secs_f64();
             samples.put(&catalogue::REPAIR_INTERVAL, &[], interval);
         }
@@ -196,14 +178,14 @@ impl<W: World> MetricsReader<W> {
             let has_majority = f64::from(there > deciders.len() / 2);
             samples.put(&catalogue::METADATA_MAJORITY, &[], has_majority);
         }
-        let skew = self.peer_clocks().farthest().as_secs_f64();
+        let skew = context.clock.largest_skew().as_secs_f64();
         samples.put(&catalogue::CLOCK_SKEW, &[], skew);
         if let Some(movement) = &metadata.movement {
             samples.put(&catalogue::MOVEMENT_STEP, &[movement.step.name()], 1.0);
             let waits_for = movement.waits_for.len() as f64;
             samples.put(&catalogue::MOVEMENT_WAITS, &[], waits_for);
-            let gossip = self.gossip();
-            let mine = gossip.endpoint(self.me());
+            let gossip = context.gossip();
+            let mine = gossip.endpoint(context.me());
             let published = mine.and_then(|mine| mine.value(ApplicationState::Copying));
             let copied = published
                 .and_then(CopyProgress::of_text)
@@ -215,7 +197,7 @@ impl<W: World> MetricsReader<W> {
     }
 
     fn read_keyspaces(&self, samples: &mut Samples) {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let (mut without, mut near) = (LabeledValues::default(), LabeledValues::default());
         let (mut tombstones, mut gaps) = (LabeledValues::default(), LabeledValues::default());
         let (mut bytes, mut ages, mut unproved) = (
@@ -243,13 +225,15 @@ impl<W: World> MetricsReader<W> {
             near.put(name, f64::from(next), |sum, one| sum + one);
             for table in keyspace.tables.values() {
                 let name = [keyspace.name.as_str(), table.name.as_str()];
-                let stats = self.engine().table_stats(table.id);
+                let stats = self.context.engine().table_stats(table.id);
                 bytes.put(name, stats.bytes_on_disk as f64, |sum, one| sum + one);
                 tombstones.put(name, stats.tombstones_read as f64, |sum, one| sum + one);
-                gaps.put(name, self.ranges_with_gap(table.id) as f64, |sum, one| {
-                    sum + one
-                });
-                let status = self.repairer().status(table);
+                gaps.put(
+                    name,
+                    self.context.lag.ranges_with_gap(table.id) as f64,
+                    |sum, one| sum + one,
+                );
+                let status = self.repairer.status(table);
                 let never = status.unproved as f64;
                 unproved.put(name, never, |sum, one| sum + one);
                 if let Some(age) = status.oldest_secs {
@@ -270,7 +254,7 @@ impl<W: World> MetricsReader<W> {
     /// Returns whether a range has more live replicas than `LOCAL_QUORUM` needs, or `None` if it has no
     /// replica in this datacenter.
     fn spare_of(&self, keyspace: &Keyspace, replicas: &ReplicaSet) -> Option<SpareReplicas> {
-        let datacenter = &self.identity().datacenter;
+        let datacenter = &self.context.identity().datacenter;
         let strategy = &keyspace.replication;
         let level = ConsistencyLevel::LocalQuorum;
         let read = BlockFor::read(level, strategy, replicas, datacenter).ok()?;
@@ -287,7 +271,7 @@ impl<W: World> MetricsReader<W> {
     fn spare_for(&self, block_for: &BlockFor, replicas: &ReplicaSet) -> Option<SpareReplicas> {
         let natural = replicas.natural.iter().map(Arc::as_ref);
         let here: Vec<_> = natural.filter(|one| block_for.counts(one)).collect();
-        let is_up = self.liveness_check();
+        let is_up = self.context.liveness_check();
         let up = || here.iter().copied().filter(|one| is_up(one.host_id));
         Some(if here.is_empty() {
             return None;

@@ -10,7 +10,6 @@ use quorate_cluster::{Level, NodeChange, TableSchema, Transformation};
 use quorate_engine::{Engine, EngineError, HintSummary};
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::{HostId, RequestError};
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,62 +42,39 @@ pub struct HintTarget {
 }
 
 /// Executes the admin commands that belong to no other service.
-#[derive(Clone)]
-pub(crate) struct Admin<W: World>(Arc<AdminInner<W>>);
-
-struct AdminInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    gossiper: Gossiper<W>,
-    counter_service: CounterService<W>,
-}
-
-impl<W: World> Deref for Admin<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct Admin<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    gossiper: Arc<Gossiper<W>>,
+    counter_service: Arc<CounterService<W>>,
 }
 
 impl<W: World> Admin<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        gossiper: &Gossiper<W>,
-        counter_service: &CounterService<W>,
-    ) -> Self {
-        Self(Arc::new(AdminInner {
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        gossiper: &Arc<Gossiper<W>>,
+        counter_service: &Arc<CounterService<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             gossiper: gossiper.clone(),
             counter_service: counter_service.clone(),
-        }))
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn gossiper(&self) -> &Gossiper<W> {
-        &self.0.gossiper
-    }
-
-    fn counter_service(&self) -> &CounterService<W> {
-        &self.0.counter_service
+        })
     }
 
     /// Returns the status of every node that has not left, with its share of the ring or of `keyspace`'s
     /// replicas.
     pub(crate) fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let keyspace = keyspace.and_then(|name| metadata.keyspaces.get(name));
         let shares = metadata.ownership(keyspace.map(Arc::as_ref));
         metadata
             .present_nodes()
             .map(|node| {
                 // Use gossip's verdict: a single refused connection does not mean that the node is down.
-                let up = self.gossip().is_up(node.host_id);
+                let up = self.context.gossip().is_up(node.host_id);
                 NodeStatus {
                     up,
                     load_bytes: self.load_of(node.host_id),
@@ -110,25 +86,28 @@ impl<W: World> Admin<W> {
     }
 
     fn load_of(&self, host: HostId) -> Option<u64> {
-        if host == self.me() {
+        if host == self.context.me() {
             return Some(self.load());
         }
-        self.gossiped_number(host, ApplicationState::Load)
+        self.context
+            .cluster
+            .gossiped_number(host, ApplicationState::Load)
     }
 
     /// Returns the size of this node's data in bytes.
     fn load(&self) -> u64 {
-        let metadata = self.current_metadata();
+        let context = &self.context;
+        let metadata = context.current_metadata();
         let keyspaces = metadata.keyspaces.values();
-        keyspaces.map(|keyspace| self.bytes_of(keyspace)).sum()
+        keyspaces.map(|keyspace| context.bytes_of(keyspace)).sum()
     }
 
     /// Returns the hints stored on this node, by target.
     pub(crate) fn pending_hints(&self) -> Vec<HintTarget> {
-        let backlogs = self.engine().hint_summary().into_iter();
+        let backlogs = self.context.engine().hint_summary().into_iter();
         backlogs
             .map(|backlog| HintTarget {
-                up: self.is_peer_up(backlog.target),
+                up: self.context.is_peer_up(backlog.target),
                 backlog,
             })
             .collect()
@@ -139,7 +118,7 @@ impl<W: World> Admin<W> {
     /// # Errors
     /// The engine's error.
     pub(crate) async fn flush(&self, table: &TableSchema) -> Result<(), EngineError> {
-        self.engine().flush(Some(table.id)).await
+        self.context.engine().flush(Some(table.id)).await
     }
 
     /// Finalizes an upgrade, so that the cluster writes the formats of this build. Returns the format level.
@@ -148,16 +127,17 @@ impl<W: World> Admin<W> {
     /// If a node runs an older build, if a node is down (it might be rolling back), or if the change cannot
     /// be committed.
     pub(crate) async fn finalize(&self) -> Result<Level, RequestError> {
+        let context = &self.context;
         let (level, metadata) = (
-            Level::of_build(&self.identity().build),
-            self.current_metadata(),
+            Level::of_build(&context.identity().build),
+            context.current_metadata(),
         );
         for node in metadata.present_nodes().filter(|_| metadata.level < level) {
             // The gossiped build is more recent than the one in the metadata.
             let gossiped =
                 |state: &EndpointState| state.value(ApplicationState::Build).map(Level::of_build);
-            let runs = self.gossip().endpoint(node.host_id).and_then(gossiped);
-            let why = if !self.is_peer_up(node.host_id) {
+            let runs = context.gossip().endpoint(node.host_id).and_then(gossiped);
+            let why = if !context.is_peer_up(node.host_id) {
                 "is down, so its version cannot be checked: start it"
             } else if runs < Some(level) {
                 "runs an older build: upgrade it"
@@ -170,7 +150,7 @@ impl<W: World> Admin<W> {
             )));
         }
         let (_, metadata) = self
-            .metadata_service()
+            .metadata_service
             .commit(Transformation::Nodes(NodeChange::Finalize { level }))
             .await?;
         Ok(metadata.level)
@@ -179,13 +159,17 @@ impl<W: World> Admin<W> {
     /// Waits until the engine or a critical job has failed, and returns the reason. By then this node has stopped
     /// serving clients and has announced its shutdown, so that peers store hints at once.
     pub(crate) async fn out_of_service(&self) -> String {
-        let reason = match select(pin!(self.engine().poisoned()), pin!(self.jobs().failure())).await
+        let reason = match select(
+            pin!(self.context.engine().poisoned()),
+            pin!(self.context.jobs().failure()),
+        )
+        .await
         {
             Either::Left((reason, _)) => format!("it can no longer write: {reason}"),
             Either::Right((reason, _)) => reason,
         };
-        self.stop_serving();
-        self.gossiper().gossip_shutdown();
+        self.context.stop_serving();
+        self.gossiper.gossip_shutdown();
         reason
     }
 
@@ -195,14 +179,15 @@ impl<W: World> Admin<W> {
     /// # Errors
     /// The engine's error.
     pub(crate) async fn drain(&self) -> Result<(), EngineError> {
-        self.set_serving(false);
-        self.gossiper().gossip_shutdown();
-        self.hint_late_writes(LATE_WRITES_TIMEOUT).await;
-        self.save_run_clocks().await;
-        self.engine().close().await?;
-        self.save_lag_state().await;
-        self.gossiper().peer_progress().close(self.gossiper()).await;
-        if let Err(error) = self.counter_service().counters().close::<W>(self).await {
+        let context = &self.context;
+        context.set_serving(false);
+        self.gossiper.gossip_shutdown();
+        context.hint_late_writes(LATE_WRITES_TIMEOUT).await;
+        context.lag.save_run_clocks(&context.runs).await;
+        context.engine().close().await?;
+        context.lag.save(&context.requests).await;
+        self.gossiper.peer_progress().close(&self.gossiper).await;
+        if let Err(error) = self.counter_service.counters().close::<W>(context).await {
             // The next start then uses a new shard id.
             tracing::warn!(
                 error = error.to_string(),
@@ -213,12 +198,14 @@ impl<W: World> Admin<W> {
     }
 
     /// Gossips this node's load and free disk space periodically.
-    pub(crate) async fn gossip_load(self) {
+    pub(crate) async fn gossip_load(self: Arc<Self>) {
         loop {
             let load = self.load();
-            self.gossip().set(ApplicationState::Load, load.to_string());
-            self.publish_free_space();
-            self.world().sleep(LOAD_INTERVAL).await;
+            self.context
+                .gossip()
+                .set(ApplicationState::Load, load.to_string());
+            self.context.health.publish_free_space();
+            self.context.world.sleep(LOAD_INTERVAL).await;
         }
     }
 }

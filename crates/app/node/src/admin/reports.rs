@@ -13,6 +13,7 @@ mod own_part;
 mod tests;
 
 use crate::World;
+use crate::context::NodeContext;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::backup::BackupService;
 use crate::services::reports::blocking::BlockingQueue;
@@ -43,14 +44,12 @@ const EXAMINED: [Section; 8] = [
 ///
 /// It checks permissions only for partition keys. A server must admit only superusers and the monitoring role to
 /// reports, and only superusers to commands.
-#[derive(Clone)]
-pub struct ReportService<W: World>(Arc<ReportServiceInner<W>>);
-
-struct ReportServiceInner<W: World> {
-    reporter: LocalReporter<W>,
-    metadata_service: MetadataService<W>,
-    backups: BackupService<W>,
-    system_tables: SystemTables<W>,
+pub struct ReportService<W: World> {
+    context: Arc<NodeContext<W>>,
+    reporter: Arc<LocalReporter<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    backups: Arc<BackupService<W>>,
+    system_tables: Arc<SystemTables<W>>,
     cache: ReportCache,
     /// Computes the own parts whose cost grows with the number of tables.
     table_queue: BlockingQueue,
@@ -62,12 +61,14 @@ struct ReportServiceInner<W: World> {
 
 impl<W: World> ReportService<W> {
     pub(crate) fn new(
-        reporter: &LocalReporter<W>,
-        metadata_service: &MetadataService<W>,
-        backups: &BackupService<W>,
-        system_tables: &SystemTables<W>,
-    ) -> Self {
-        Self(Arc::new(ReportServiceInner {
+        context: &Arc<NodeContext<W>>,
+        reporter: &Arc<LocalReporter<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        backups: &Arc<BackupService<W>>,
+        system_tables: &Arc<SystemTables<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
             reporter: reporter.clone(),
             metadata_service: metadata_service.clone(),
             backups: backups.clone(),
@@ -76,19 +77,15 @@ impl<W: World> ReportService<W> {
             table_queue: BlockingQueue::default(),
             node_queue: BlockingQueue::default(),
             merge_queue: BlockingQueue::default(),
-        }))
-    }
-
-    fn local(&self) -> &LocalReporter<W> {
-        &self.0.reporter
+        })
     }
 
     /// Starts the periodic samples and observations. Without them, there is no history, no node is reported as silent
     /// until it misses a report, and rates cover the whole uptime.
-    pub fn start_sampling(&self, process: Arc<dyn ProcessSource>) {
-        self.local().set_process(process);
+    pub fn start_sampling(self: &Arc<Self>, process: Arc<dyn ProcessSource>) {
+        self.reporter.set_process(process);
         self.record_start();
-        let jobs = self.local().jobs();
+        let jobs = self.context.jobs();
         jobs.spawn("report samples", self, Self::sample_rounds);
         jobs.spawn("member watch", self, Self::watch_rounds);
         jobs.spawn("event history", self, Self::persist_events);
@@ -97,22 +94,21 @@ impl<W: World> ReportService<W> {
 
     /// Returns whether a node is not marked down, but has not answered for some seconds.
     pub fn is_silent(&self, host: HostId) -> bool {
-        self.local().is_silent(host)
+        self.reporter.is_silent(host)
     }
 
-    async fn sample_rounds(self) {
+    async fn sample_rounds(self: Arc<Self>) {
         loop {
-            self.local().world().sleep(SAMPLE_INTERVAL).await;
+            self.context.world.sleep(SAMPLE_INTERVAL).await;
             let service = self.clone();
             let sample = move || {
                 service
-                    .0
                     .cache
-                    .expire(service.local().now(), service.local().epoch());
-                service.local().take_sample(service.connections());
+                    .expire(service.context.now(), service.context.epoch());
+                service.reporter.take_sample(service.connections());
             };
             // The panic hook has logged a failure, and the next sample covers both intervals.
-            let _ = self.0.node_queue.run(sample).await;
+            let _ = self.node_queue.run(sample).await;
         }
     }
 
@@ -122,7 +118,7 @@ impl<W: World> ReportService<W> {
     /// [`RequestError::Invalid`] if the query names an unknown node, keyspace or table, or names another node
     /// before an upgrade has been finalized.
     pub async fn collect(
-        &self,
+        self: &Arc<Self>,
         query: &ReportQuery,
         viewer: Option<&Login>,
     ) -> Result<Report, RequestError> {
@@ -138,24 +134,23 @@ impl<W: World> ReportService<W> {
         let parts = try_join_all(collections).await?;
         let parts: Vec<_> = sections.into_iter().zip(parts).collect();
         let (service, query, viewer) = (self.clone(), query.clone(), viewer.cloned());
-        self.0
-            .merge_queue
+        self.merge_queue
             .run(move || service.present(&query, &parts, viewer.as_ref()))
             .await
     }
 
     /// Like [`Self::collect`], but returns JSON.
     pub async fn collect_json(
-        &self,
+        self: &Arc<Self>,
         query: &ReportQuery,
         viewer: Option<&Login>,
     ) -> Result<String, RequestError> {
         let report = self.collect(query, viewer).await?;
-        self.0.merge_queue.run(move || report.to_json()).await
+        self.merge_queue.run(move || report.to_json()).await
     }
 
     fn check_tables(&self, query: &ReportQuery) -> Result<(), RequestError> {
-        let metadata = self.local().current_metadata();
+        let metadata = self.context.current_metadata();
         let missing = match (&query.keyspace, &query.table) {
             (Some(keyspace), Some(table)) => metadata.table(keyspace, table).err(),
             (Some(keyspace), None) => metadata.keyspace(keyspace).err(),
@@ -167,14 +162,13 @@ impl<W: World> ReportService<W> {
     }
 
     /// Returns one section. Viewers share its collection, unless it concerns only this node.
-    async fn section(&self, query: ReportQuery) -> Result<Arc<Report>, RequestError> {
+    async fn section(self: &Arc<Self>, query: ReportQuery) -> Result<Arc<Report>, RequestError> {
         let hosts = self.hosts(query.node.as_deref())?;
-        let cell = if query.node.is_some() && hosts == [self.local().me()] {
+        let cell = if query.node.is_some() && hosts == [self.context.me()] {
             Arc::default()
         } else {
-            self.0
-                .cache
-                .cell(&query, self.local().now(), self.local().epoch())
+            self.cache
+                .cell(&query, self.context.now(), self.context.epoch())
         };
         let collected = cell.get_or_try_init(|| self.collect_section(query, hosts));
         collected.await.map(Arc::clone)
@@ -186,9 +180,9 @@ impl<W: World> ReportService<W> {
         parts: &[(Section, Arc<Report>)],
         viewer: Option<&Login>,
     ) -> Report {
-        let metadata = self.local().current_metadata();
+        let metadata = self.context.current_metadata();
         let visible_copy = |sections: &[Section]| {
-            let mut copy = self.local().empty_report();
+            let mut copy = self.reporter.empty_report();
             for (_, part) in parts
                 .iter()
                 .filter(|(section, _)| sections.contains(section))

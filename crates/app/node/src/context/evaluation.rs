@@ -5,6 +5,7 @@ use crate::World;
 use quorate_query::{Account, EVALUATION_BYTES_MAX};
 use quorate_request::{Reservation, Share};
 use quorate_types::{Deadline, RequestError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time that evaluation may continue once it has noticed its deadline, so that a page can end with the rows that
@@ -16,7 +17,7 @@ const GRACE: Duration = Duration::from_millis(250);
 const OVERFLOW_PER_REQUEST_BYTE: usize = 128;
 
 struct EvaluationAccount<W: World> {
-    context: NodeContext<W>,
+    context: Arc<NodeContext<W>>,
     held: Reservation,
     held_bytes_max: usize,
     /// The reservation beyond `held_bytes_max`, in the overflow pool.
@@ -31,7 +32,7 @@ impl<W: World> NodeContext<W> {
     /// Opens an account that reserves memory in `share`, and fails with `timeout_error` after the deadline. A
     /// large write can also use the overflow pool.
     pub(crate) fn evaluation_account(
-        &self,
+        self: &Arc<Self>,
         share: Option<&Share>,
         deadline: Deadline,
         timeout_error: RequestError,
@@ -45,12 +46,12 @@ impl<W: World> NodeContext<W> {
 
     /// Opens an account for an LWT that this node leads. Its client may be connected to another node.
     pub(crate) fn leader_account(
-        &self,
+        self: &Arc<Self>,
         write_bytes: usize,
         deadline: Deadline,
         timeout_error: RequestError,
     ) -> Box<dyn Account> {
-        let share = self.0.leader_memory.share();
+        let share = self.leader_memory.share();
         Box::new(EvaluationAccount {
             // The requests of a round share their deadline, and would otherwise each add a grace period.
             grace_end: Some(Deadline(deadline.0.after(GRACE))),
@@ -59,7 +60,7 @@ impl<W: World> NodeContext<W> {
     }
 
     fn open_account(
-        &self,
+        self: &Arc<Self>,
         share: Option<&Share>,
         write_bytes: usize,
         deadline: Deadline,
@@ -71,7 +72,7 @@ impl<W: World> NodeContext<W> {
             held_bytes_max: share.map_or(EVALUATION_BYTES_MAX, Share::evaluation_bytes_max),
             overflow: None,
             overflow_bytes_max: (write_bytes * OVERFLOW_PER_REQUEST_BYTE)
-                .min(self.config().overflow_memory_bytes),
+                .min(self.config.overflow_memory_bytes),
             deadline,
             grace_end: None,
             timeout_error,
@@ -93,7 +94,7 @@ impl<W: World> Account for EvaluationAccount<W> {
             self.overflow = None;
             return Ok(());
         }
-        let pool = &self.context.0.overflow_memory;
+        let pool = &self.context.overflow_memory;
         Ok(self
             .overflow
             .get_or_insert_with(|| pool.share().nothing())

@@ -355,15 +355,11 @@ fn log_fence(reason: &str) {
 }
 
 impl<W: World> NodeContext<W> {
-    pub(crate) fn fence(&self) -> &Fence {
-        &self.inner().fence
-    }
-
     /// Fails if the peers follow a clone of this node. They ask only the clone about undelivered writes, so a
     /// write through this process could break a staleness bound.
     #[inline]
     pub(crate) fn check_not_superseded(&self) -> Result<(), RequestError> {
-        if self.fence().is_raised() && self.gossip().is_superseded() {
+        if self.fence.is_raised() && self.gossip().is_superseded() {
             let message = "this node accepts no writes while another process runs with its host id; use another node";
             return Err(RequestError::Overloaded(message.to_owned()));
         }
@@ -376,7 +372,7 @@ impl<W: World> NodeContext<W> {
         from: HostId,
         request: &PeerRequest,
     ) -> Result<(), PeerFailure> {
-        let fence = self.fence();
+        let fence = &self.fence;
         let is_allowed = match request {
             PeerRequest::Gossip { .. }
             | PeerRequest::Report(_)
@@ -418,7 +414,7 @@ impl<W: World> NodeContext<W> {
         // If several replicas are fenced, they must repair each other.
         is_repair(request)
             && tables::table_of(request)
-                .is_some_and(|table| self.is_fenced(from) || self.is_rebuilding(from, table))
+                .is_some_and(|table| self.health.is_fenced(from) || self.is_rebuilding(from, table))
     }
 }
 

@@ -9,18 +9,19 @@ use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::Receipt;
 use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget};
 use quorate_types::sync::lock;
-use quorate_types::{ConsistencyLevel, Epoch, HostId, Monotonic, TableId};
+use quorate_types::{ConsistencyLevel, Epoch, Monotonic, TableId};
 use quorate_verify::{
     Cells, Fingerprint, HistoryPage, Kind, RateLimit, RowKey, RowRecord, Sample, SampledHistory,
     is_sampled, purge_horizon,
 };
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 const SAMPLES_PER_SECOND: u64 = 200;
 
 /// The steady clock and the sampled history of a node.
-pub(crate) struct History {
+pub(crate) struct History<W: World> {
+    context: Arc<NodeContext<W>>,
     clock: Fingerprint,
     /// The wall clock minus the monotonic clock, at the start.
     offset_micros: i64,
@@ -42,12 +43,24 @@ pub(crate) struct Observation {
     is_sampled: bool,
 }
 
-impl History {
-    pub(crate) fn new<W: World>(world: &W, host: HostId) -> Self {
+/// Returns the epoch of a table's last `ALTER` or `TRUNCATE`.
+pub(crate) fn version_of(table: &TableSchema) -> Epoch {
+    table.epoch.max(table.truncated)
+}
+
+/// Returns whether a table holds rows that clients write directly, and in which the highest timestamp wins.
+pub(crate) fn has_plain_rows(table: &TableSchema) -> bool {
+    !table.is_counter() && table.view.is_none()
+}
+
+impl<W: World> History<W> {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>) -> Self {
+        let (world, host) = (&context.world, context.me());
         let offset_micros = world
             .unix_micros()
             .saturating_sub_unsigned(world.monotonic().0);
         Self {
+            context: context.clone(),
             clock: Fingerprint::of(&[host.0.as_bytes(), &offset_micros.to_be_bytes()]),
             offset_micros,
             jump_micros: AtomicU64::new(0),
@@ -61,7 +74,8 @@ impl History {
     }
 
     /// Compares the wall clock with the steady clock, and returns their largest distance so far.
-    fn measure_jump<W: World>(&self, world: &W) -> u64 {
+    fn measure_jump(&self) -> u64 {
+        let world = &self.context.world;
         // Two readings enclose that of the wall clock, so that a preempted thread does not look like a jump.
         let before = self.steady_micros(world.monotonic());
         let wall = world.unix_micros();
@@ -71,19 +85,7 @@ impl History {
             .fetch_max(jump, Ordering::Relaxed)
             .max(jump)
     }
-}
 
-/// Returns the epoch of a table's last `ALTER` or `TRUNCATE`.
-pub(crate) fn version_of(table: &TableSchema) -> Epoch {
-    table.epoch.max(table.truncated)
-}
-
-/// Returns whether a table holds rows that clients write directly, and in which the highest timestamp wins.
-pub(crate) fn has_plain_rows(table: &TableSchema) -> bool {
-    !table.is_counter() && table.view.is_none()
-}
-
-impl<W: World> NodeContext<W> {
     /// Begins to record a write, if it concerns one row and is sampled or wants a receipt. The caller must then collect
     /// a receipt and pass it to [`Self::finish_observation`].
     #[inline]
@@ -126,7 +128,7 @@ impl<W: World> NodeContext<W> {
 
     #[inline]
     fn samples_partition(&self, key: &[u8]) -> bool {
-        is_sampled(key, self.config().history_sample_rate)
+        is_sampled(key, self.context.config.history_sample_rate)
     }
 
     #[cold]
@@ -142,7 +144,7 @@ impl<W: World> NodeContext<W> {
         }
         let is_sampled = self.samples_partition(&row.partition)
             && row.partition.len() + row.suffix.len() <= Sample::KEY_BYTES_MAX
-            && self.inner().history.limit.admit(started);
+            && self.limit.admit(started);
         (is_sampled || wants_receipt).then(|| {
             Box::new(Observation {
                 table: table.id,
@@ -169,7 +171,7 @@ impl<W: World> NodeContext<W> {
             receipt.record = self.row_record(observation, reply, receipt);
             if observation.is_sampled && receipt.record.is_some() {
                 let sample = Sample::new(&observation.row, receipt.operation());
-                lock(&self.inner().history.samples).add(observation.table, &sample);
+                lock(&self.samples).add(observation.table, &sample);
             }
         }
         if !observation.wants_receipt {
@@ -183,7 +185,7 @@ impl<W: World> NodeContext<W> {
         reply: Option<&DataReply>,
         receipt: &Receipt,
     ) -> Option<RowRecord> {
-        let (history, metadata) = (&self.inner().history, self.current_metadata());
+        let metadata = self.context.current_metadata();
         let table = metadata.table_by_id(observation.table)?;
         let (kind, cells, transient) = match reply {
             None => (Kind::Write, observation.written.clone()?, false),
@@ -191,7 +193,7 @@ impl<W: World> NodeContext<W> {
                 let is_synced = receipt
                     .replicas
                     .iter()
-                    .all(|it| self.syncs_before_ack(it.replica.host_id));
+                    .all(|it| self.context.health.syncs_before_ack(it.replica.host_id));
                 let cells = Cells::of_reply(reply, &observation.row.suffix)?;
                 (
                     Kind::Read,
@@ -207,17 +209,16 @@ impl<W: World> NodeContext<W> {
         {
             return None;
         }
-        let (jump, end_micros) = (
-            history.measure_jump(self.world()),
-            history.steady_micros(self.now()),
-        );
+        let (jump, end_micros) = (self.measure_jump(), self.steady_micros(self.context.now()));
         Some(RowRecord {
             kind,
             row: observation.row.fingerprint(table.id, observation.version),
-            clock: history.clock,
-            start_micros: history.steady_micros(observation.started),
+            clock: self.clock,
+            start_micros: self.steady_micros(observation.started),
             end_micros,
             clock_error_micros: self
+                .context
+                .lag
                 .clock_error()
                 .map(|error| jump.saturating_add(error.as_micros() as u64)),
             purge_horizon_micros: self.purge_horizon_of(table),
@@ -228,16 +229,15 @@ impl<W: World> NodeContext<W> {
 
     /// Returns the time before which a write to this table may have been deleted and purged, by the fastest clock.
     pub(crate) fn purge_horizon_of(&self, table: &TableSchema) -> i64 {
-        let history = &self.inner().history;
-        let latest = history
-            .steady_micros(self.now())
-            .saturating_add_unsigned(history.measure_jump(self.world()))
-            .saturating_add_unsigned(self.peer_clocks().farthest().as_micros() as u64);
+        let latest = self
+            .steady_micros(self.context.now())
+            .saturating_add_unsigned(self.measure_jump())
+            .saturating_add_unsigned(self.context.clock.largest_skew().as_micros() as u64);
         purge_horizon(latest, table.options.gc_grace_secs())
     }
 
     /// See [`SampledHistory::page`].
-    pub(crate) fn history_page(&self, tables: &[TableId], from: u64) -> HistoryPage {
-        lock(&self.inner().history.samples).page(tables, from)
+    pub(crate) fn page(&self, tables: &[TableId], from: u64) -> HistoryPage {
+        lock(&self.samples).page(tables, from)
     }
 }

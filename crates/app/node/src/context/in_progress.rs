@@ -9,7 +9,7 @@ use crate::World;
 use quorate_internode::thread_number;
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic, RequestError};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -65,6 +65,8 @@ type Table = Vec<Weak<dyn InProgress>>;
 pub(crate) struct Requests {
     tables: [Mutex<Table>; TABLES],
     is_stopping: AtomicBool,
+    /// The number of client requests in progress.
+    pub(crate) in_flight: AtomicUsize,
 }
 
 impl Requests {
@@ -77,33 +79,11 @@ impl Requests {
         let [first, ..] = &self.tables;
         self.tables.get(number).unwrap_or(first)
     }
-}
-
-/// Returns the requests that have not finished.
-fn live_requests(table: &Table) -> Vec<Arc<dyn InProgress>> {
-    table.iter().filter_map(Weak::upgrade).collect()
-}
-
-impl<W: World> NodeContext<W> {
-    /// Registers a request so that its deadline is enforced. A write must be registered before it is sent (**DW5**).
-    pub(crate) fn add_in_progress(&self, request: Weak<dyn InProgress>) {
-        let number = thread_number() % TABLES;
-        let mut table = lock(self.inner().requests.table(number));
-        table.push(request);
-        let is_first = table.len() == 1;
-        drop(table);
-        if is_first {
-            self.jobs()
-                .spawn("request deadlines", self, move |context| {
-                    context.sweep(number)
-                });
-        }
-    }
 
     /// Returns the writes that are pending for a replica.
     pub(crate) fn writes_pending_for(&self, replica: HostId) -> Vec<AwaitedWrite> {
         let mut pending = Vec::new();
-        for table in &self.inner().requests.tables {
+        for table in &self.tables {
             let table = lock(table);
             pending.extend(
                 table
@@ -116,13 +96,35 @@ impl<W: World> NodeContext<W> {
         pending.retain(|write| !write.is_over_for(replica));
         pending
     }
+}
+
+/// Returns the requests that have not finished.
+fn live_requests(table: &Table) -> Vec<Arc<dyn InProgress>> {
+    table.iter().filter_map(Weak::upgrade).collect()
+}
+
+impl<W: World> NodeContext<W> {
+    /// Registers a request so that its deadline is enforced. A write must be registered before it is sent (**DW5**).
+    pub(crate) fn add_in_progress(self: &Arc<Self>, request: Weak<dyn InProgress>) {
+        let number = thread_number() % TABLES;
+        let mut table = lock(self.requests.table(number));
+        table.push(request);
+        let is_first = table.len() == 1;
+        drop(table);
+        if is_first {
+            self.jobs()
+                .spawn("request deadlines", self, move |context| {
+                    context.sweep(number)
+                });
+        }
+    }
 
     /// Scans a table periodically until it is empty.
-    async fn sweep(self, number: usize) {
-        let requests = &self.inner().requests;
+    async fn sweep(self: Arc<Self>, number: usize) {
+        let requests = &self.requests;
         let table = requests.table(number);
         loop {
-            self.world().sleep(SWEEP_INTERVAL).await;
+            self.world.sleep(SWEEP_INTERVAL).await;
             let left = {
                 let mut table = lock(table);
                 table.retain(|request| request.strong_count() > 0);
@@ -139,7 +141,7 @@ impl<W: World> NodeContext<W> {
 
     /// Stores hints for all replicas that have not replied yet, and waits for that for at most `timeout`.
     pub(crate) async fn hint_late_writes(&self, timeout: Duration) {
-        let requests = &self.inner().requests;
+        let requests = &self.requests;
         requests.is_stopping.store(true, Ordering::Release);
         let ends = self.now().after(timeout);
         loop {
@@ -153,7 +155,7 @@ impl<W: World> NodeContext<W> {
             if !is_needed || self.now() >= ends {
                 return;
             }
-            self.world().sleep(Duration::from_millis(5)).await;
+            self.world.sleep(Duration::from_millis(5)).await;
         }
     }
 }
@@ -169,7 +171,7 @@ mod tests {
 
     /// Returns the number of entries, and the number of those whose requests have not finished.
     fn noted(node: &Node<impl World>) -> (usize, usize) {
-        let tables = node.context().inner().requests.tables.iter();
+        let tables = node.context().requests.tables.iter();
         tables.fold((0, 0), |(all, left), table| {
             let table = lock(table);
             let open = table.iter().filter(|request| request.strong_count() > 0);

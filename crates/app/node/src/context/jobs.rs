@@ -7,7 +7,7 @@ use super::NodeContext;
 use crate::World;
 use futures_util::FutureExt;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -23,7 +23,7 @@ pub(super) struct CriticalFailure {
 }
 
 /// Starts the background jobs of a node.
-pub(crate) struct Jobs<'a, W: World>(pub(super) &'a NodeContext<W>);
+pub(crate) struct Jobs<'a, W: World>(pub(super) &'a Arc<NodeContext<W>>);
 
 impl<W: World> Jobs<'_, W> {
     /// Runs `job` on its own task, and starts it again after each panic.
@@ -36,9 +36,9 @@ impl<W: World> Jobs<'_, W> {
         S: Clone + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        let world = self.0.world().clone();
+        let world = self.0.world.clone();
         let service = service.clone();
-        self.0.world().spawn(async move {
+        self.0.world.spawn(async move {
             let mut pause = RESTART_PAUSE_MIN;
             loop {
                 let started_at = world.monotonic();
@@ -68,13 +68,13 @@ impl<W: World> Jobs<'_, W> {
     ) {
         let job = critical(self.0.clone(), name, job);
         self.0
-            .world()
+            .world
             .spawn(panics(job, W::SURVIVES_PANICS).map(drop));
     }
 
     /// Waits until a critical job has panicked, and returns a description for operators.
     pub(crate) async fn failure(self) -> String {
-        let failure = &self.0.inner().critical_failure;
+        let failure = &self.0.critical_failure;
         loop {
             let occurred = failure.occurred.notified();
             if let Some(job) = failure.job.get() {
@@ -89,7 +89,7 @@ impl<W: World> Jobs<'_, W> {
 
 /// Wraps `job` so that its panic stops the node before it propagates.
 pub(crate) fn critical<W: World, F: Future>(
-    context: NodeContext<W>,
+    context: Arc<NodeContext<W>>,
     name: &'static str,
     job: F,
 ) -> impl Future<Output = F::Output> {
@@ -99,7 +99,7 @@ pub(crate) fn critical<W: World, F: Future>(
                 job = name,
                 "a critical background job panicked; the node stops"
             );
-            let failure = &context.inner().critical_failure;
+            let failure = &context.critical_failure;
             failure.job.get_or_init(|| name);
             failure.occurred.notify_waiters();
             resume_unwind(panic)

@@ -1,10 +1,12 @@
 //! This node's state for replica lag, both as a replica and as a coordinator. `quorate_lag` has the rules, and
 //! `services/barriers.rs` exchanges the messages. A successful plain read or write does not lock this state.
 
+mod barriers;
 pub(crate) mod pending;
 mod saved;
 
-use super::NodeContext;
+use super::cluster::ClusterView;
+use super::fence::Fence;
 use crate::World;
 use pending::PendingChanges;
 use quorate_cluster::{Metadata, NodeState};
@@ -23,66 +25,38 @@ use tokio::sync::Notify;
 const UNMEASURED: u64 = u64::MAX;
 
 /// The state for replica lag, with the parts that are read without a lock.
-#[derive(Debug)]
-pub(crate) struct Lag {
+pub(crate) struct Lag<W: World> {
+    world: W,
+    cluster: Arc<ClusterView>,
+    fence: Arc<Fence>,
     state: Arc<Mutex<LagState>>,
-    pub(super) changes: PendingChanges,
+    changes: PendingChanges,
     clock_error_micros: AtomicU64,
     /// A Bloom filter of the nodes that have left.
     departed: AtomicU64,
     /// Ends the pause between two rounds of barriers.
-    pub(crate) barriers_due: Notify,
+    barriers_due: Notify,
     /// Wakes the repair of gaps.
-    pub(crate) repair_due: Notify,
+    repair_due: Notify,
 }
 
 /// The state machines for replica lag.
 #[derive(Debug)]
-pub(crate) struct LagState {
-    pub(crate) tracker: LagTracker,
-    pub(crate) losses: LossLog,
-    pub(crate) demand: Demand,
-    pub(crate) hints: BTreeMap<HostId, HintLedger>,
+struct LagState {
+    tracker: LagTracker,
+    losses: LossLog,
+    demand: Demand,
+    hints: BTreeMap<HostId, HintLedger>,
     /// Whether the state has been saved for a clean stop. Later changes would be lost.
-    pub(crate) is_saved: bool,
+    is_saved: bool,
     /// Whether the fence was raised when the state was locked.
-    pub(crate) is_fenced: bool,
+    is_fenced: bool,
     suspensions: SuspendDetector,
-}
-
-impl Lag {
-    pub(super) fn new(me: HostId, incarnation: u64) -> Self {
-        let state = Arc::new(Mutex::new(LagState {
-            tracker: LagTracker::new(me, incarnation),
-            losses: LossLog::new(incarnation),
-            demand: Demand::default(),
-            hints: BTreeMap::new(),
-            is_saved: false,
-            is_fenced: false,
-            suspensions: SuspendDetector::default(),
-        }));
-        Self {
-            changes: PendingChanges::new(Arc::clone(&state)),
-            state,
-            clock_error_micros: AtomicU64::new(UNMEASURED),
-            departed: AtomicU64::new(0),
-            barriers_due: Notify::new(),
-            repair_due: Notify::new(),
-        }
-    }
-
-    /// Updates the result of [`NodeContext::clock_error`].
-    pub(crate) fn publish_clock_error(&self, tracker: &LagTracker) {
-        let micros = tracker
-            .clock_error()
-            .map_or(UNMEASURED, |error| error.as_micros() as u64);
-        self.clock_error_micros.store(micros, Ordering::Relaxed);
-    }
 }
 
 impl LagState {
     /// Returns the lag in all of this node's ranges of a table.
-    pub(crate) fn table_lag(&self, table: TableId, now: Monotonic) -> Option<Duration> {
+    fn table_lag(&self, table: TableId, now: Monotonic) -> Option<Duration> {
         self.tracker
             .lag(table, None, now)
             .lag
@@ -95,44 +69,71 @@ const fn filter_bit(host: HostId) -> u64 {
     1 << (host.0.as_u128() % 64)
 }
 
-impl<W: World> NodeContext<W> {
-    pub(crate) fn lag(&self) -> &Lag {
-        &self.inner().lag
+impl<W: World> Lag<W> {
+    pub(super) fn new(world: &W, cluster: &Arc<ClusterView>, fence: &Arc<Fence>) -> Self {
+        let state = Arc::new(Mutex::new(LagState {
+            tracker: LagTracker::new(cluster.me(), fence.incarnation),
+            losses: LossLog::new(fence.incarnation),
+            demand: Demand::default(),
+            hints: BTreeMap::new(),
+            is_saved: false,
+            is_fenced: false,
+            suspensions: SuspendDetector::default(),
+        }));
+        Self {
+            world: world.clone(),
+            cluster: cluster.clone(),
+            fence: fence.clone(),
+            changes: PendingChanges::new(Arc::clone(&state)),
+            state,
+            clock_error_micros: AtomicU64::new(UNMEASURED),
+            departed: AtomicU64::new(0),
+            barriers_due: Notify::new(),
+            repair_due: Notify::new(),
+        }
+    }
+
+    /// Updates the result of [`Self::clock_error`].
+    fn publish_clock_error(&self, tracker: &LagTracker) {
+        let micros = tracker
+            .clock_error()
+            .map_or(UNMEASURED, |error| error.as_micros() as u64);
+        self.clock_error_micros.store(micros, Ordering::Relaxed);
     }
 
     /// Returns a number that changes whenever this node restarts or is fenced.
     pub(crate) fn run(&self) -> u64 {
-        self.fence()
+        self.fence
             .incarnation
-            .wrapping_add(self.fence().times_raised())
+            .wrapping_add(self.fence.times_raised())
     }
 
     /// Locks the state and returns it with the current time, after accounting for any suspension or lifted fence.
-    pub(crate) fn lag_state(&self) -> (MutexGuard<'_, LagState>, Monotonic) {
-        let mut state = lock(&self.lag().state);
-        let now = self.now();
+    fn state(&self) -> (MutexGuard<'_, LagState>, Monotonic) {
+        let mut state = lock(&self.state);
+        let now = self.world.monotonic();
         if state
             .suspensions
-            .observe(now, self.world().unix_micros(), || self.now())
+            .observe(now, self.world.unix_micros(), || self.world.monotonic())
         {
             state.tracker.on_resume(now);
         }
         let run = self.run();
-        state.is_fenced = self.fence().is_raised();
+        state.is_fenced = self.fence.is_raised();
         if !state.is_fenced && run != state.tracker.run() {
             state.tracker.on_data_loss(run, GapCause::Fenced, now);
-            if self.fence().losses() > 0 {
+            if self.fence.losses() > 0 {
                 // The data directory may be an old copy, which lacks hints.
                 state.losses.record(None, None);
             }
-            self.lag().repair_due.notify_one();
+            self.repair_due.notify_one();
         }
         (state, now)
     }
 
     /// Applies metadata that is about to be published.
-    pub(super) fn update_lag_state(&self, metadata: &Metadata) {
-        let (mut state, now) = self.lag_state();
+    pub(super) fn on_metadata(&self, metadata: &Metadata) {
+        let (mut state, now) = self.state();
         state.tracker.on_metadata(metadata, now);
         let members = || metadata.present_nodes().map(|node| node.host_id);
         state.losses.set_members(metadata.epoch, members());
@@ -148,20 +149,19 @@ impl<W: World> NodeContext<W> {
             .values()
             .filter(|node| node.state == NodeState::Left)
         {
-            self.lag()
-                .departed
+            self.departed
                 .fetch_or(filter_bit(node.host_id), Ordering::SeqCst);
         }
-        self.lag().publish_clock_error(&state.tracker);
+        self.publish_clock_error(&state.tracker);
     }
 
     /// Returns this replica's lag in a range. It applies to the rows that are read afterwards.
     pub(crate) fn replica_lag(&self, table: TableId, range: TokenRange) -> ReplicaLag {
-        let (state, now) = self.lag_state();
+        let (state, now) = self.state();
         if state.is_fenced {
             return ReplicaLag {
                 lag: None,
-                held_back_by: Some(self.me()),
+                held_back_by: Some(self.cluster.me()),
                 run: self.run(),
             };
         }
@@ -170,15 +170,15 @@ impl<W: World> NodeContext<W> {
 
     /// Returns the age of the oldest delivery watermark, regardless of gaps.
     pub(crate) fn delivery_lag(&self) -> ReplicaLag {
-        let (state, now) = self.lag_state();
+        let (state, now) = self.state();
         state.tracker.delivery_lag(now)
     }
 
     /// Returns an upper bound on a node's lag in its ranges of a table. Peers report only the tables that were passed
     /// to [`Self::want_bound`].
     pub(crate) fn peer_lag(&self, host: HostId, table: TableId) -> Option<Duration> {
-        let (state, now) = self.lag_state();
-        if host == self.me() {
+        let (state, now) = self.state();
+        if host == self.cluster.me() {
             state.table_lag(table, now)
         } else {
             state.tracker.peer_lag(host, table, now)
@@ -187,14 +187,14 @@ impl<W: World> NodeContext<W> {
 
     /// Returns a time such that every replica has all writes to a table that were begun before it.
     pub(crate) fn delivered_everywhere(&self, table: TableId) -> Option<Monotonic> {
-        let (state, now) = self.lag_state();
-        let metadata = self.peek();
+        let (state, now) = self.state();
+        let metadata = self.cluster.peek();
         let mut largest = state
             .table_lag(table, now)
             .filter(|_| metadata.movement.is_none())?;
         for peer in metadata
             .present_nodes()
-            .filter(|node| node.host_id != self.me())
+            .filter(|node| node.host_id != self.cluster.me())
         {
             largest = largest.max(state.tracker.peer_lag(peer.host_id, table, now)?);
         }
@@ -205,23 +205,23 @@ impl<W: World> NodeContext<W> {
 
     /// Records that a client needs the replicas of a table to lag by less than `bound`.
     pub(crate) fn want_bound(&self, table: TableId, bound: Duration) {
-        let now = self.now();
-        if lock(&self.lag().state).demand.on_request(table, bound, now) {
-            self.lag().barriers_due.notify_one();
+        let now = self.world.monotonic();
+        if lock(&self.state).demand.on_request(table, bound, now) {
+            self.barriers_due.notify_one();
         }
     }
 
     /// Sends frequent barriers for a few seconds, and has the hints for this node delivered at once.
     pub(crate) fn hurry_barriers(&self) {
-        let (mut state, now) = self.lag_state();
+        let (mut state, now) = self.state();
         if state.demand.hurry(now) {
-            self.lag().barriers_due.notify_one();
+            self.barriers_due.notify_one();
         }
     }
 
     /// Returns the reason why this replica may lack writes in a range until it is repaired.
     pub(crate) fn gap_in(&self, table: TableId, range: TokenRange) -> Option<GapCause> {
-        let (state, _) = self.lag_state();
+        let (state, _) = self.state();
         if state.is_fenced {
             Some(GapCause::Fenced)
         } else {
@@ -234,43 +234,66 @@ impl<W: World> NodeContext<W> {
         if self.gap_in(table, TokenRange::FULL).is_none() {
             return 0;
         }
-        let ring = self.peek().ranges();
-        self.lag_state().0.tracker.gaps_by_range(table, &ring).len()
+        let ring = self.cluster.peek().ranges();
+        self.state().0.tracker.gaps_by_range(table, &ring).len()
+    }
+
+    /// Returns the gaps of a table, split at the boundaries of `ring`.
+    pub(crate) fn gaps(&self, table: TableId, ring: &[TokenRange]) -> Vec<TokenRange> {
+        self.state().0.tracker.gaps_by_range(table, ring).concat()
+    }
+
+    /// Returns the tables with a gap for which a client has recently asked for a bound, or `has_bound` holds.
+    pub(crate) fn urgent_tables(&self, has_bound: impl Fn(TableId) -> bool) -> Vec<TableId> {
+        let (state, now) = self.state();
+        let gaps = state.tracker.tables_with_gap().into_iter();
+        gaps.map(|(table, _)| table)
+            .filter(|table| state.demand.is_in_use(*table, now) || has_bound(*table))
+            .collect()
+    }
+
+    /// Completes when there may be gaps to repair.
+    pub(crate) fn repair_due(&self) -> impl Future<Output = ()> {
+        self.repair_due.notified()
+    }
+
+    pub(super) fn wake_repair(&self) {
+        self.repair_due.notify_one();
     }
 
     /// Returns the reason why the last barrier to a node did not confirm delivery.
     pub(crate) fn backlog_of(&self, coordinator: HostId) -> Option<Backlog> {
-        self.lag_state().0.tracker.backlog_of(coordinator)
+        self.state().0.tracker.backlog_of(coordinator)
     }
 
     /// Returns an upper bound on the offset of any peer's wall clock as last measured, once a majority is measured.
     pub(crate) fn clock_error(&self) -> Option<Duration> {
-        let micros = self.lag().clock_error_micros.load(Ordering::Relaxed);
+        let micros = self.clock_error_micros.load(Ordering::Relaxed);
         (micros != UNMEASURED).then(|| Duration::from_micros(micros))
     }
 
     /// Opens a gap for a late write that this replica is about to acknowledge without applying it.
     pub(crate) fn drop_late_write(&self, table: TableId, token: Token) {
-        let (mut state, now) = self.lag_state();
+        let (mut state, now) = self.state();
         state
             .tracker
             .open_gap(table, TokenRange::only(token), GapCause::LostWrite, now);
-        self.lag().repair_due.notify_one();
+        self.repair_due.notify_one();
     }
 
     /// Must be called before a peer's write is acknowledged. A node that has left can still coordinate writes but is
     /// sent no barriers, so this node reports them as lost for the other replicas.
     #[inline]
     pub(crate) fn account_for_write_from(&self, coordinator: HostId) {
-        if self.lag().departed.load(Ordering::Acquire) & filter_bit(coordinator) != 0 {
+        if self.departed.load(Ordering::Acquire) & filter_bit(coordinator) != 0 {
             self.record_loss_if_departed(coordinator);
         }
     }
 
     #[cold]
     fn record_loss_if_departed(&self, coordinator: HostId) {
-        if self.has_left(coordinator) {
-            self.lag_state().0.losses.record(None, None);
+        if self.cluster.has_left(coordinator) {
+            self.state().0.losses.record(None, None);
         }
     }
 }

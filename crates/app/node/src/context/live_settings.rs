@@ -3,46 +3,80 @@
 //! Live timeouts set the deadlines of client requests. Internal work, such as hint delivery, batch replay, barriers and
 //! view builds, keeps the timeouts of [`NodeConfig`], so a short live timeout cannot stop it.
 
-use super::NodeContext;
+use super::cluster::ClusterView;
 use crate::{NodeConfig, World};
 use futures_util::future::{Either, select};
 use quorate_cluster::{Guardrail, Metadata, Setting, Violation};
 use quorate_diagnostics::rate_limit::RateLimiter;
 use quorate_diagnostics::settings::{SettingReport, SettingSource};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The effective values, and the state of the guardrails that they control.
-pub(crate) struct LiveSettings {
+pub(crate) struct LiveSettings<W: World> {
+    world: W,
+    config: Arc<NodeConfig>,
+    cluster: Arc<ClusterView>,
     values: [AtomicU64; Setting::COUNT],
     has_guardrails: AtomicBool,
     changed: Notify,
     /// The numbers of warnings and rejections of each guardrail.
     violations: [[AtomicU64; 2]; Guardrail::ALL.len()],
-    pub(crate) rate_limiter: RateLimiter,
+    rate_limiter: RateLimiter,
 }
 
-impl LiveSettings {
-    pub(super) fn new(config: &NodeConfig, metadata: &Metadata) -> Self {
+fn effective_value(setting: Setting, config: &NodeConfig, metadata: &Metadata) -> u64 {
+    match (metadata.settings.get(setting), setting) {
+        (None, _) => config.local_value(setting),
+        // A request that outlasted the purge delay could write a deleted row back by read repair.
+        (Some(stored), Setting::ReadTimeout | Setting::RangeTimeout | Setting::WriteTimeout) => {
+            stored.value.min(config.purge_delay.as_millis() as u64 / 2)
+        }
+        (Some(stored), _) => stored.value,
+    }
+}
+
+/// Returns the report of a setting that has no cluster value.
+fn local_report(name: &str, local: String, default: String) -> SettingReport {
+    SettingReport {
+        name: name.to_owned(),
+        value: local.clone(),
+        source: if local == default {
+            SettingSource::Default
+        } else {
+            SettingSource::Local
+        },
+        local,
+        default,
+        ..SettingReport::default()
+    }
+}
+
+impl<W: World> LiveSettings<W> {
+    pub(super) fn new(world: &W, config: &Arc<NodeConfig>, cluster: &Arc<ClusterView>) -> Self {
         let live = Self {
+            world: world.clone(),
+            config: config.clone(),
+            cluster: cluster.clone(),
             values: Setting::ALL.map(|_| AtomicU64::new(0)),
             has_guardrails: AtomicBool::new(false),
             changed: Notify::new(),
             violations: Default::default(),
             rate_limiter: RateLimiter::default(),
         };
-        live.update(config, metadata);
+        live.update(&cluster.peek());
         live
     }
 
     /// Recomputes the values for new metadata.
-    pub(super) fn update(&self, config: &NodeConfig, metadata: &Metadata) {
+    pub(super) fn update(&self, metadata: &Metadata) {
         let mut has_changed = false;
         for (setting, slot) in Setting::ALL.into_iter().zip(&self.values) {
-            let value = effective_value(setting, config, metadata);
+            let value = effective_value(setting, &self.config, metadata);
             has_changed |= slot.swap(value, Relaxed) != value;
         }
         let has_guardrails = Guardrail::ALL
@@ -65,6 +99,10 @@ impl LiveSettings {
     #[inline]
     pub(crate) fn duration(&self, setting: Setting) -> Duration {
         Duration::from_millis(self.get(setting))
+    }
+
+    pub(crate) const fn rate_limiter(&self) -> &RateLimiter {
+        &self.rate_limiter
     }
 
     /// Returns the period of background repair, or `None` if it is disabled.
@@ -119,57 +157,22 @@ impl LiveSettings {
             notified.await;
         }
     }
-}
-
-fn effective_value(setting: Setting, config: &NodeConfig, metadata: &Metadata) -> u64 {
-    match (metadata.settings.get(setting), setting) {
-        (None, _) => config.local_value(setting),
-        // A request that outlasted the purge delay could write a deleted row back by read repair.
-        (Some(stored), Setting::ReadTimeout | Setting::RangeTimeout | Setting::WriteTimeout) => {
-            stored.value.min(config.purge_delay.as_millis() as u64 / 2)
-        }
-        (Some(stored), _) => stored.value,
-    }
-}
-
-/// Returns the report of a setting that has no cluster value.
-fn local_report(name: &str, local: String, default: String) -> SettingReport {
-    SettingReport {
-        name: name.to_owned(),
-        value: local.clone(),
-        source: if local == default {
-            SettingSource::Default
-        } else {
-            SettingSource::Local
-        },
-        local,
-        default,
-        ..SettingReport::default()
-    }
-}
-
-impl<W: World> NodeContext<W> {
-    /// Returns the effective values of the live settings.
-    #[inline]
-    pub(crate) fn live(&self) -> &LiveSettings {
-        &self.inner().live
-    }
 
     /// Returns the longer of the live and the configured write timeout, for work that must allow a client's write
     /// all of its time.
     #[inline]
     pub(crate) fn longer_write_timeout(&self) -> Duration {
-        self.config()
+        self.config
             .write_timeout
-            .max(self.live().duration(Setting::WriteTimeout))
+            .max(self.duration(Setting::WriteTimeout))
     }
 
     /// Extends a wait of the configured write timeout to the longest live one that a coordinator may have used (**LS2**).
     pub(crate) async fn outlast_live_write_timeout(&self) {
-        let longest = self.peek().settings.longest_write_timeout();
-        let rest = longest.saturating_sub(self.config().write_timeout);
+        let longest = self.cluster.peek().settings.longest_write_timeout();
+        let rest = longest.saturating_sub(self.config.write_timeout);
         if !rest.is_zero() {
-            self.world().sleep(rest).await;
+            self.world.sleep(rest).await;
         }
     }
 
@@ -180,14 +183,14 @@ impl<W: World> NodeContext<W> {
         setting: Setting,
         seen: u64,
     ) -> bool {
-        let changed = pin!(self.live().wait_for_change(setting, seen));
-        let elapsed = pin!(self.world().sleep(duration));
+        let changed = pin!(self.wait_for_change(setting, seen));
+        let elapsed = pin!(self.world.sleep(duration));
         matches!(select(changed, elapsed).await, Either::Right(_))
     }
 
     /// Returns the report of one live setting.
     pub(crate) fn setting_report(&self, setting: Setting, metadata: &Metadata) -> SettingReport {
-        let local = setting.format(self.config().local_value(setting));
+        let local = setting.format(self.config.local_value(setting));
         let mut report = SettingReport {
             live: true,
             description: setting.description().to_owned(),
@@ -198,7 +201,7 @@ impl<W: World> NodeContext<W> {
             )
         };
         if let Some(stored) = metadata.settings.get(setting) {
-            report.value = setting.format(effective_value(setting, self.config(), metadata));
+            report.value = setting.format(effective_value(setting, &self.config, metadata));
             report.source = SettingSource::Cluster;
             report.author.clone_from(&stored.author);
             report.changed_at_ms = Some(stored.changed_at_ms);
@@ -208,7 +211,7 @@ impl<W: World> NodeContext<W> {
 
     /// Returns the reports of all settings, ordered by name.
     pub(crate) fn setting_reports(&self) -> Vec<SettingReport> {
-        let (config, metadata) = (self.config(), self.current_metadata());
+        let (config, metadata) = (&self.config, self.cluster.current_metadata());
         let fixed = config
             .shown_settings
             .iter()

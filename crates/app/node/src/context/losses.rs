@@ -93,10 +93,6 @@ impl LossStore {
 }
 
 impl<W: World> NodeContext<W> {
-    pub(crate) fn loss_store(&self) -> &LossStore {
-        &self.inner().losses
-    }
-
     /// Records the ranges that lose replicas if `next` completes the removal or replacement of dead nodes.
     pub(crate) async fn record_removed_replicas(&self, next: &Metadata) -> Result<(), BlobError> {
         let metadata = self.current_metadata();
@@ -120,14 +116,14 @@ impl<W: World> NodeContext<W> {
         {
             for (range, set) in metadata.ranges_of(table) {
                 if let Some(node) = member_of_lost_quorum(&set, &removed) {
-                    self.loss_store().record(&metadata, table.id, range, node);
+                    self.loss_store.record(&metadata, table.id, range, node);
                 } else if removed.iter().any(|host| set.is_natural(*host)) {
-                    self.loss_store()
+                    self.loss_store
                         .record_replica_loss(&metadata, table.id, &set);
                 }
             }
         }
-        self.loss_store().persist(self.world()).await
+        self.loss_store.persist(&self.world).await
     }
 }
 

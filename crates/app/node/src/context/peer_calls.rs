@@ -4,15 +4,19 @@
 //! of the peer and the metrics for dropped messages.
 
 use super::NodeContext;
+use super::forks::mark_of;
 use crate::World;
 use crate::metrics::Dropped;
 use quorate_cluster::Ancestry;
 use quorate_data::{CorruptMutation, ReplyTrailer};
 use quorate_engine::EngineError;
-use quorate_internode::{Answered, CallError, Destination, PeerReply, PeerRequest, RequestOwner};
+use quorate_internode::{
+    Answered, CallError, Destination, MessageHeader, PeerReply, PeerRequest, RequestOwner,
+};
 use quorate_types::{Deadline, FailureReason, HostId};
 use std::fmt::Display;
 use std::future::Future;
+use std::sync::Arc;
 
 /// The failure of a request to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,17 +33,17 @@ impl<W: World> NodeContext<W> {
     /// Sends a request to a peer and waits for the reply. A refused connection marks the peer down briefly. A
     /// reply with a newer epoch makes this node fetch the missing metadata.
     pub(crate) fn ask_peer(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         request: PeerRequest,
         deadline: Deadline,
     ) -> impl Future<Output = Result<PeerReply, PeerFailure>> + Send + 'static {
         let (context, is_answer) = (self.clone(), request.answered_by());
-        self.silence().note_call(host, &request);
-        let call = self.route_to(host).map(|to| {
+        self.silence.note_call(host, &request);
+        let call = self.cluster.route_to(host).map(|to| {
             let remaining = deadline.remaining(self.now());
             let to = Destination::clone(&to);
-            self.world()
+            self.world
                 .call(to, self.message_header(), remaining, request)
         });
         async move {
@@ -52,15 +56,15 @@ impl<W: World> NodeContext<W> {
 
     /// Like [`Self::ask_peer`], but calls `on_complete` once, on any thread. The callback must not block.
     pub(crate) fn ask_peer_then(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         request: PeerRequest,
         deadline: Deadline,
         wanted: Option<RequestOwner>,
         on_complete: impl FnOnce(Result<PeerReply, PeerFailure>, ReplyTrailer) + Send + 'static,
     ) {
-        self.silence().note_call(host, &request);
-        let Some(to) = self.route_to(host) else {
+        self.silence.note_call(host, &request);
+        let Some(to) = self.cluster.route_to(host) else {
             return on_complete(Err(not_found()), ReplyTrailer::NONE);
         };
         let (context, is_answer) = (self.clone(), request.answered_by());
@@ -71,7 +75,7 @@ impl<W: World> NodeContext<W> {
                 .map_or(ReplyTrailer::NONE, |answered| answered.trailer);
             on_complete(context.check_reply(host, is_answer, answered), trailer);
         };
-        self.world().call_then(
+        self.world.call_then(
             &to,
             self.message_header(),
             remaining,
@@ -107,16 +111,16 @@ impl<W: World> NodeContext<W> {
     fn call_failed(&self, host: HostId, error: CallError) -> PeerFailure {
         let reason = match error {
             CallError::Unreachable => {
-                self.inner().liveness.refused(host, self.now());
+                self.liveness.refused(host, self.now());
                 FailureReason::NodeDown
             }
             CallError::Broken => FailureReason::NodeDown,
             CallError::TimedOut => {
-                self.metrics().dropped(Dropped::Unanswered);
+                self.metrics.dropped(Dropped::Unanswered);
                 FailureReason::Timeout
             }
             CallError::Overloaded => {
-                self.metrics().dropped(Dropped::QueueFull);
+                self.metrics.dropped(Dropped::QueueFull);
                 FailureReason::Unknown
             }
         };
@@ -128,8 +132,28 @@ impl<W: World> NodeContext<W> {
 
     /// Prefixes the message of a failure with the peer's name, for operators.
     pub(crate) fn name_peer_in(&self, host: HostId, mut failure: PeerFailure) -> PeerFailure {
-        failure.message = format!("{}: {}", self.named(host), failure.message);
+        failure.message = format!("{}: {}", self.cluster.named(host), failure.message);
         failure
+    }
+
+    /// Returns the header, with epoch and clock, that is sent with every message.
+    pub(crate) fn message_header(&self) -> MessageHeader {
+        let mark = self.peek().mark();
+        MessageHeader {
+            epoch: mark.epoch,
+            history: mark.hash,
+            clock: self.clock.latest(),
+        }
+    }
+
+    /// Processes the header of a peer's message: fetches missing metadata and advances the clock.
+    pub(crate) fn observe_header(&self, from: HostId, header: MessageHeader) -> Ancestry {
+        let ancestry = self.peek().ancestry(mark_of(header));
+        if ancestry == Ancestry::Ahead {
+            self.report_newer_epoch(from, header.epoch);
+        }
+        self.clock.observe_timestamp(header.clock);
+        ancestry
     }
 }
 

@@ -154,10 +154,10 @@ impl Silence {
 
 impl<W: World> NodeContext<W> {
     /// Probes a peer now. Returns whether it is found silent before it replies.
-    pub(crate) async fn turns_silent(&self, host: HostId, deadline: Deadline) -> bool {
+    pub(crate) async fn turns_silent(self: &Arc<Self>, host: HostId, deadline: Deadline) -> bool {
         let call = pin!(self.ask_peer(host, probe_request(), deadline));
-        self.silence()
-            .unless(call, || self.silence().contains(host))
+        self.silence
+            .unless(call, || self.silence.contains(host))
             .await
             .is_none()
     }
@@ -169,19 +169,17 @@ const fn probe_request() -> PeerRequest {
 }
 
 /// Sends rounds of probes until the node stops.
-pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
+pub(crate) async fn probe_rounds<W: World>(context: Arc<NodeContext<W>>) {
     let mut silent = Vec::new();
-    while !context.requests().is_stopping() {
+    while !context.requests.is_stopping() {
         let now = context.now();
         let hosts: Vec<HostId> = context
             .current_metadata()
             .present_nodes()
             .map(|node| node.host_id)
-            .filter(|host| {
-                *host == context.me() || !context.liveness().up_for(*host, now).is_zero()
-            })
+            .filter(|host| *host == context.me() || !context.liveness.up_for(*host, now).is_zero())
             .collect();
-        let round = context.silence().begin_round(&hosts, context.me());
+        let round = context.silence.begin_round(&hosts, context.me());
         log_changes(&context, &silent, &round.silent);
         silent = round.silent;
         // Gossip from a third node can mark a node down before it has missed enough probes.
@@ -189,27 +187,27 @@ pub(crate) async fn probe_rounds<W: World>(context: NodeContext<W>) {
         for host in round.targets {
             probe(&context, host, round.number);
         }
-        context.world().sleep(context.config().probe_interval).await;
+        context.world.sleep(context.config.probe_interval).await;
     }
 }
 
 fn log_changes<W: World>(context: &NodeContext<W>, before: &[HostId], silent: &[HostId]) {
     for host in silent.iter().filter(|host| !before.contains(host)) {
         tracing::info!(
-            node = context.named(*host),
+            node = context.cluster.named(*host),
             "a node or its disk does not answer in time; requests avoid it until it does"
         );
     }
     for host in before.iter().filter(|host| !silent.contains(host)) {
         tracing::info!(
-            node = context.named(*host),
+            node = context.cluster.named(*host),
             "a silent node answers again, or has been marked down"
         );
     }
 }
 
 fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
-    let silence = context.silence();
+    let silence = &context.silence;
     if **silence.hosts.load() == silent && silence.is_empty() == silent.is_empty() {
         return;
     }
@@ -219,21 +217,21 @@ fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
     silence.changed.notify_waiters();
 }
 
-fn probe<W: World>(context: &NodeContext<W>, host: HostId, round: u64) {
+fn probe<W: World>(context: &Arc<NodeContext<W>>, host: HostId, round: u64) {
     let prober = context.clone();
     if host == context.me() {
-        context.world().spawn(async move {
+        context.world.spawn(async move {
             wait_for_disk(&prober).await;
-            prober.silence().detector().on_reply(host, round);
+            prober.silence.detector().on_reply(host, round);
         });
-    } else if let Some(to) = context.route_to(host) {
+    } else if let Some(to) = context.cluster.route_to(host) {
         let request = probe_request();
         let header = context.message_header();
         context
-            .world()
+            .world
             .call_then(&to, header, PROBE_TIMEOUT, request, None, move |reply| {
                 if reply.is_ok() {
-                    prober.silence().detector().on_reply(host, round);
+                    prober.silence.detector().on_reply(host, round);
                 }
             });
     }
@@ -248,9 +246,9 @@ pub(crate) async fn wait_for_disk<W: World>(context: &NodeContext<W>) {
     while context.now() < ends
         && (batches.is_some() && engine.batches_if_waiting() == batches
             || engine.current_sync_duration() > waited
-            || context.silence().metadata_write_duration(context.now()) > waited)
+            || context.silence.metadata_write_duration(context.now()) > waited)
     {
-        context.world().sleep(LOG_POLL_INTERVAL).await;
+        context.world.sleep(LOG_POLL_INTERVAL).await;
         waited += LOG_POLL_INTERVAL;
     }
 }
@@ -270,10 +268,10 @@ mod tests {
             cluster.create_table(3, 86_400);
             cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
             let context = cluster.node(1).context().clone();
-            context.world().spawn(probe_rounds(context.clone()));
+            context.world.spawn(probe_rounds(context.clone()));
             for silent in 2..=nodes {
                 cluster.sleep(Duration::from_secs(5)).await;
-                assert!((2..=nodes).all(|peer| context.silence().is_unprobed(host(peer))));
+                assert!((2..=nodes).all(|peer| context.silence.is_unprobed(host(peer))));
                 cluster.silence(silent, true);
                 for key in 0..2 {
                     let add = format!("UPDATE ks.n SET c = c + 1 WHERE k = {key}");

@@ -15,14 +15,14 @@ pub(crate) fn source_of<W: World>(context: &NodeContext<W>, host: HostId) -> Sou
     if !is_reachable(context, host) {
         // The operator has given the node up, so there is no point in waiting for it.
         if is_dead
-            || context.config().lost_for_good.contains(&host)
-            || context.fence().accepts_loss_of(host)
+            || context.config.lost_for_good.contains(&host)
+            || context.fence.accepts_loss_of(host)
         {
             Source::Incomplete
         } else {
             Source::Unreachable
         }
-    } else if context.is_fenced(host) {
+    } else if context.health.is_fenced(host) {
         Source::Incomplete
     } else {
         Source::Healthy
@@ -30,8 +30,8 @@ pub(crate) fn source_of<W: World>(context: &NodeContext<W>, host: HostId) -> Sou
 }
 
 pub(crate) fn is_reachable<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
-    let is_up = !context.is_forked_from(host) && context.gossip().is_up(host);
-    is_up && !context.has_condition(host, Condition::DiskStalled)
+    let is_up = !context.forks.is_forked_from(host) && context.gossip().is_up(host);
+    is_up && !context.health.has_condition(host, Condition::DiskStalled)
 }
 
 /// The nodes that recovery is waiting for.
@@ -51,7 +51,7 @@ impl<W: World> NodeContext<W> {
         hosts: impl Iterator<Item = HostId>,
     ) -> MissingSources {
         MissingSources {
-            names: hosts.map(|host| self.named(host)).collect(),
+            names: hosts.map(|host| self.cluster.named(host)).collect(),
         }
     }
 }

@@ -1,7 +1,5 @@
 //! The recent superseded writes of this replica, for `system_views.superseded_writes`.
 
-use super::NodeContext;
-use crate::World;
 use quorate_system::SupersededWrite;
 use quorate_types::sync::lock;
 use std::collections::VecDeque;
@@ -31,11 +29,5 @@ impl SupersededLog {
             .into_iter()
             .flat_map(|list| lock(list).clone())
             .collect()
-    }
-}
-
-impl<W: World> NodeContext<W> {
-    pub(crate) fn superseded_log(&self) -> &SupersededLog {
-        &self.inner().superseded_log
     }
 }

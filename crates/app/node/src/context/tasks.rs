@@ -1,7 +1,5 @@
 //! The registry of this node's running background work, through which operators see and cancel it.
 
-use super::NodeContext;
-use crate::World;
 use futures_util::future::{Either, select};
 use quorate_cluster::TableSchema;
 use quorate_diagnostics::Task;
@@ -133,12 +131,5 @@ impl RunningTask {
         };
         self.update(|task| task.cancellable = false);
         outcome
-    }
-}
-
-impl<W: World> NodeContext<W> {
-    /// Returns the running background work.
-    pub(crate) fn tasks(&self) -> &TaskRegistry {
-        &self.inner().tasks
     }
 }

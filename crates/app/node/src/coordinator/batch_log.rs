@@ -36,7 +36,6 @@ use quorate_internode::PeerRequest;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TokenRange, WriteType,
 };
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,39 +46,24 @@ const REPLAY_INTERVAL: Duration = Duration::from_secs(10);
 const PAGE_COUNT_MAX: u32 = 128;
 
 /// Replays the logged batches that their coordinators did not finish.
-#[derive(Clone)]
-pub(crate) struct BatchReplayer<W: World>(Arc<BatchReplayerInner<W>>);
-
-struct BatchReplayerInner<W: World> {
-    context: NodeContext<W>,
-    writer: Writer<W>,
-}
-
-impl<W: World> Deref for BatchReplayer<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct BatchReplayer<W: World> {
+    context: Arc<NodeContext<W>>,
+    writer: Arc<Writer<W>>,
 }
 
 impl<W: World> BatchReplayer<W> {
-    pub(crate) fn new(context: &NodeContext<W>, writer: &Writer<W>) -> Self {
-        Self(Arc::new(BatchReplayerInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>, writer: &Arc<Writer<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             writer: writer.clone(),
-        }))
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
+        })
     }
 }
 
 impl<W: World> Writer<W> {
     /// Writes a logged batch of several mutations.
     pub(crate) async fn write_logged(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         mutations: Vec<Mutation>,
     ) -> Result<Option<Box<Receipt>>, RequestError> {
@@ -93,7 +77,7 @@ impl<W: World> Writer<W> {
                     if !self.has_lost_view(&request.metadata, &error).await {
                         return Err(error);
                     }
-                    (self.me(), error)
+                    (self.context.me(), error)
                 }
                 Err(AttemptError::StalePlan(host, too_late)) => (host, too_late),
             };
@@ -126,15 +110,15 @@ impl<W: World> Writer<W> {
     }
 
     async fn write_logged_as_planned(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: Vec<PlannedWrite>,
     ) -> Result<Option<Box<Receipt>>, AttemptError> {
         let replicas = self.batch_log_replicas(request, &[])?;
-        let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
+        let key = Bytes::copy_from_slice(&self.context.world.random().to_be_bytes());
         let timestamp = request.timestamp.micros();
         let encoded = planned.iter().map(|planned| &planned.hint.mutation);
-        let stored = batch_record(&key, self.write_millis(), timestamp, encoded);
+        let stored = batch_record(&key, self.context.clock.write_millis(), timestamp, encoded);
         let contacted = self.store_batch(request, replicas, stored.into()).await?;
         let writes = planned
             .into_iter()
@@ -148,8 +132,8 @@ impl<W: World> Writer<W> {
         });
         let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
         let service = self.clone();
-        let tombstone = batch_tombstone(&key, timestamp, self.now_in_seconds().0);
-        self.world().spawn(async move {
+        let tombstone = batch_tombstone(&key, timestamp, self.context.clock.now_in_seconds().0);
+        self.context.world.spawn(async move {
             let settled = join_all(writes.iter().map(|write| write.settled())).await;
             if !settled.contains(&false) {
                 service.remove_batch(contacted, tombstone).await; // BL2
@@ -163,8 +147,9 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         failed: &[HostId],
     ) -> Result<Vec<HostId>, RequestError> {
+        let context = &self.context;
         let metadata = &request.metadata;
-        let me = metadata.nodes.get(&self.me());
+        let me = metadata.nodes.get(&context.me());
         let me = me.ok_or_else(|| {
             RequestError::Server("this node is not a member of the cluster".to_owned())
         })?;
@@ -172,11 +157,12 @@ impl<W: World> Writer<W> {
             .present_nodes()
             // A joining or leaving node may be gone when the batch must be replayed.
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
-        let is_up =
-            |host| self.is_peer_up(host) && !self.is_impaired(host) && !failed.contains(&host);
-        let is_silent = |host| self.silence().contains(host);
+        let is_up = |host| {
+            context.is_peer_up(host) && !context.health.is_impaired(host) && !failed.contains(&host)
+        };
+        let is_silent = |host| context.silence.contains(host);
         batch_log_replicas(me, others, request.level, is_up, is_silent, || {
-            self.world().random()
+            context.world.random()
         })
     }
 
@@ -208,8 +194,11 @@ impl<W: World> Writer<W> {
                 .any(|host| !stored.contains(host) && !failed.contains(host))
             {
                 let can_bypass = || self.can_bypass_silent_log(request, &replicas, &failed);
-                let Some(Some((host, is_stored))) =
-                    self.silence().unless(pin!(sends.next()), can_bypass).await
+                let Some(Some((host, is_stored))) = self
+                    .context
+                    .silence
+                    .unless(pin!(sends.next()), can_bypass)
+                    .await
                 else {
                     break;
                 };
@@ -237,8 +226,8 @@ impl<W: World> Writer<W> {
                 write_type: WriteType::BatchLog,
             };
             // The coordinator's own log is the last resort, so it has no replacement.
-            let can_retry =
-                !request.deadline.has_passed(self.now()) && !failed.contains(&self.me());
+            let can_retry = !request.deadline.has_passed(self.context.now())
+                && !failed.contains(&self.context.me());
             let Some(Ok(others)) = can_retry.then(|| self.batch_log_replicas(request, &failed))
             else {
                 request
@@ -258,7 +247,11 @@ impl<W: World> Writer<W> {
         replicas: &[HostId],
         failed: &[HostId],
     ) -> bool {
-        let has_silent = |hosts: &[HostId]| hosts.iter().any(|host| self.silence().contains(*host));
+        let has_silent = |hosts: &[HostId]| {
+            hosts
+                .iter()
+                .any(|host| self.context.silence.contains(*host))
+        };
         has_silent(replicas)
             && self
                 .batch_log_replicas(request, failed)
@@ -271,17 +264,18 @@ impl<W: World> Writer<W> {
         stored: &EncodedMutation,
         deadline: Deadline,
     ) -> bool {
-        if host == self.me() {
-            return self.replica().apply_here(stored.clone()).await.is_ok();
+        if host == self.context.me() {
+            return self.replica.apply_here(stored.clone()).await.is_ok();
         }
-        self.ask_peer(host, PeerRequest::Mutate(stored.bytes().clone()), deadline)
+        self.context
+            .ask_peer(host, PeerRequest::Mutate(stored.bytes().clone()), deadline)
             .await
             .is_ok()
     }
 
     async fn remove_batch(&self, hosts: Vec<HostId>, tombstone: Mutation) {
         let tombstone = EncodedMutation::from(tombstone);
-        let deadline = Deadline(self.now().after(self.config().write_timeout));
+        let deadline = Deadline(self.context.now().after(self.context.config.write_timeout));
         join_all(
             hosts
                 .into_iter()
@@ -306,13 +300,18 @@ pub(crate) enum BatchLogError {
 
 impl<W: World> BatchReplayer<W> {
     /// Replays the unfinished batches in this node's log periodically, until the node stops.
-    pub(crate) async fn replay_batches(self) {
+    pub(crate) async fn replay_batches(self: Arc<Self>) {
         loop {
-            self.world().sleep(REPLAY_INTERVAL).await;
-            if self.requests().is_stopping() {
+            self.context.world.sleep(REPLAY_INTERVAL).await;
+            if self.context.requests.is_stopping() {
                 return;
             }
-            let replayed = if self.engine().corrupt_tables().contains(&batches_table_id()) {
+            let replayed = if self
+                .context
+                .engine()
+                .corrupt_tables()
+                .contains(&batches_table_id())
+            {
                 self.rebuild().await
             } else {
                 self.replay_once().await
@@ -328,7 +327,7 @@ impl<W: World> BatchReplayer<W> {
 
     /// Makes one pass over the batch log.
     async fn replay_once(&self) -> Result<(), BatchLogError> {
-        let mut scan = Some(every_batch(self.now_in_seconds()));
+        let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));
         while let Some(page) = self.next_page(&mut scan).await? {
             // Continue past batches that cannot be finished yet, so that they do not block later ones.
             for (key, row) in page {
@@ -352,7 +351,7 @@ impl<W: World> BatchReplayer<W> {
         let Some(command) = scan.take() else {
             return Ok(None);
         };
-        let reply = self.engine().read(command.clone()).await?;
+        let reply = self.context.engine().read(command.clone()).await?;
         let mut batches = Vec::new();
         for partition in &reply.partitions {
             let live = live_rows(partition, command.now)?;
@@ -375,13 +374,13 @@ impl<W: World> BatchReplayer<W> {
             return Ok(true);
         };
         if let Some((created_millis, mutations)) = read_batch(cell) {
-            let timeout = self.longer_write_timeout().as_millis() as u64 * 2;
-            if created_millis.saturating_add(timeout) > self.unix_millis() {
+            let timeout = self.context.live.longer_write_timeout().as_millis() as u64 * 2;
+            if created_millis.saturating_add(timeout) > self.context.clock.unix_millis() {
                 return Ok(false);
             }
             let replays = mutations
                 .into_iter()
-                .map(|mutation| self.writer().write_late(mutation, created_millis));
+                .map(|mutation| self.writer.write_late(mutation, created_millis));
             let outcomes = join_all(replays).await;
             if outcomes.contains(&false) {
                 return Ok(false); // BL2
@@ -392,14 +391,14 @@ impl<W: World> BatchReplayer<W> {
                 "discarding a corrupt batch log entry; the batch may remain partly applied"
             );
         }
-        let tombstone = batch_tombstone(key, cell.timestamp, self.now_in_seconds().0);
-        self.engine().apply(tombstone.into()).await?;
+        let tombstone = batch_tombstone(key, cell.timestamp, self.context.clock.now_in_seconds().0);
+        self.context.engine().apply(tombstone.into()).await?;
         Ok(true)
     }
 
     /// Returns whether this node's log still holds unfinished batches.
     pub(crate) async fn has_stored_batches(&self) -> Result<bool, BatchLogError> {
-        let mut scan = Some(every_batch(self.now_in_seconds()));
+        let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));
         while let Some(page) = self.next_page(&mut scan).await? {
             if !page.is_empty() {
                 return Ok(true);

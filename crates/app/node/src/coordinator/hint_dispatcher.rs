@@ -18,7 +18,6 @@ use quorate_engine::{Engine, EngineError, Hint};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, HostId};
 use std::collections::BTreeSet;
-use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -42,81 +41,64 @@ enum HintRoute {
 }
 
 /// Delivers stored hints in the background.
-#[derive(Clone)]
-pub(crate) struct HintDispatcher<W: World>(Arc<HintDispatcherInner<W>>);
-
-struct HintDispatcherInner<W: World> {
-    context: NodeContext<W>,
-    replica: LocalReplica<W>,
-    hint_store: HintStore<W>,
-    writer: Writer<W>,
+pub(crate) struct HintDispatcher<W: World> {
+    context: Arc<NodeContext<W>>,
+    replica: Arc<LocalReplica<W>>,
+    hint_store: Arc<HintStore<W>>,
+    writer: Arc<Writer<W>>,
     /// The targets for which a delivery task is running.
     served: Mutex<BTreeSet<HostId>>,
 }
 
-impl<W: World> Deref for HintDispatcher<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> HintDispatcher<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        replica: &LocalReplica<W>,
-        hint_store: &HintStore<W>,
-        writer: &Writer<W>,
-    ) -> Self {
-        Self(Arc::new(HintDispatcherInner {
+        context: &Arc<NodeContext<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        hint_store: &Arc<HintStore<W>>,
+        writer: &Arc<Writer<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             replica: replica.clone(),
             hint_store: hint_store.clone(),
             writer: writer.clone(),
             served: Mutex::default(),
-        }))
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn hint_store(&self) -> &HintStore<W> {
-        &self.0.hint_store
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
+        })
     }
 
     /// Delivers hints to the targets that are up, until the node stops.
-    pub(crate) async fn dispatch_hints(self) {
-        while !self.requests().is_stopping() {
+    pub(crate) async fn dispatch_hints(self: Arc<Self>) {
+        while !self.context.requests.is_stopping() {
             for (target, count) in self.refresh_backlogs() {
-                let is_due = self.is_peer_up(target) || self.has_left(target);
-                if is_due && lock(&self.0.served).insert(target) {
-                    self.jobs()
-                        .spawn("hint delivery", &self, move |service: Self| async move {
+                let is_due =
+                    self.context.is_peer_up(target) || self.context.cluster.has_left(target);
+                if is_due && lock(&self.served).insert(target) {
+                    self.context
+                        .jobs()
+                        .spawn("hint delivery", &self, move |service| async move {
                             service.deliver_round(target, count).await;
                             service.refresh_backlogs();
-                            lock(&service.0.served).remove(&target);
+                            lock(&service.served).remove(&target);
                         });
                 }
             }
-            let wait = Box::pin(self.world().sleep(self.config().hint_dispatch_interval));
-            let requested = Box::pin(self.hint_store().hints().dispatch_requested());
+            let wait = Box::pin(
+                self.context
+                    .world
+                    .sleep(self.context.config.hint_dispatch_interval),
+            );
+            let requested = Box::pin(self.hint_store.hints().dispatch_requested());
             futures_util::future::select(wait, requested).await;
         }
     }
 
     /// Reads the engine's backlog and returns the targets that have one, with the number of hints.
     fn refresh_backlogs(&self) -> Vec<(HostId, u64)> {
-        let backlogs = self.engine().hint_summary();
+        let backlogs = self.context.engine().hint_summary();
         let bytes = backlogs
             .iter()
             .map(|backlog| (backlog.target, backlog.bytes));
-        self.hint_store().hints().set_stored_bytes(bytes.collect());
+        self.hint_store.hints().set_stored_bytes(bytes.collect());
         backlogs
             .into_iter()
             .filter(|backlog| backlog.hints > 0)
@@ -126,12 +108,13 @@ impl<W: World> HintDispatcher<W> {
 
     /// Sends each of a target's `count` hints once, page by page.
     async fn deliver_round(&self, target: HostId, count: u64) {
+        let context = &self.context;
         let (mut offered, mut refused, mut rewritten_bytes) = (0, 0, 0);
         while offered < count && rewritten_bytes < REWRITTEN_BYTES_MAX {
-            let page = match self.engine().hints(target, PAGE_BYTES_MAX).await {
+            let page = match context.engine().hints(target, PAGE_BYTES_MAX).await {
                 Ok(page) => page,
                 Err(failure) => {
-                    tracing::error!(target = self.named(target), %failure, "failed to read hints; delivery will be retried");
+                    tracing::error!(target = context.cluster.named(target), %failure, "failed to read hints; delivery will be retried");
                     return;
                 }
             };
@@ -146,8 +129,8 @@ impl<W: World> HintDispatcher<W> {
             let expired = expired.count() as u64;
             let bytes = bytes_of(&page);
             let left = self.deliver_page(target, page).await;
-            let is_gone = !self.is_peer_up(target) && !self.has_left(target);
-            let is_moving = self.current_metadata().movement.is_some();
+            let is_gone = !context.is_peer_up(target) && !context.cluster.has_left(target);
+            let is_moving = context.current_metadata().movement.is_some();
             if !left.is_empty() && (is_gone || is_moving) {
                 // The target has not rejected the hints, so the page stays in place.
                 return;
@@ -155,28 +138,30 @@ impl<W: World> HintDispatcher<W> {
             let delivered = count.saturating_sub(expired + left.len() as u64);
             refused += left.len() as u64;
             rewritten_bytes += bytes_of(&left);
-            let change = self.change_hints(target, left.len() as u64);
+            let change = context.lag.change_hints(target, left.len() as u64);
             // Append the rejected hints before deleting the page. A crash in between only duplicates them.
             let moved = match self.rewrite_hints(target, left).await {
-                Ok(()) => self.engine().hints_delivered(target, end).await,
+                Ok(()) => context.engine().hints_delivered(target, end).await,
                 Err(failure) => Err(failure),
             };
             if let Err(failure) = moved {
-                tracing::error!(target = self.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
+                tracing::error!(target = context.cluster.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
                 return;
             }
             change.finish(count);
-            self.metrics().hints(HintOutcome::Expired, expired);
-            self.metrics().hints(HintOutcome::Delivered, delivered);
-            let rate = self.live().get(Setting::HintRate);
+            context.metrics.hints(HintOutcome::Expired, expired);
+            context.metrics.hints(HintOutcome::Delivered, delivered);
+            let rate = context.live.get(Setting::HintRate);
             let pause = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
-            self.sleep_unless_changed(pause, Setting::HintRate, rate)
+            context
+                .live
+                .sleep_unless_changed(pause, Setting::HintRate, rate)
                 .await;
         }
         let delivered = offered - refused;
         if delivered > 0 {
             tracing::info!(
-                target = self.named(target),
+                target = context.cluster.named(target),
                 delivered,
                 "hints were delivered"
             );
@@ -185,17 +170,17 @@ impl<W: World> HintDispatcher<W> {
 
     /// Sends one page. Returns the hints that were not accepted and should be retried.
     async fn deliver_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
-        let deadline = Deadline(self.now().after(self.config().write_timeout));
+        let deadline = Deadline(self.context.now().after(self.context.config.write_timeout));
         let (expired, live): (Vec<_>, Vec<_>) =
             page.into_iter().partition(|hint| self.has_expired(hint));
         for hint in expired {
-            self.record_lost_write(target, &hint.mutation);
+            self.context.lag.record_lost_write(target, &hint.mutation);
         }
         let sends = live.into_iter().map(|hint| async move {
             let mutation = hint.mutation.clone();
             let failure = match self.route_of_hint(target, &hint) {
                 HintRoute::ToTarget(epoch) => {
-                    let sent = self.writer().send_late(
+                    let sent = self.writer.send_late(
                         target,
                         mutation,
                         (hint.created_millis, epoch),
@@ -213,7 +198,7 @@ impl<W: World> HintDispatcher<W> {
         let mut failures = left.iter().filter_map(|(_, failure)| failure.as_ref());
         if let Some(PeerFailure { message, .. }) = failures.next() {
             tracing::warn!(
-                target = self.named(target),
+                target = self.context.cluster.named(target),
                 count = left.len(),
                 error = message,
                 "failed to deliver hints; will retry"
@@ -223,12 +208,12 @@ impl<W: World> HintDispatcher<W> {
     }
 
     fn route_of_hint(&self, target: HostId, hint: &Hint) -> HintRoute {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let partition = Mutation::peek(&hint.mutation).ok();
         let replicas = partition.and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
-            _ if self.has_left(target) => HintRoute::ToOthers,
-            _ if partition.is_some_and(|(table, ..)| self.is_rebuilding(target, table)) => {
+            _ if self.context.cluster.has_left(target) => HintRoute::ToOthers,
+            _ if partition.is_some_and(|(table, ..)| self.context.is_rebuilding(target, table)) => {
                 HintRoute::Later
             }
             Some(set) if set.gaining().chain(set.losing()).next().is_some() => HintRoute::Later,
@@ -241,11 +226,7 @@ impl<W: World> HintDispatcher<W> {
     /// Writes a hint to the current replicas of its row. Returns whether no retry is needed.
     async fn write_to_current_replicas(&self, hint: &Hint) -> bool {
         match Mutation::decode(hint.mutation.clone()) {
-            Ok(mutation) => {
-                self.writer()
-                    .write_late(mutation, hint.created_millis)
-                    .await
-            }
+            Ok(mutation) => self.writer.write_late(mutation, hint.created_millis).await,
             Err(corruption) => {
                 tracing::error!(%corruption, "discarding a corrupt hint; the replica will miss the write until it is repaired");
                 true
@@ -256,7 +237,7 @@ impl<W: World> HintDispatcher<W> {
     async fn rewrite_hints(&self, target: HostId, hints: Vec<Hint>) -> Result<(), EngineError> {
         let mut stores = hints
             .into_iter()
-            .map(|hint| self.engine().store_hint(target, hint));
+            .map(|hint| self.context.engine().store_hint(target, hint));
         loop {
             let some: Vec<_> = stores.by_ref().take(REWRITTEN_AT_ONCE).collect();
             if some.is_empty() {
@@ -275,14 +256,18 @@ impl<W: World> HintDispatcher<W> {
         let table = Mutation::peek(&hint.mutation)
             .ok()
             .map(|(table, _, _)| table);
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let table = table.and_then(|table| metadata.table_by_id(table));
         if table.is_some_and(|table| accepts_late_writes(table)) {
             return false;
         }
-        let current = table.map_or(hint.gc_grace_secs, |table| self.replica().grace_secs(table));
+        let current = table.map_or(hint.gc_grace_secs, |table| self.replica.grace_secs(table));
         let grace_secs = current.min(hint.gc_grace_secs);
-        is_past_gc_grace(hint.created_millis, grace_secs, self.expiry_millis())
+        is_past_gc_grace(
+            hint.created_millis,
+            grace_secs,
+            self.context.clock.expiry_millis(),
+        )
     }
 }
 

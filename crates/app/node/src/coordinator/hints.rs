@@ -12,7 +12,6 @@ use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError, TableId};
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -93,44 +92,29 @@ pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
 }
 
 /// Stores hints for replicas that missed a write.
-#[derive(Clone)]
-pub(crate) struct HintStore<W: World>(Arc<HintStoreInner<W>>);
-
-struct HintStoreInner<W: World> {
-    context: NodeContext<W>,
+pub(crate) struct HintStore<W: World> {
+    context: Arc<NodeContext<W>>,
     hints: HintState,
 }
 
-impl<W: World> Deref for HintStore<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> HintStore<W> {
-    pub(crate) fn new(context: &NodeContext<W>) -> Self {
-        Self(Arc::new(HintStoreInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             hints: HintState::default(),
-        }))
-    }
-
-    fn inner(&self) -> &HintStoreInner<W> {
-        &self.0
+        })
     }
 
     /// Returns the bookkeeping for stored hints.
     pub(crate) fn hints(&self) -> &HintState {
-        &self.0.hints
+        &self.hints
     }
 
     /// Rejects a write that would need hints while too many hints are being written.
     pub(crate) fn refuse_when_hints_overflow(&self, plan: &WritePlan) -> Result<(), RequestError> {
-        let in_flight = self.inner().hints.in_flight.load(Ordering::Relaxed);
+        let in_flight = self.hints.in_flight.load(Ordering::Relaxed);
         match plan.down.first() {
-            Some(replica) if in_flight > self.config().hints_in_flight_max => {
+            Some(replica) if in_flight > self.context.config.hints_in_flight_max => {
                 Err(RequestError::Overloaded(format!(
                     "Too many in flight hints: {in_flight} destination: {}",
                     replica.host_id
@@ -142,7 +126,7 @@ impl<W: World> HintStore<W> {
 
     /// Stores a hint durably if the policy allows it. Completes with the input for the write's state machine.
     pub(crate) fn write_hint(
-        &self,
+        self: &Arc<Self>,
         target: HostId,
         work: PendingHint,
     ) -> impl Future<Output = Input> + Send + 'static {
@@ -150,13 +134,19 @@ impl<W: World> HintStore<W> {
         async move {
             if let Err(refusal) = service.may_hint(target) {
                 tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
-                service.metrics().hints(HintOutcome::Refused, 1);
-                service.record_lost_write(target, &work.mutation);
+                service.context.metrics.hints(HintOutcome::Refused, 1);
+                service
+                    .context
+                    .lag
+                    .record_lost_write(target, &work.mutation);
                 return Input::HintRefused(target);
             }
-            if service.is_full(service.me()) {
-                service.metrics().hints(HintOutcome::Refused, 1);
-                service.record_lost_write(target, &work.mutation);
+            if service.context.health.is_full(service.context.me()) {
+                service.context.metrics.hints(HintOutcome::Refused, 1);
+                service
+                    .context
+                    .lag
+                    .record_lost_write(target, &work.mutation);
                 return Input::HintFailed(target);
             }
             let bytes = work.mutation.len() as u64;
@@ -165,14 +155,19 @@ impl<W: World> HintStore<W> {
                 gc_grace_secs: work.gc_grace_secs,
                 mutation: work.mutation,
             };
-            let book = &service.inner().hints;
+            let book = &service.hints;
             let counted = InFlight::new(&book.in_flight);
-            let _change = service.change_hints(target, 1);
+            let _change = service.context.lag.change_hints(target, 1);
             let stored = loop {
-                match service.engine().store_hint(target, hint.clone()).await {
+                match service
+                    .context
+                    .engine()
+                    .store_hint(target, hint.clone())
+                    .await
+                {
                     // Many writes may time out at once, so wait for space in the queue.
                     Err(error) if error.is_overloaded() => {
-                        service.world().sleep(STORE_RETRY_PAUSE).await;
+                        service.context.world.sleep(STORE_RETRY_PAUSE).await;
                     }
                     stored => break stored,
                 }
@@ -181,12 +176,15 @@ impl<W: World> HintStore<W> {
             match stored {
                 Ok(()) => {
                     *lock(&book.bytes).entry(target).or_default() += bytes;
-                    service.metrics().hints(HintOutcome::Stored, 1);
+                    service.context.metrics.hints(HintOutcome::Stored, 1);
                     Input::HintStored(target)
                 }
                 Err(failure) => {
-                    tracing::error!(target = service.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
-                    service.record_lost_write(target, &hint.mutation);
+                    tracing::error!(target = service.context.cluster.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
+                    service
+                        .context
+                        .lag
+                        .record_lost_write(target, &hint.mutation);
                     Input::HintFailed(target)
                 }
             }
@@ -194,13 +192,14 @@ impl<W: World> HintStore<W> {
     }
 
     fn may_hint(&self, target: HostId) -> Result<(), HintRefusal> {
-        let down_for = if target == self.me() {
+        let context = &self.context;
+        let down_for = if target == context.me() {
             Duration::ZERO
         } else {
-            self.liveness().down_for(target, self.now())
+            context.liveness.down_for(target, context.now())
         };
-        let bytes = lock(&self.inner().hints.bytes).get(&target).copied();
-        self.config().hints.check(down_for, bytes.unwrap_or(0))
+        let bytes = lock(&self.hints.bytes).get(&target).copied();
+        context.config.hints.check(down_for, bytes.unwrap_or(0))
     }
 }
 

@@ -12,17 +12,18 @@ use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_internode::PeerRequest;
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, TokenRange};
+use std::sync::Arc;
 
 impl<W: World> Writer<W> {
     /// Sends a late write to a replica, as planned at an epoch. The replica checks whether it is too old.
     pub(crate) fn send_late(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         mutation: Bytes,
         (created_millis, epoch): (u64, Epoch),
         deadline: Deadline,
     ) -> BoxFuture<'static, Result<(), PeerFailure>> {
-        if host == self.me() {
+        if host == self.context.me() {
             let writer = self.clone();
             return Box::pin(async move {
                 writer
@@ -35,7 +36,7 @@ impl<W: World> Writer<W> {
             created_millis,
             epoch,
         };
-        let call = self.ask_peer(host, request, deadline);
+        let call = self.context.ask_peer(host, request, deadline);
         Box::pin(async move { call.await.map(drop) })
     }
 
@@ -46,21 +47,21 @@ impl<W: World> Writer<W> {
     /// own clock, so a single wrong clock loses nothing. The write is planned again for each delivery, at
     /// `epoch`, and that plan is checked like any other.
     pub(crate) async fn apply_late(
-        &self,
+        self: &Arc<Self>,
         from: HostId,
         mutation: Bytes,
         created_millis: u64,
         epoch: Epoch,
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
-        self.metadata_service()
+        self.metadata_service
             .wait_for_plan_epoch(from, epoch.max(mutation.epoch), None)
             .await?;
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let Some(schema) = metadata.table_by_id(mutation.table) else {
             return Ok(());
         };
-        if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
+        if predates_legacy_truncation(self.context.engine(), mutation.table, created_millis) {
             return Ok(());
         }
         if self.lacks_view_entries(&mutation) {
@@ -68,34 +69,36 @@ impl<W: World> Writer<W> {
         }
         let range = || TokenRange::only(mutation.token());
         let admitted = self
-            .replica()
+            .replica
             .admit_planned(Access::Write, (mutation.table, epoch), range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
         let token = mutation.token();
         let replicas = metadata.replicas_in(mutation.table, token);
-        let late_after = if replicas.is_some_and(|set| set.is_natural(self.me())) {
-            self.replica().grace_secs(schema)
+        let late_after = if replicas.is_some_and(|set| set.is_natural(self.context.me())) {
+            self.replica.grace_secs(schema)
         } else {
             // A pending replica does not know which tombstones the others have purged.
             schema.options.gc_grace_secs()
         };
         let can_resurrect = !accepts_late_writes(schema);
-        if can_resurrect && is_past_gc_grace(created_millis, late_after, self.unix_millis()) {
+        if can_resurrect
+            && is_past_gc_grace(created_millis, late_after, self.context.clock.unix_millis())
+        {
             let message =
                 "the write was rejected because it is older than the table's gc_grace_seconds";
             return Err(PeerFailure::new(FailureReason::Unknown, message));
         }
         let watermark = self
-            .replica()
+            .replica
             .newest_watermark(mutation.table, TokenRange::only(token));
         if can_resurrect && created_millis / 1_000 < u64::from(watermark.purge_before_secs) {
             // The range was repaired long after this write, and tombstones that cover it may have been
             // purged.
-            self.drop_late_write(mutation.table, token);
+            self.context.lag.drop_late_write(mutation.table, token);
             return Ok(());
         }
-        match self.replica().apply_here(mutation).await {
-            Ok(()) | Err(EngineError::Stale(_)) if !self.replica().is_still_valid(admitted) => {
+        match self.replica.apply_here(mutation).await {
+            Ok(()) | Err(EngineError::Stale(_)) if !self.replica.is_still_valid(admitted) => {
                 Err(PeerFailure::stale())
             }
             Ok(()) | Err(EngineError::Stale(_)) => Ok(()),

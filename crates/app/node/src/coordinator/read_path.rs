@@ -35,7 +35,6 @@ use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, TableId, Token, TokenRange,
 };
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -87,58 +86,35 @@ pub(crate) trait SerialReader: Send + Sync {
 }
 
 /// Coordinates reads.
-#[derive(Clone)]
-pub(crate) struct Reader<W: World>(Arc<ReaderInner<W>>);
-
-struct ReaderInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    replica: LocalReplica<W>,
+pub(crate) struct Reader<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    replica: Arc<LocalReplica<W>>,
     serial_reader: Box<dyn SerialReader>,
     error_budgets: Mutex<BTreeMap<TableId, ErrorBudget>>,
     session_expiry: Mutex<Expiry>,
 }
 
-impl<W: World> Deref for Reader<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> Reader<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        replica: &LocalReplica<W>,
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        replica: &Arc<LocalReplica<W>>,
         serial_reader: Box<dyn SerialReader>,
-    ) -> Self {
-        Self(Arc::new(ReaderInner {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             serial_reader,
             error_budgets: Mutex::default(),
             session_expiry: Mutex::default(),
-        }))
-    }
-
-    fn inner(&self) -> &ReaderInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
+        })
     }
 
     /// Executes a read command at the request's consistency level.
     pub(crate) async fn read(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         command: ReadCommand,
     ) -> Result<ReadAnswer, RequestError> {
@@ -146,7 +122,7 @@ impl<W: World> Reader<W> {
             if request.freshness.is_required() {
                 return Box::pin(self.read_serial_in_session(request, command)).await;
             }
-            return self.inner().serial_reader.read(request, command).await;
+            return self.serial_reader.read(request, command).await;
         }
         match self.read_as_planned(request, command).await {
             Ok(read) => Ok(read),
@@ -161,14 +137,14 @@ impl<W: World> Reader<W> {
     /// are a fair sample of the table. Any choice finds the same rows, so a failure here is ignored.
     pub(crate) async fn choose_index(&self, table: &TableSchema, choice: &mut ReplicaFilter) {
         let everything = ReadTarget::Range(TokenRange::FULL);
-        let now = self.now_in_seconds();
+        let now = self.context.clock.now_in_seconds();
         let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
         command.limits.tombstones = 0;
         command.choice = Some(ReplicaFilter {
             wanted: quorate_data::read::ReadOutput::BestIndex,
             ..choice.clone()
         });
-        let reply = self.engine().read(command).await;
+        let reply = self.context.engine().read(command).await;
         if let Some(chosen) = reply.ok().and_then(|reply| reply.chosen) {
             choice.set_lead(chosen.count as usize);
         }
@@ -176,19 +152,17 @@ impl<W: World> Reader<W> {
 
     /// Plans and runs a read again until no replica rejects the plan.
     async fn read_again(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         mut outdated: Box<StaleRead>,
     ) -> Result<ReadAnswer, RequestError> {
         let mut request = request.clone();
         loop {
-            self.metrics().replanned();
+            self.context.metrics.replanned();
             let next = request.metadata.epoch.next();
-            self.metadata_service()
-                .catch_up_to(outdated.host, next)
-                .await;
-            request.metadata = self.current_metadata();
-            if request.deadline.has_passed(self.now()) {
+            self.metadata_service.catch_up_to(outdated.host, next).await;
+            request.metadata = self.context.current_metadata();
+            if request.deadline.has_passed(self.context.now()) {
                 return Err(outdated.timeout_error);
             }
             match self.read_as_planned(&request, outdated.command).await {
@@ -200,7 +174,7 @@ impl<W: World> Reader<W> {
     }
 
     async fn read_as_planned(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         mut command: ReadCommand,
     ) -> Result<ReadAnswer, ReadAttemptError> {
@@ -242,7 +216,7 @@ impl<W: World> Reader<W> {
 
     /// Reads a token range until the command's limit is reached, in subranges that each have one replica set.
     async fn read_ranges(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         keyspace: &Keyspace,
         range: TokenRange,
@@ -286,7 +260,7 @@ impl<W: World> Reader<W> {
     ///
     /// This is not part of [`Self::read_part`], so that its large local variables stay out of each request's future.
     fn start_read(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
@@ -298,7 +272,7 @@ impl<W: World> Reader<W> {
             requirement = Some(self.requirement(request, replicas, command.target.tokens())?);
         }
         // R3 Plan: data from one replica, digests from the others.
-        let is_up = self.liveness_for(command.table);
+        let is_up = self.context.liveness_for(command.table);
         let mut uses_fenced = false;
         let mut plan = match self.plan_read(
             request,
@@ -320,7 +294,7 @@ impl<W: World> Reader<W> {
         }
         let is_range = matches!(command.target, ReadTarget::Range(_));
         let repair = request.table.options.read_repair == ReadRepair::Blocking;
-        let planned_after = self.now().since(request.started);
+        let planned_after = self.context.now().since(request.started);
         let (mut machine, effects) = if is_range && command.choice.is_none() {
             Read::range(plan, command, repair)
         } else {
@@ -344,7 +318,7 @@ impl<W: World> Reader<W> {
     }
 
     async fn read_part(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
@@ -371,15 +345,15 @@ impl<W: World> Reader<W> {
         is_up: impl Fn(HostId) -> bool,
         requirement: Option<&Requirement>,
     ) -> Result<ReadPlan, RequestError> {
-        let (identity, read_last) = (self.identity(), self.read_last());
-        let latencies = self.latencies();
+        let (identity, read_last) = (self.context.identity(), self.context.health.read_last());
+        let latencies = self.context.latencies();
         let distance = |replica: &Replica| {
             let host = replica.host_id;
             // A replica that is full, stalled, draining or waiting for hints may lack recent writes.
             let mut is_avoided = read_last.contains(&host);
             let (is_remote, cost) = if host == identity.host_id {
                 // The list follows a full disk only after the next gossip round.
-                is_avoided |= self.engine().disk_admission() < DiskAdmission::Everything;
+                is_avoided |= self.context.engine().disk_admission() < DiskAdmission::Everything;
                 (false, 0)
             } else {
                 let cost = latencies.cost(request.started, host).min(1 << 56) + 1;
@@ -387,7 +361,7 @@ impl<W: World> Reader<W> {
                 (replica.datacenter != identity.datacenter, cost * factor)
             };
             let is_behind = requirement.is_some_and(|it| !it.is_met_by(&[host]));
-            (u64::from(self.silence().contains(host)) << 63)
+            (u64::from(self.context.silence.contains(host)) << 63)
                 | (u64::from(is_avoided) << 62)
                 | (u64::from(is_remote) << 61)
                 | (u64::from(is_behind) << 60)
@@ -426,16 +400,16 @@ impl<W: World> Reader<W> {
             return None;
         }
         let hosts = replicas.natural.iter().map(|replica| replica.host_id);
-        std::iter::once(self.me())
+        std::iter::once(self.context.me())
             .chain(hosts)
-            .filter(|host| self.serves_level_one(*host))
+            .filter(|host| self.context.serves_level_one(*host))
             .find_map(|host| {
                 // The plan has no spare replica, because fenced ones refuse digests and read repair.
                 ReadPlan::new(
                     request.level,
                     &keyspace.replication,
                     replicas,
-                    &self.identity().datacenter,
+                    &self.context.identity().datacenter,
                     |other| other == host,
                     |_: &Replica| 0,
                 )
@@ -445,13 +419,13 @@ impl<W: World> Reader<W> {
 
     /// Returns the delay before a speculative retry, or `None` if there is to be none.
     fn speculate_after(&self, table: &TableSchema) -> Option<Duration> {
-        let percentile = |share: f64| self.latencies().percentile(share);
+        let percentile = |share: f64| self.context.latencies().percentile(share);
         match table.options.speculative_retry.policy() {
             SpeculativeRetryPolicy::Never => None,
             SpeculativeRetryPolicy::Always => Some(Duration::ZERO),
             SpeculativeRetryPolicy::Percentile(share) => {
                 // A node that has just started has too few samples, but must not wait for one replica until the end.
-                percentile(share).or_else(|| Some(self.config().read_timeout / 10))
+                percentile(share).or_else(|| Some(self.context.config.read_timeout / 10))
             }
             SpeculativeRetryPolicy::Fixed(fixed) => Some(fixed),
             SpeculativeRetryPolicy::Min {

@@ -316,7 +316,9 @@ pub(crate) fn unplanned_receipt(
 
 /// Returns whether any of these replicas may acknowledge a write before it has synced it.
 pub(crate) fn any_unsynced<W: World>(context: &NodeContext<W>, holders: &[HostId]) -> bool {
-    !holders.iter().all(|host| context.syncs_before_ack(*host))
+    !holders
+        .iter()
+        .all(|host| context.health.syncs_before_ack(*host))
 }
 
 #[cfg(test)]

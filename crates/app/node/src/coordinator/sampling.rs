@@ -21,7 +21,7 @@ pub(super) fn select_write<W: World>(
     mutation: &EncodedMutation,
 ) -> Option<SampleTicket> {
     let table = mutation.table;
-    let weight = context.metrics().sampler().writes.select(table, started)?;
+    let weight = context.metrics.sampler().writes.select(table, started)?;
     Some(SampleTicket {
         table,
         token: mutation.token(),
@@ -42,7 +42,7 @@ pub(super) fn record_write<W: World>(
             .reply_times()
             .filter(|(_, time)| time.is_some() || !ProtocolBug::SamplesOmitHinted.is_injected())
     };
-    let metrics = context.metrics();
+    let metrics = &context.metrics;
     let slowest = replies()
         .map(|(_, time)| time.unwrap_or(MISSED_VISIBILITY))
         .max();
@@ -57,7 +57,7 @@ pub(super) fn record_write<W: World>(
 /// Records a successful read of one partition, if it is selected.
 #[inline]
 pub(super) fn record_read<W: World>(context: &NodeContext<W>, started: Monotonic, read: &Read) {
-    let (sampler, table) = (context.metrics().sampler(), read.command().table);
+    let (sampler, table) = (context.metrics.sampler(), read.command().table);
     if let ReadTarget::Partition(key) = &read.command().target
         && let Some(weight) = sampler.reads.select(table, started)
     {

@@ -102,13 +102,13 @@ impl Session {
         if token.cluster != cluster {
             return Err(TokenError::Foreign.into());
         }
-        let run = Tag::of_number(context.run());
+        let run = Tag::of_number(context.lag.run());
         let mut earlier = SmallVec::new();
         token.entries.retain_mut(|entry| {
             let age = if entry.stamp.clock == run {
                 Some(started.since(Monotonic(entry.stamp.millis.saturating_mul(1_000))))
             } else {
-                context.runs().age_of(entry.stamp, started)
+                context.runs.age_of(entry.stamp, started)
             };
             // An entry with an unknown clock is older than this request, and ages from now on.
             let age = age.unwrap_or_else(|| {
@@ -412,7 +412,7 @@ impl State {
             if *host == context.me() {
                 Some(self.run)
             } else {
-                context.runs().begun_before(*host, self.started)
+                context.runs.begun_before(*host, self.started)
             }
         });
         runs.take(HOLDERS_MAX).collect()
@@ -420,7 +420,7 @@ impl State {
 
     /// Sets the table and the stamp of an entry, and adds it to the token.
     fn add<W: World>(&self, context: &NodeContext<W>, table: TableId, mut entry: Entry) {
-        context.want_bound(table, LAG_WANTED);
+        context.lag.want_bound(table, LAG_WANTED);
         let mut token = lock(&self.token);
         (entry.table, entry.stamp) = (Tag::of_id(table.0), stamp_at(self.run, context.now()));
         let uses_quorums = self.partitions.load(Ordering::Relaxed) > PARTITIONS_MAX;

@@ -40,7 +40,7 @@ impl<W: World> Writer<W> {
         mutations: &[Mutation],
     ) -> Result<Vec<ViewEntry>, RequestError> {
         let (mut view_entries, mut bytes) = (Vec::new(), 0);
-        let bytes_max = self.config().mutation_bytes_max;
+        let bytes_max = self.context.config.mutation_bytes_max;
         for mutation in mutations {
             for view_entry in self.view_entries_since(metadata, mutation, Epoch::NONE) {
                 let view_entry = view_entry?;
@@ -66,12 +66,14 @@ impl<W: World> Writer<W> {
     ) -> impl Iterator<Item = Result<ViewEntry, RequestError>> + 'a {
         let views = metadata.views_since(mutation.table, epoch);
         let views = views.filter_map(|table| ViewMapping::of(metadata, table.id));
-        views.flat_map(|view| view.view_entries(mutation, self.next_timestamp().micros()))
+        views.flat_map(|view| {
+            view.view_entries(mutation, self.context.clock.next_timestamp().micros())
+        })
     }
 
     /// Returns whether a mutation was planned before one of its table's views was created.
     pub(crate) fn lacks_view_entries(&self, mutation: &Mutation) -> bool {
-        let metadata = self.peek();
+        let metadata = self.context.peek();
         let mut later = metadata.views_since(mutation.table, mutation.epoch);
         later.next().is_some()
     }
@@ -79,7 +81,7 @@ impl<W: World> Writer<W> {
     /// Writes the view entries that a late mutation lacks. This precedes applying it, because the view build
     /// may have passed its rows.
     pub(crate) async fn write_entries_for_late(
-        &self,
+        self: &Arc<Self>,
         metadata: &Arc<Metadata>,
         late: &Mutation,
     ) -> Result<(), PeerFailure> {
@@ -96,7 +98,7 @@ impl<W: World> Writer<W> {
     /// may find them decided. Returns whether the entries also reached `level`, which the round's clients
     /// wait for.
     pub(crate) async fn write_entries_for_proposal(
-        &self,
+        self: &Arc<Self>,
         metadata: &Arc<Metadata>,
         instance: &PaxosInstance,
         rows: &Mutation,
@@ -121,7 +123,7 @@ impl<W: World> Writer<W> {
     /// Writes the entries for rows that can no longer be rejected, in the views created after `epoch`. A
     /// value that is too long for a key gets no entry.
     async fn write_entries_for(
-        &self,
+        self: &Arc<Self>,
         metadata: &Arc<Metadata>,
         rows: &Mutation,
         epoch: Epoch,
@@ -138,13 +140,15 @@ impl<W: World> Writer<W> {
     }
 
     pub(crate) async fn write_view_entries(
-        &self,
+        self: &Arc<Self>,
         metadata: &Arc<Metadata>,
         view_entries: Vec<ViewEntry>,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let mutations = view::mutations(metadata, view_entries).into_iter();
-        let pieces = mutations.flat_map(|one| self.split_mutation(one)).collect();
+        let pieces = mutations
+            .flat_map(|one| self.context.split_mutation(one))
+            .collect();
         let request = self.internal_write_request(metadata, level);
         self.write(&request, pieces).await.map(drop)
     }
@@ -159,8 +163,8 @@ impl<W: World> Writer<W> {
         if !planned.has_views() || !reasons.any(|one| one == FailureReason::IncompatibleSchema) {
             return false;
         }
-        self.metadata_service().catch_up().await;
-        let (now, mut views) = (self.current_metadata(), planned.views());
+        self.metadata_service.catch_up().await;
+        let (now, mut views) = (self.context.current_metadata(), planned.views());
         views.any(|(table, _)| now.table_by_id(table.id).is_none())
     }
 }

@@ -32,7 +32,6 @@ use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp, WriteType,
 };
 use receipt::{WriteDetails, superseded_receipt};
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,49 +79,26 @@ pub(crate) struct PlannedWrite {
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.
-#[derive(Clone)]
-pub(crate) struct Writer<W: World>(Arc<WriterInner<W>>);
-
-struct WriterInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    replica: LocalReplica<W>,
-    hint_store: HintStore<W>,
-}
-
-impl<W: World> Deref for Writer<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct Writer<W: World> {
+    pub(super) context: Arc<NodeContext<W>>,
+    pub(super) metadata_service: Arc<MetadataService<W>>,
+    pub(super) replica: Arc<LocalReplica<W>>,
+    hint_store: Arc<HintStore<W>>,
 }
 
 impl<W: World> Writer<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        replica: &LocalReplica<W>,
-        hint_store: &HintStore<W>,
-    ) -> Self {
-        Self(Arc::new(WriterInner {
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        hint_store: &Arc<HintStore<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             hint_store: hint_store.clone(),
-        }))
-    }
-
-    pub(super) fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    pub(super) fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn hint_store(&self) -> &HintStore<W> {
-        &self.0.hint_store
+        })
     }
 
     /// Returns the parameters of an internal write that starts now.
@@ -131,14 +107,14 @@ impl<W: World> Writer<W> {
         metadata: &Arc<Metadata>,
         level: ConsistencyLevel,
     ) -> WriteRequest {
-        let started = self.now();
+        let started = self.context.now();
         WriteRequest {
             metadata: Arc::clone(metadata),
             level,
             write_type: WriteType::Simple,
             timestamp: WriteTimestamp::MIN,
             started,
-            deadline: Deadline(started.after(self.config().write_timeout)),
+            deadline: Deadline(started.after(self.context.config.write_timeout)),
             wants_receipt: false,
             recorder: Recorder::default(),
             session: Session::default(),
@@ -147,7 +123,7 @@ impl<W: World> Writer<W> {
 
     /// Writes every mutation at the request's consistency level. Returns their combined receipt.
     pub(crate) async fn write(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         mut mutations: Vec<Mutation>,
     ) -> Result<Option<Box<Receipt>>, RequestError> {
@@ -158,7 +134,7 @@ impl<W: World> Writer<W> {
             mutation.epoch = request.metadata.epoch;
             let written = self.write_one(
                 request,
-                self.plan_write(request, mutation.into(), self.write_millis())?,
+                self.plan_write(request, mutation.into(), self.context.clock.write_millis())?,
             );
             return written.await;
         }
@@ -168,7 +144,7 @@ impl<W: World> Writer<W> {
 
     /// Sends planned mutations concurrently. Returns their combined receipt.
     pub(crate) async fn write_all(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: Vec<PlannedWrite>,
     ) -> Result<Option<Box<Receipt>>, RequestError> {
@@ -186,7 +162,7 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         mutations: Vec<Mutation>,
     ) -> Result<Vec<PlannedWrite>, RequestError> {
-        let created_millis = self.write_millis();
+        let created_millis = self.context.clock.write_millis();
         let epoch = request.metadata.epoch;
         mutations
             .into_iter()
@@ -199,7 +175,7 @@ impl<W: World> Writer<W> {
     /// the remaining work continues in the background.
     #[inline]
     fn write_one(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: PlannedWrite,
     ) -> impl Future<Output = Result<Option<Box<Receipt>>, RequestError>> {
@@ -220,7 +196,7 @@ impl<W: World> Writer<W> {
     /// Plans and sends a write again, with the same timestamp, until no replica rejects the plan.
     /// Acknowledgements under earlier plans do not count.
     async fn write_again(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         mut running: Arc<InFlightWrite<W>>,
         mut host: HostId,
@@ -267,17 +243,17 @@ impl<W: World> Writer<W> {
     /// Catches up with the metadata of `host` and puts the new snapshot in `request`. Returns `false` if the request's
     /// deadline has passed.
     pub(crate) async fn replan(&self, request: &mut WriteRequest, host: HostId) -> bool {
-        self.metrics().replanned();
-        self.metadata_service()
+        self.context.metrics.replanned();
+        self.metadata_service
             .catch_up_to(host, request.metadata.epoch.next())
             .await;
-        request.metadata = self.current_metadata();
-        !request.deadline.has_passed(self.now())
+        request.metadata = self.context.current_metadata();
+        !request.deadline.has_passed(self.context.now())
     }
 
     /// Sends a write at once. The returned future completes when the client can be answered.
     pub(crate) fn write_as_planned(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: PlannedWrite,
     ) -> impl Future<Output = (AttemptResult, Arc<InFlightWrite<W>>)> {
@@ -306,18 +282,26 @@ impl<W: World> Writer<W> {
     /// Delivers a late write (one that was created earlier, at `created_millis`, such as a replayed batch) to its
     /// current replicas, directly or as a hint. Returns `true` if it was delivered or is obsolete, and `false` if the
     /// caller must retry.
-    pub(crate) async fn write_late(&self, mutation: Mutation, created_millis: u64) -> bool {
-        let metadata = self.current_metadata();
+    pub(crate) async fn write_late(
+        self: &Arc<Self>,
+        mutation: Mutation,
+        created_millis: u64,
+    ) -> bool {
+        let metadata = self.context.current_metadata();
         let Some(table) = metadata.table_by_id(mutation.table) else {
             // The table was dropped, unless this node has not learned of it yet.
             return metadata.epoch >= mutation.epoch;
         };
-        if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
+        if predates_legacy_truncation(self.context.engine(), mutation.table, created_millis) {
             return true;
         }
-        let late_after = self.replica().grace_secs(table);
+        let late_after = self.replica.grace_secs(table);
         if !accepts_late_writes(table)
-            && is_past_gc_grace(created_millis, late_after, self.expiry_millis())
+            && is_past_gc_grace(
+                created_millis,
+                late_after,
+                self.context.clock.expiry_millis(),
+            )
         {
             return true;
         }
@@ -340,7 +324,10 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         mutation: &EncodedMutation,
     ) -> Result<(), RequestError> {
-        let (bytes, bytes_max) = (mutation.bytes().len(), self.config().mutation_bytes_max);
+        let (bytes, bytes_max) = (
+            mutation.bytes().len(),
+            self.context.config.mutation_bytes_max,
+        );
         if bytes <= bytes_max {
             return Ok(());
         }
@@ -381,7 +368,7 @@ impl<W: World> Writer<W> {
             WriteKind::Late => Requirement::Delivery,
             _ => Requirement::Level(request.level),
         };
-        let (token, datacenter) = (mutation.token(), &self.identity().datacenter);
+        let (token, datacenter) = (mutation.token(), &self.context.identity().datacenter);
         let plan = match self.plan_replicas(metadata, table, token, requirement, datacenter) {
             Ok(plan) => plan,
             Err(error) => {
@@ -391,12 +378,12 @@ impl<W: World> Writer<W> {
                 return Err(error);
             }
         };
-        self.check_not_superseded()?;
-        self.hint_store().refuse_when_hints_overflow(&plan)?;
+        self.context.check_not_superseded()?;
+        self.hint_store.refuse_when_hints_overflow(&plan)?;
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
             created_millis,
-            gc_grace_secs: self.replica().grace_secs(table),
+            gc_grace_secs: self.replica.grace_secs(table),
         };
         Ok(PlannedWrite {
             hint,
@@ -441,13 +428,13 @@ impl<W: World> Writer<W> {
             Requirement::Level(level) => (level, replicas),
             Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
         };
-        let (strategy, is_up) = (&keyspace.replication, self.liveness_for(table.id));
+        let (strategy, is_up) = (&keyspace.replication, self.context.liveness_for(table.id));
         let mut plan = WritePlan::new(level, strategy, &replicas, datacenter, is_up);
         if plan.is_err()
             && matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalOne)
             && !table.is_counter()
         {
-            let serves = |host| self.serves_level_one(host);
+            let serves = |host| self.context.serves_level_one(host);
             plan = WritePlan::new(level, strategy, &replicas, datacenter, serves).or(plan);
         }
         plan
@@ -457,7 +444,7 @@ impl<W: World> Writer<W> {
     /// `since_millis`, and can no longer be rejected. Returns the running write, and whether enough replicas are up for
     /// the request's consistency level.
     pub(crate) fn write_decided(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         table: &TableSchema,
         decided: EncodedMutation,
@@ -474,7 +461,7 @@ impl<W: World> Writer<W> {
             hint: PendingHint {
                 mutation: decided.bytes().clone(),
                 created_millis: since_millis,
-                gc_grace_secs: self.replica().grace_secs(table),
+                gc_grace_secs: self.replica.grace_secs(table),
             },
             mutation: decided,
             plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,
@@ -486,7 +473,7 @@ impl<W: World> Writer<W> {
     /// Replicates the result of a counter increment that this node has applied. The write must not be rejected now,
     /// because the client would retry and the increment would count twice. It is sent before this call returns.
     pub(crate) fn write_counted(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: &PlannedWrite,
         counted: EncodedMutation,
@@ -507,7 +494,7 @@ impl<W: World> Writer<W> {
     /// Returns the time since the start of the request, or zero if no receipt is wanted.
     fn since(&self, request: &WriteRequest) -> Duration {
         if request.wants_receipt {
-            self.now().since(request.started)
+            self.context.now().since(request.started)
         } else {
             Duration::ZERO
         }

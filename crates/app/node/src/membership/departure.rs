@@ -19,7 +19,6 @@ use bytes::Bytes;
 use quorate_cluster::{Metadata, NodeState};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
-use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
 /// The blob that records the stage of this node's departure.
@@ -71,32 +70,17 @@ fn has_handed_over(host: HostId, before: &Metadata, after: &Metadata) -> bool {
 }
 
 /// Records how far this node has got in leaving the cluster.
-#[derive(Clone)]
-pub(crate) struct DepartureTracker<W: World>(Arc<DepartureTrackerInner<W>>);
-
-struct DepartureTrackerInner<W: World> {
-    context: NodeContext<W>,
+pub(crate) struct DepartureTracker<W: World> {
+    context: Arc<NodeContext<W>>,
     departure: Mutex<Departure>,
 }
 
-impl<W: World> Deref for DepartureTracker<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> DepartureTracker<W> {
-    pub(crate) fn new(context: &NodeContext<W>) -> Self {
-        Self(Arc::new(DepartureTrackerInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             departure: Mutex::default(),
-        }))
-    }
-
-    fn inner(&self) -> &DepartureTrackerInner<W> {
-        &self.0
+        })
     }
 
     /// Records durably that this node has left voluntarily, if `after` says so. Called before `after` is
@@ -105,11 +89,11 @@ impl<W: World> DepartureTracker<W> {
         // A node that learns of its departure during startup was absent when it happened.
         let owned = before
             .nodes
-            .get(&self.me())
+            .get(&self.context.me())
             .is_some_and(|me| me.state.owns_ranges());
         let was_cut_off = self.track_departure();
-        if (self.is_serving() && !was_cut_off || !owned)
-            && has_handed_over(self.me(), before, after)
+        if (self.context.is_serving() && !was_cut_off || !owned)
+            && has_handed_over(self.context.me(), before, after)
         {
             self.persist_stage(HANDED_OVER).await;
         }
@@ -117,19 +101,19 @@ impl<W: World> DepartureTracker<W> {
 
     /// Records whether this node is in contact with its peers while it leaves. Returns whether it was cut off.
     pub(crate) fn track_departure(&self) -> bool {
-        let metadata = self.current_metadata();
-        let me = metadata.nodes.get(&self.me());
+        let metadata = self.context.current_metadata();
+        let me = metadata.nodes.get(&self.context.me());
         let is_leaving = me.is_some_and(|me| me.state == NodeState::Leaving);
         // Only the side with the metadata majority can end the movement.
         let replicas = &metadata.metadata_replicas;
         let is_in_contact = replicas
             .iter()
-            .filter(|host| self.is_peer_up(**host))
+            .filter(|host| self.context.is_peer_up(**host))
             .count()
             > replicas.len() / 2;
-        let mut departure = lock(&self.inner().departure);
+        let mut departure = lock(&self.departure);
         if is_leaving {
-            departure.observe(self.now(), is_in_contact);
+            departure.observe(self.context.now(), is_in_contact);
         } else {
             *departure = Departure::default();
         }
@@ -139,14 +123,15 @@ impl<W: World> DepartureTracker<W> {
     /// Records that the data directory may be erased, if this node left voluntarily. Called once its hints
     /// and batches are delivered.
     pub(crate) async fn record_retired(&self) {
-        if matches!(self.world().load_blob(LEAVING_BLOB), Ok(Some(_))) {
+        if matches!(self.context.world.load_blob(LEAVING_BLOB), Ok(Some(_))) {
             self.persist_stage(RETIRED).await;
         }
     }
 
     async fn persist_stage(&self, stage: &'static [u8]) {
         if let Err(why) = self
-            .world()
+            .context
+            .world
             .persist_blob(LEAVING_BLOB, Bytes::from_static(stage))
             .await
         {

@@ -18,7 +18,6 @@ use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;
 use quorate_types::{Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
-use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -43,13 +42,10 @@ pub(crate) trait GossipListener<W: World>: Send + Sync {
 }
 
 /// The service that runs gossip rounds and acts on their results.
-#[derive(Clone)]
-pub(crate) struct Gossiper<W: World>(Arc<GossiperInner<W>>);
-
-struct GossiperInner<W: World> {
-    context: NodeContext<W>,
-    departure_tracker: DepartureTracker<W>,
-    metadata_service: MetadataService<W>,
+pub(crate) struct Gossiper<W: World> {
+    context: Arc<NodeContext<W>>,
+    departure_tracker: Arc<DepartureTracker<W>>,
+    metadata_service: Arc<MetadataService<W>>,
     peer_progress: PeerProgress,
     listener: Box<dyn GossipListener<W>>,
     /// Whether a member of the cluster has contacted this process.
@@ -60,23 +56,15 @@ struct GossiperInner<W: World> {
     publishing: Mutex<()>,
 }
 
-impl<W: World> Deref for Gossiper<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> Gossiper<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        departure_tracker: &DepartureTracker<W>,
-        metadata_service: &MetadataService<W>,
+        context: &Arc<NodeContext<W>>,
+        departure_tracker: &Arc<DepartureTracker<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
         peer_progress: PeerProgress,
         listener: Box<dyn GossipListener<W>>,
-    ) -> Self {
-        Self(Arc::new(GossiperInner {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             departure_tracker: departure_tracker.clone(),
             metadata_service: metadata_service.clone(),
@@ -85,96 +73,91 @@ impl<W: World> Gossiper<W> {
             was_contacted: AtomicBool::new(false),
             was_registered: AtomicBool::new(false),
             publishing: Mutex::new(()),
-        }))
-    }
-
-    fn inner(&self) -> &GossiperInner<W> {
-        &self.0
-    }
-
-    fn departure_tracker(&self) -> &DepartureTracker<W> {
-        &self.0.departure_tracker
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
+        })
     }
 
     /// Returns the progress that peers have reported.
     pub(crate) fn peer_progress(&self) -> &PeerProgress {
-        &self.0.peer_progress
+        &self.peer_progress
     }
 
     /// Returns whether a member of the cluster has contacted this process.
     pub(crate) fn was_contacted(&self) -> &AtomicBool {
-        &self.0.was_contacted
+        &self.was_contacted
     }
 
     /// Runs a gossip round at each interval until the node stops.
-    pub(crate) async fn gossip_rounds(self) {
+    pub(crate) async fn gossip_rounds(self: Arc<Self>) {
+        let context = &self.context;
         loop {
             self.gossip_round();
-            self.world().sleep(self.config().gossip_interval).await;
+            context.world.sleep(context.config.gossip_interval).await;
         }
     }
 
     /// Gossips until every member is up, so that the first request finds its replicas, and until the clock is
     /// confirmed. The wait is limited, because some members may really be down and the clock may be wrong.
-    pub(crate) async fn wait_for_gossip(&self) {
+    pub(crate) async fn wait_for_gossip(self: &Arc<Self>) {
         let ends = self
+            .context
             .now()
-            .after(STARTUP_GOSSIP_INTERVAL * 10 + self.config().gossip_interval * 2);
+            .after(STARTUP_GOSSIP_INTERVAL * 10 + self.context.config.gossip_interval * 2);
         self.compare_clocks();
-        while self.now() < ends {
-            let metadata = self.current_metadata();
+        while self.context.now() < ends {
+            let metadata = self.context.current_metadata();
             if metadata
                 .present_nodes()
-                .all(|node| self.gossip().is_up(node.host_id))
-                && self.is_clock_confirmed()
+                .all(|node| self.context.gossip().is_up(node.host_id))
+                && self.context.clock.is_confirmed()
             {
                 return;
             }
             self.gossip_round();
-            self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
+            self.context.world.sleep(STARTUP_GOSSIP_INTERVAL).await;
         }
     }
 
     /// Returns the seeds. If no peer is up, as after a restart, adds all members, because this node may be
     /// its own only seed.
     fn gossip_seeds(&self) -> Vec<Endpoint> {
-        let mut seeds = self.config().seeds.clone();
-        if !self.gossip().peers().any(|(_, _, verdict)| verdict.up) {
-            let metadata = self.current_metadata();
+        let context = &self.context;
+        let mut seeds = context.config.seeds.clone();
+        if !context.gossip().peers().any(|(_, _, verdict)| verdict.up) {
+            let metadata = context.current_metadata();
             let others = metadata
                 .present_nodes()
-                .filter(|node| node.host_id != self.me());
+                .filter(|node| node.host_id != context.me());
             seeds.extend(others.map(|node| node.internode.clone()));
         }
         seeds
     }
 
-    pub(crate) fn gossip_round(&self) {
+    pub(crate) fn gossip_round(self: &Arc<Self>) {
         self.compare_clocks();
         self.publish_missed_peers();
-        self.refresh_full_peers();
+        self.context.health.refresh_full_peers();
         self.publish_conditions();
-        self.refresh_impaired();
-        self.engine()
-            .limit_expiry(self.purge_time().unwrap_or_default());
-        self.departure_tracker().track_departure();
+        self.context.health.refresh_impaired();
+        self.context
+            .engine()
+            .limit_expiry(self.context.clock.purge_time().unwrap_or_default());
+        self.departure_tracker.track_departure();
         self.restore_addresses();
-        let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
+        let (now, wall) = (
+            self.context.now(),
+            WallSeconds(self.context.clock.unix_millis() / 1_000),
+        );
         let seeds = self.gossip_seeds();
         let effects = {
-            let mut gossip = self.gossip();
-            gossip.tick(now, wall, &mut || self.world().random(), &seeds)
+            let mut gossip = self.context.gossip();
+            gossip.tick(now, wall, &mut || self.context.world.random(), &seeds)
         };
         self.execute_gossip_effects(effects, None);
     }
 
     /// Handles a gossip message from the peer `host` at the address `from`.
     pub(crate) fn receive_gossip(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         from: &Endpoint,
         wall_micros: i64,
@@ -186,57 +169,61 @@ impl<W: World> Gossiper<W> {
         // was seen.
         if message == Message::Echo {
             // The peer had this node marked as down.
-            self.inner().listener.may_have_missed_writes(self);
+            self.listener.may_have_missed_writes(&self.context);
         }
         let is_answer = matches!(
             message,
             Message::Ack { .. } | Message::Ack2 { .. } | Message::EchoReply { .. }
         );
-        if is_answer && self.current_metadata().nodes.contains_key(&host) {
-            self.inner().was_contacted.store(true, Ordering::Relaxed);
+        if is_answer && self.context.current_metadata().nodes.contains_key(&host) {
+            self.was_contacted.store(true, Ordering::Relaxed);
         }
-        let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
-        let effects = self.gossip().receive(now, wall, from, message);
-        self.clear_routes();
+        let (now, wall) = (
+            self.context.now(),
+            WallSeconds(self.context.clock.unix_millis() / 1_000),
+        );
+        let effects = self.context.gossip().receive(now, wall, from, message);
+        self.context.cluster.clear_routes();
         self.execute_gossip_effects(effects, Some((host, from)));
         if has_state {
-            self.observe_peer_clock(host, wall_micros);
+            self.context.clock.observe_peer_clock(host, wall_micros);
             self.compare_clocks();
         }
     }
 
     /// Updates the cluster time, and publishes a change of the trust in it at once.
-    fn compare_clocks(&self) {
-        let trust = self.clock_trust_name();
-        if self.update_cluster_time() {
+    fn compare_clocks(self: &Arc<Self>) {
+        let trust = self.context.clock.trust_name();
+        if self.context.clock.update_cluster_time() {
             // Absences were dated by the old time.
-            self.inner().listener.may_have_missed_writes(self);
+            self.listener.may_have_missed_writes(&self.context);
         }
-        if self.clock_trust_name() != trust {
+        if self.context.clock.trust_name() != trust {
             self.publish_conditions();
         }
     }
 
     /// Reports that a connection to the node at `at` broke or was refused.
-    pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
+    pub(crate) fn suspect(self: &Arc<Self>, at: &Endpoint, is_refused: bool) {
+        let context = &self.context;
         if is_refused {
             for host in self.hosts_at(at) {
-                self.silence().detector().on_refusal(host);
+                context.silence.detector().on_refusal(host);
             }
         }
-        let effects = self.gossip().suspect(self.now(), at, is_refused);
+        let effects = context.gossip().suspect(context.now(), at, is_refused);
         self.execute_gossip_effects(effects, None);
     }
 
     /// Announces to the peers that this node is stopping.
-    pub(crate) fn gossip_shutdown(&self) {
-        let effects = self.gossip().shut_down();
+    pub(crate) fn gossip_shutdown(self: &Arc<Self>) {
+        let effects = self.context.gossip().shut_down();
         self.execute_gossip_effects(effects, None);
     }
 
     /// Returns the peers that gossip expects at an address.
     fn hosts_at(&self, address: &Endpoint) -> Vec<HostId> {
-        let gossip = self.gossip();
+        let gossip = self.context.gossip();
         let there = gossip
             .peers()
             .filter(|(_, state, _)| state.internode_address().as_ref() == Some(address));
@@ -244,7 +231,11 @@ impl<W: World> Gossiper<W> {
     }
 
     /// Executes the effects. `sender` is the node whose message caused them, if any, and its address.
-    fn execute_gossip_effects(&self, effects: Vec<Effect>, sender: Option<(HostId, &Endpoint)>) {
+    fn execute_gossip_effects(
+        self: &Arc<Self>,
+        effects: Vec<Effect>,
+        sender: Option<(HostId, &Endpoint)>,
+    ) {
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
@@ -252,16 +243,19 @@ impl<W: World> Gossiper<W> {
                         Some((host, address)) if *address == to => vec![host],
                         _ => self.hosts_at(&to),
                     };
-                    let progress = self.inner().peer_progress.exchange_for(self, &recipients);
+                    let progress = self.peer_progress.exchange_for(self, &recipients);
                     let request = PeerRequest::Gossip {
                         progress: Some(Box::new(progress)),
-                        from: self.identity().internode.clone(),
-                        wall_micros: self.gossiped_micros(),
+                        from: self.context.identity().internode.clone(),
+                        wall_micros: self.context.clock.gossiped_micros(),
                         message,
                     };
                     // The host id is left open, because gossip discovers which node is at an address.
-                    self.world()
-                        .send(&self.destination_at(to), self.message_header(), request);
+                    self.context.world.send(
+                        &self.context.cluster.destination_at(to),
+                        self.context.message_header(),
+                        request,
+                    );
                 }
                 Effect::Up(host) | Effect::Down(host) => self.update_peer_liveness(host),
                 Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
@@ -273,12 +267,12 @@ impl<W: World> Gossiper<W> {
                 }
                 Effect::Outlived(generation) => {
                     let gossiper = self.clone();
-                    self.world().spawn(async move {
-                        if let Err(error) = persist_generation(gossiper.world(), generation).await {
+                    self.context.world.spawn(async move {
+                        if let Err(error) = persist_generation(&gossiper.context.world, generation).await {
                             tracing::warn!(error = error.to_string(), "failed to store the gossip generation; peers may ignore this node for a while after its next restart");
                         }
                         // The other process may have registered its own addresses.
-                        if !gossiper.has_left(gossiper.me()) {
+                        if !gossiper.context.cluster.has_left(gossiper.context.me()) {
                             gossiper.announce_addresses().await;
                         }
                     });
@@ -302,33 +296,34 @@ impl<W: World> Gossiper<W> {
     /// so the verdict is read again under the gossip lock.
     fn update_peer_liveness(&self, host: HostId) {
         let (has_changed, up) = {
-            let gossip = self.gossip();
+            let gossip = self.context.gossip();
             let is_fenced = gossip
                 .endpoint(host)
                 .is_some_and(|state| Condition::Fenced.is_in(state));
-            let up = gossip.is_up(host) && !is_fenced && !self.is_forked_from(host);
-            (self.liveness().set(host, up, self.now()), up)
+            let up = gossip.is_up(host) && !is_fenced && !self.context.forks.is_forked_from(host);
+            (self.context.liveness.set(host, up, self.context.now()), up)
         };
         if !has_changed {
             return;
         }
-        let peer = self.named(host);
+        let peer = self.context.cluster.named(host);
         if up {
             tracing::info!(peer, "peer is up");
-            self.silence().on_peer_up(host);
-            self.inner().listener.peer_is_up();
-        } else if self.is_forked_from(host) {
+            self.context.silence.on_peer_up(host);
+            self.listener.peer_is_up();
+        } else if self.context.forks.is_forked_from(host) {
             tracing::warn!(peer, "peer has forked metadata and is treated as down");
-        } else if self.is_fenced(host) {
+        } else if self.context.health.is_fenced(host) {
             tracing::warn!(peer, "peer is fenced and is treated as down");
         } else {
             tracing::warn!(peer, "peer is down");
         }
-        self.notify_change();
+        self.context.notify_change();
     }
 
     fn on_peer_state_changed(&self, host: HostId, state: ApplicationState) {
         let value = self
+            .context
             .gossip()
             .endpoint(host)
             .and_then(|endpoint| endpoint.value(state).map(str::to_owned));
@@ -336,17 +331,17 @@ impl<W: World> Gossiper<W> {
         match state {
             ApplicationState::Epoch => {
                 if let Ok(epoch) = value.parse() {
-                    self.metadata_service().observe_epoch(host, Epoch(epoch));
+                    self.metadata_service.observe_epoch(host, Epoch(epoch));
                 }
             }
-            ApplicationState::Ready | ApplicationState::Draining => self.notify_change(),
+            ApplicationState::Ready | ApplicationState::Draining => self.context.notify_change(),
             ApplicationState::Conditions => {
                 self.update_peer_liveness(host);
-                self.refresh_impaired();
+                self.context.health.refresh_impaired();
             }
             ApplicationState::Missed => {
-                if value.contains(&self.me().to_string()) {
-                    self.inner().listener.may_have_missed_writes(self);
+                if value.contains(&self.context.me().to_string()) {
+                    self.listener.may_have_missed_writes(&self.context);
                 }
             }
             ApplicationState::InternodeAddress
@@ -365,22 +360,22 @@ impl<W: World> Gossiper<W> {
     }
 
     /// Sends this node's conditions to all live peers if they have changed.
-    pub(crate) fn publish_conditions(&self) {
-        let publishing = lock(&self.inner().publishing);
-        let conditions = self.conditions_of(self.me());
+    pub(crate) fn publish_conditions(self: &Arc<Self>) {
+        let publishing = lock(&self.publishing);
+        let conditions = self.context.health.conditions_of(self.context.me());
         if conditions.contains(&Condition::CorruptFile) {
-            self.fence().work.notify_one();
+            self.context.fence.work.notify_one();
         }
-        let details = self.condition_details();
+        let details = self.context.condition_details();
         let mut names: Vec<&str> = conditions.iter().copied().map(Condition::name).collect();
         let problems = names.join(" ");
         names.extend(details.iter().map(String::as_str));
-        names.extend(self.clock_trust_name());
+        names.extend(self.context.clock.trust_name());
         let names = names.join(" ");
         let mut previous = Condition::ALL.to_vec();
         let effects = {
-            let mut gossip = self.gossip();
-            let mine = gossip.endpoint(self.me());
+            let mut gossip = self.context.gossip();
+            let mine = gossip.endpoint(self.context.me());
             if mine
                 .and_then(|mine| mine.value(ApplicationState::Conditions))
                 .unwrap_or_default()
@@ -401,22 +396,23 @@ impl<W: World> Gossiper<W> {
             }
         }
         self.execute_gossip_effects(effects, None);
-        self.refresh_impaired();
-        self.notify_change();
+        self.context.health.refresh_impaired();
+        self.context.notify_change();
     }
 
     /// Fences this node and notifies its peers.
-    pub(crate) fn raise_fence(&self, cause: Cause) {
-        self.fence().raise(cause);
+    pub(crate) fn raise_fence(self: &Arc<Self>, cause: Cause) {
+        self.context.fence.raise(cause);
         self.publish_conditions();
     }
 
     /// Gossips the nodes that this node considers down or holds hints for.
     fn publish_missed_peers(&self) {
-        let backlogs = self.engine().hint_summary().into_iter();
+        let context = &self.context;
+        let backlogs = context.engine().hint_summary().into_iter();
         let backlogs = backlogs.filter(|backlog| backlog.hints > 0);
         let mut missed: BTreeSet<HostId> = backlogs.map(|backlog| backlog.target).collect();
-        let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
+        let (metadata, is_up) = (context.current_metadata(), context.liveness_check());
         let hosts = metadata.present_nodes().map(|node| node.host_id);
         // A starting node has not heard from its peers yet. Listing them would steer reads away from them, and so
         // towards the one replica that has missed writes.
@@ -427,48 +423,50 @@ impl<W: World> Gossiper<W> {
         let missed: Vec<String> = missed.map(HostId::to_string).collect();
         // Omit the value until there is something to report, which keeps messages short.
         if self.has_published(ApplicationState::Missed) || !missed.is_empty() {
-            self.gossip()
+            context
+                .gossip()
                 .set(ApplicationState::Missed, missed.join(" "));
         }
     }
 
     fn has_published(&self, state: ApplicationState) -> bool {
-        self.gossip()
-            .endpoint(self.me())
+        self.context
+            .gossip()
+            .endpoint(self.context.me())
             .is_some_and(|mine| mine.value(state).is_some())
     }
 
     /// Registers this node's addresses again if a clone has replaced them with its own. A fenced process waits, so
     /// that two processes do not keep overwriting each other.
-    fn restore_addresses(&self) {
-        if self.fence().is_raised() || self.has_left(self.me()) {
+    fn restore_addresses(self: &Arc<Self>) {
+        if self.context.fence.is_raised() || self.context.cluster.has_left(self.context.me()) {
             return;
         }
-        let (metadata, me) = (self.current_metadata(), self.identity());
+        let (metadata, me) = (self.context.current_metadata(), self.context.identity());
         let is_registered = metadata.nodes.get(&me.host_id).is_some_and(|node| {
             (&node.internode, &node.client, &node.native) == (&me.internode, &me.client, &me.native)
         });
-        let was_registered = self
-            .inner()
-            .was_registered
-            .swap(is_registered, Ordering::Relaxed);
+        let was_registered = self.was_registered.swap(is_registered, Ordering::Relaxed);
         if was_registered && !is_registered {
             tracing::warn!(
                 "another process has registered its addresses under this node's host id; registering this node's addresses again"
             );
-            self.jobs()
+            self.context
+                .jobs()
                 .spawn("address registration", self, Self::announce_addresses);
         }
     }
 
     /// Registers this node's addresses and build in the metadata, retrying until that is committed.
-    pub(crate) async fn announce_addresses(self) {
+    pub(crate) async fn announce_addresses(self: Arc<Self>) {
+        let context = &self.context;
         loop {
-            let identity = self.identity();
+            let identity = context.identity();
             // The rack was checked at startup, but may have been changed in the metadata since.
-            let metadata = self.current_metadata();
-            let rack = metadata.nodes.get(&self.me()).map(|node| &node.rack);
-            let is_same = |now: &Metadata| now.nodes.get(&self.me()).map(|node| &node.rack) == rack;
+            let metadata = context.current_metadata();
+            let rack = metadata.nodes.get(&context.me()).map(|node| &node.rack);
+            let is_same =
+                |now: &Metadata| now.nodes.get(&context.me()).map(|node| &node.rack) == rack;
             let update = Transformation::Nodes(NodeChange::Update {
                 host_id: identity.host_id,
                 internode: identity.internode.clone(),
@@ -478,16 +476,16 @@ impl<W: World> Gossiper<W> {
                 rack: rack.map_or_else(|| identity.rack.to_string(), Clone::clone),
                 build: identity.build.clone(),
             });
-            match self.metadata_service().commit(update).await {
+            match self.metadata_service.commit(update).await {
                 Ok(_) => {
-                    self.inner().was_registered.store(true, Ordering::Relaxed);
+                    self.was_registered.store(true, Ordering::Relaxed);
                     return;
                 }
-                Err(error @ CommitError::Refused(_)) if is_same(&self.current_metadata()) => {
+                Err(error @ CommitError::Refused(_)) if is_same(&context.current_metadata()) => {
                     tracing::error!(%error, "failed to register this node's addresses in the cluster metadata; peers and clients may use the old ones");
                     return;
                 }
-                Err(_) => self.world().sleep(ANNOUNCE_RETRY_PAUSE).await,
+                Err(_) => context.world.sleep(ANNOUNCE_RETRY_PAUSE).await,
             }
         }
     }
@@ -513,8 +511,8 @@ mod tests {
             let node = cluster.node(1);
             let read_last = || {
                 node.gossiper().publish_missed_peers();
-                node.context().refresh_impaired();
-                node.context().read_last().to_vec()
+                node.context().health.refresh_impaired();
+                node.context().health.read_last().to_vec()
             };
             assert_eq!(read_last(), []);
             node.context()

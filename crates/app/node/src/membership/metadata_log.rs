@@ -49,7 +49,6 @@ use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError, TableId};
 use records::{ENTRIES_MAX, EntryHeader, LogFile};
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -334,78 +333,59 @@ pub(crate) trait MetadataListener: Send + Sync {
     ) -> BoxFuture<'a, Result<(), ListenerError>>;
 }
 
-impl<W: World> EpochListener for MetadataServiceInner<W> {
+impl<W: World> EpochListener for MetadataService<W> {
     fn peer_is_ahead(self: Arc<Self>, peer: HostId, epoch: Epoch) {
-        MetadataService(self).observe_epoch(peer, epoch);
+        self.observe_epoch(peer, epoch);
     }
 }
 
 /// The service that replicates the metadata log and publishes each new epoch.
-#[derive(Clone)]
-pub(crate) struct MetadataService<W: World>(Arc<MetadataServiceInner<W>>);
-
-struct MetadataServiceInner<W: World> {
-    context: NodeContext<W>,
-    departure_tracker: DepartureTracker<W>,
+pub(crate) struct MetadataService<W: World> {
+    pub(super) context: Arc<NodeContext<W>>,
+    departure_tracker: Arc<DepartureTracker<W>>,
     log: MetadataLog,
     listener: Box<dyn MetadataListener>,
     events: EventStore,
 }
 
-impl<W: World> Deref for MetadataService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> MetadataService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        departure_tracker: &DepartureTracker<W>,
+        context: &Arc<NodeContext<W>>,
+        departure_tracker: &Arc<DepartureTracker<W>>,
         log: MetadataLog,
         listener: Box<dyn MetadataListener>,
-    ) -> Self {
-        let inner = Arc::new(MetadataServiceInner {
+    ) -> Arc<Self> {
+        let service = Arc::new(Self {
             context: context.clone(),
             departure_tracker: departure_tracker.clone(),
             log,
             listener,
             events: EventStore::default(),
         });
-        let weak: Weak<MetadataServiceInner<W>> = Arc::downgrade(&inner);
+        let weak: Weak<Self> = Arc::downgrade(&service);
         context.set_epoch_listener(weak);
-        Self(inner)
-    }
-
-    fn inner(&self) -> &MetadataServiceInner<W> {
-        &self.0
-    }
-
-    fn departure_tracker(&self) -> &DepartureTracker<W> {
-        &self.0.departure_tracker
+        service
     }
 
     /// Returns the event history, to which this service adds the changes of the metadata.
     pub(crate) fn events(&self) -> &EventStore {
-        &self.0.events
+        &self.events
     }
 
     /// Returns the local copy of the metadata log.
     pub(crate) fn log(&self) -> &MetadataLog {
-        &self.0.log
+        &self.log
     }
 
     /// Returns the timeout for the round that follows one that timed out. A round syncs twice on each replica, so
     /// with slow disks no round of a fixed length may ever finish.
     fn longer_round_timeout(&self, timeout: Duration) -> Duration {
-        let longest = self.config().metadata_timeout.max(ROUND_TIMEOUT);
+        let longest = self.context.config.metadata_timeout.max(ROUND_TIMEOUT);
         longest.min(timeout * 3)
     }
 
     /// Answers a proposer or a follower (**ML1**).
-    pub(crate) async fn answer_metadata(&self, request: Request) -> PeerReply {
+    pub(crate) async fn answer_metadata(self: &Arc<Self>, request: Request) -> PeerReply {
         let reply = async {
             if matches!(request, Request::Propose { .. }) {
                 self.check_confirmed()?;
@@ -421,21 +401,23 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    async fn answer_log(&self, request: Request) -> Result<Reply, CommitError> {
+    async fn answer_log(self: &Arc<Self>, request: Request) -> Result<Reply, CommitError> {
         let service = self.clone();
         let answer = self
+            .context
             .on_own_task(async move { service.answer_locked(request).await })
             .await;
         answer.unwrap_or_else(|| Err(CommitError::Disk(LogWriteError::ShuttingDown)))
     }
 
-    async fn answer_locked(&self, request: Request) -> Result<Reply, CommitError> {
-        let mut state = self.inner().log.state.lock().await;
+    async fn answer_locked(self: &Arc<Self>, request: Request) -> Result<Reply, CommitError> {
+        let context = &self.context;
+        let mut state = self.log.state.lock().await;
         let next = match &request {
             Request::Learn { slot, value } | Request::Propose { slot, value, .. }
                 if *slot == state.log.next() =>
             {
-                let applied = self.log().cache.apply(&self.current_metadata(), value); // ML3
+                let applied = self.log().cache.apply(&context.current_metadata(), value); // ML3
                 Some(applied.map_err(CommitError::Entry)?)
             }
             Request::Learn { .. }
@@ -455,7 +437,7 @@ impl<W: World> MetadataService<W> {
         let mut log = state.log.clone();
         let answer = log.answer(request).map_err(CommitError::Disagreement)?;
         if let Some(record) = answer.record() {
-            let write = self.silence().begin_metadata_write(self.now());
+            let write = context.silence.begin_metadata_write(context.now());
             self.persist(&mut state, log, record.clone()).await?;
             drop(write);
             if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
@@ -475,7 +457,11 @@ impl<W: World> MetadataService<W> {
     ) -> Result<(), CommitError> {
         let mut records = state.records.clone();
         records.add(record);
-        let written = self.world().persist_blob(LOG_BLOB, records.encode()).await;
+        let written = self
+            .context
+            .world
+            .persist_blob(LOG_BLOB, records.encode())
+            .await;
         written.map_err(|error| {
             tracing::error!(error = error.to_string(), "failed to write the metadata log; this node cannot apply schema or topology changes");
             CommitError::Disk(error.into())
@@ -486,7 +472,7 @@ impl<W: World> MetadataService<W> {
 
     /// Publishes the state after an entry that was just learned (**ML2**).
     async fn publish_entry(
-        &self,
+        self: &Arc<Self>,
         state: &mut LogState,
         metadata: Metadata,
         change: Change,
@@ -530,17 +516,20 @@ impl<W: World> MetadataService<W> {
     }
 
     async fn persist_state(&self, bytes: Bytes) -> Result<(), CommitError> {
-        let written = self.world().persist_blob(STATE_BLOB, bytes).await;
+        let written = self.context.world.persist_blob(STATE_BLOB, bytes).await;
         written.map_err(|error| CommitError::Disk(error.into()))
     }
 
     /// Retries until the engine has created all tables.
-    async fn retry_engine_schema(self) {
+    async fn retry_engine_schema(self: Arc<Self>) {
         loop {
-            self.world().sleep(ENGINE_RETRY_PAUSE).await;
+            self.context.world.sleep(ENGINE_RETRY_PAUSE).await;
             // Hold the log's lock, so that this schema cannot overwrite a newer one.
-            let _state = self.inner().log.state.lock().await;
-            if self.apply_schema_to_engine(&self.current_metadata()).await {
+            let _state = self.log.state.lock().await;
+            if self
+                .apply_schema_to_engine(&self.context.current_metadata())
+                .await
+            {
                 return;
             }
         }
@@ -548,41 +537,44 @@ impl<W: World> MetadataService<W> {
 
     /// Returns the encoded state, for a node that has none or is too far behind.
     pub(crate) fn metadata_snapshot(&self) -> PeerReply {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let known = metadata.epoch != Epoch::NONE;
         PeerReply::MetadataSnapshot(known.then(|| metadata.encode()))
     }
 
     /// Installs a snapshot from a peer if it is newer than the local state.
-    pub(crate) async fn install_snapshot(&self, bytes: &Bytes) -> Result<(), CommitError> {
+    pub(crate) async fn install_snapshot(
+        self: &Arc<Self>,
+        bytes: &Bytes,
+    ) -> Result<(), CommitError> {
         self.install_state(bytes, None).await
     }
 
     /// Installs a newer state. If it was derived from the epoch `made_from`, that must still be the latest
     /// epoch.
     async fn install_state(
-        &self,
+        self: &Arc<Self>,
         bytes: &Bytes,
         made_from: Option<Epoch>,
     ) -> Result<(), CommitError> {
         let metadata =
             Metadata::decode(bytes).map_err(|corruption| CommitError::Disk(corruption.into()))?;
-        let name = &self.config().cluster_name;
+        let name = &self.context.config.cluster_name;
         if metadata.cluster_name != *name {
             return Err(CommitError::Refused(Refused::Node(format!(
                 "this node's cluster_name is '{name}', but a seed belongs to cluster '{}'; check cluster_name and seeds",
                 metadata.cluster_name
             ))));
         }
-        let mut state = self.inner().log.state.lock().await;
-        let mine = self.current_metadata().cluster_id;
+        let mut state = self.log.state.lock().await;
+        let mine = self.context.current_metadata().cluster_id;
         if !mine.admits(metadata.cluster_id) {
             return Err(CommitError::Refused(Refused::Node(format!(
                 "two clusters are named '{name}': this node belongs to {mine}, but a seed belongs to {}; check the seeds setting",
                 metadata.cluster_id
             ))));
         }
-        if metadata.is_forked_from(&self.current_metadata()) {
+        if metadata.is_forked_from(&self.context.current_metadata()) {
             return Err(CommitError::Forked(PeerFailure::forked().message)); // FK2
         }
         if made_from.is_some_and(|epoch| epoch != state.log.last()) {
@@ -601,9 +593,9 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Starts fetching the missing entries from a peer, if its epoch is newer than this node's.
-    pub(crate) fn observe_epoch(&self, from: HostId, epoch: Epoch) {
-        let log = &self.inner().log;
-        if epoch <= self.epoch() || from == self.me() {
+    pub(crate) fn observe_epoch(self: &Arc<Self>, from: HostId, epoch: Epoch) {
+        let log = &self.log;
+        if epoch <= self.context.epoch() || from == self.context.me() {
             return;
         }
         log.observed_epoch_max.fetch_max(epoch.0, Ordering::Relaxed);
@@ -611,25 +603,25 @@ impl<W: World> MetadataService<W> {
             return;
         }
         let service = self.clone();
-        self.world().spawn(async move {
+        self.context.world.spawn(async move {
             service.catch_up_with(from).await;
-            let is_behind = service.epoch() < epoch;
+            let is_behind = service.context.epoch() < epoch;
             if is_behind {
                 // The entries could not be fetched or applied. Pause, because every message would trigger
                 // another attempt.
-                service.world().sleep(FETCH_RETRY_PAUSE).await;
+                service.context.world.sleep(FETCH_RETRY_PAUSE).await;
             }
-            service.inner().log.fetching.store(false, Ordering::Release);
+            service.log.fetching.store(false, Ordering::Release);
             if is_behind {
                 // A waiter may know another peer to fetch from.
-                service.inner().log.moved.notify_waiters();
+                service.log.moved.notify_waiters();
             }
         });
     }
 
     /// Waits, for a limited time, until this node has caught up with the `epoch` of the peer `from`. Returns
     /// whether it has.
-    pub(crate) async fn catch_up_to(&self, from: HostId, epoch: Epoch) -> bool {
+    pub(crate) async fn catch_up_to(self: &Arc<Self>, from: HostId, epoch: Epoch) -> bool {
         self.catch_up_within(from, epoch, Duration::ZERO, None)
             .await
     }
@@ -637,51 +629,53 @@ impl<W: World> MetadataService<W> {
     /// Like [`Self::catch_up_to`], but waits for `timeout` if that is longer.
     /// A request for `table` need not wait for the engine to apply an epoch that does not affect it.
     async fn catch_up_within(
-        &self,
+        self: &Arc<Self>,
         from: HostId,
         epoch: Epoch,
         timeout: Duration,
         table: Option<(TableId, Access)>,
     ) -> bool {
-        let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(timeout)));
+        let context = &self.context;
+        let mut late = pin!(context.world.sleep(ROUND_TIMEOUT.max(timeout)));
         loop {
-            let moved = pin!(self.inner().log.moved.notified());
+            let moved = pin!(self.log.moved.notified());
             let upcoming = self
-                .inner()
                 .log
                 .upcoming
                 .load_full()
                 .filter(|next| next.epoch == epoch);
-            if self.epoch() >= epoch
+            if context.epoch() >= epoch
                 || upcoming.zip(table).is_some_and(|(next, (table, access))| {
-                    self.current_metadata().serves_like(&next, table, access)
+                    context.current_metadata().serves_like(&next, table, access)
                 })
             {
                 return true;
             }
             self.observe_epoch(from, epoch);
             if let Either::Right(_) = select(moved, &mut late).await {
-                return self.epoch() >= epoch;
+                return context.epoch() >= epoch;
             }
         }
     }
 
     /// Fetches the missing entries from a peer.
-    async fn catch_up_with(&self, from: HostId) {
+    async fn catch_up_with(self: &Arc<Self>, from: HostId) {
         let service = self.clone();
-        self.on_own_task(async move { service.fetch_missing(from).await })
+        self.context
+            .on_own_task(async move { service.fetch_missing(from).await })
             .await;
     }
 
-    async fn fetch_missing(&self, from: HostId) {
+    async fn fetch_missing(self: &Arc<Self>, from: HostId) {
+        let context = &self.context;
         loop {
-            let deadline = Deadline(self.now().after(ROUND_TIMEOUT));
-            let after = self.epoch();
+            let deadline = Deadline(context.now().after(ROUND_TIMEOUT));
+            let after = context.epoch();
             let request = Request::Fetch {
                 after,
                 count_max: FETCH_COUNT_MAX,
             };
-            let Ok(PeerReply::Metadata(reply)) = self
+            let Ok(PeerReply::Metadata(reply)) = context
                 .ask_peer(from, PeerRequest::Metadata(request), deadline)
                 .await
             else {
@@ -694,13 +688,13 @@ impl<W: World> MetadataService<W> {
                             return;
                         }
                     }
-                    let current = self.epoch();
+                    let current = context.epoch();
                     if current == after || current.next() >= next {
                         return;
                     }
                 }
                 Reply::SnapshotNeeded { .. } => {
-                    let asked = self
+                    let asked = context
                         .ask_peer(from, PeerRequest::MetadataSnapshot, deadline)
                         .await;
                     if let Ok(PeerReply::MetadataSnapshot(Some(bytes))) = asked
@@ -719,7 +713,7 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    async fn learn(&self, slot: Epoch, value: Bytes) -> Result<(), CommitError> {
+    async fn learn(self: &Arc<Self>, slot: Epoch, value: Bytes) -> Result<(), CommitError> {
         self.answer_log(Request::Learn { slot, value })
             .await
             .map(|_| ())
@@ -727,8 +721,8 @@ impl<W: World> MetadataService<W> {
 
     /// Publishes newer metadata. The caller must hold the log's lock. The engine is updated first, so a
     /// request that sees the new epoch can write to its tables and finds no truncated rows.
-    pub(crate) async fn publish(&self, metadata: Metadata) {
-        let known = self.current_metadata();
+    pub(crate) async fn publish(self: &Arc<Self>, metadata: Metadata) {
+        let known = self.context.current_metadata();
         let changes_snapshots = !metadata
             .backups
             .snapshots
@@ -737,16 +731,13 @@ impl<W: World> MetadataService<W> {
         let restarts_restore =
             metadata.backups.restore_attempt() != known.backups.restore_attempt();
         if changes_snapshots || restarts_restore || metadata.schema_epoch != known.schema_epoch {
-            self.inner()
-                .log
-                .upcoming
-                .store(Some(Arc::new(metadata.clone())));
-            self.inner().log.moved.notify_waiters();
+            self.log.upcoming.store(Some(Arc::new(metadata.clone())));
+            self.log.moved.notify_waiters();
         }
         if changes_snapshots {
             let mut snapshots = engine_snapshots(&metadata);
             // A fenced node's copy may lack acknowledged writes, so it must not count as having the snapshot.
-            let is_fenced = self.fence().is_raised();
+            let is_fenced = self.context.fence.is_raised();
             for snapshot in snapshots
                 .iter_mut()
                 .filter(|snapshot| snapshot.epoch > known.epoch)
@@ -756,48 +747,54 @@ impl<W: World> MetadataService<W> {
                     || snapshot
                         .tables
                         .iter()
-                        .any(|(table, _)| self.fence().covers(*table))
-                    || record.is_some_and(|record| self.config().skips_snapshot(record.cause))
+                        .any(|(table, _)| self.context.fence.covers(*table))
+                    || record.is_some_and(|record| self.context.config.skips_snapshot(record.cause))
                 {
                     snapshot.tables.clear();
                 }
             }
-            self.engine().set_snapshots(snapshots).await;
+            self.context.engine().set_snapshots(snapshots).await;
         }
         // A new attempt of a restore truncates its staging tables.
         let has_truncated = metadata.truncated() > known.truncated() || restarts_restore;
         if metadata.schema_epoch != known.schema_epoch || has_truncated {
-            self.metrics().keep_tables_of(&metadata);
+            self.context.metrics.keep_tables_of(&metadata);
             while !self.apply_schema_to_engine(&metadata).await {
                 if !has_truncated {
-                    self.jobs()
+                    self.context
+                        .jobs()
                         .spawn("table creation", self, Self::retry_engine_schema);
                     break;
                 }
-                self.world().sleep(ENGINE_RETRY_PAUSE).await;
+                self.context.world.sleep(ENGINE_RETRY_PAUSE).await;
             }
         }
-        while let Err(why) = self.inner().listener.before_publish(&metadata).await {
+        while let Err(why) = self.listener.before_publish(&metadata).await {
             tracing::error!(
                 why = why.to_string(),
                 "failed to clear old data from the ranges that this node gains; will retry"
             );
-            self.world().sleep(ENGINE_RETRY_PAUSE).await;
+            self.context.world.sleep(ENGINE_RETRY_PAUSE).await;
         }
-        self.departure_tracker()
+        self.departure_tracker
             .record_handover(&known, &metadata)
             .await;
-        self.gossip()
+        self.context
+            .gossip()
             .set(ApplicationState::Epoch, metadata.epoch.to_string());
-        self.store_metadata(metadata);
-        self.inner().log.upcoming.store(None);
-        self.inner().log.moved.notify_waiters();
-        self.clear_routes();
-        self.notify_change();
+        self.context.store_metadata(metadata);
+        self.log.upcoming.store(None);
+        self.log.moved.notify_waiters();
+        self.context.cluster.clear_routes();
+        self.context.notify_change();
     }
 
     async fn apply_schema_to_engine(&self, metadata: &Metadata) -> bool {
-        let followed = self.engine().set_tables(engine_tables(metadata)).await;
+        let followed = self
+            .context
+            .engine()
+            .set_tables(engine_tables(metadata))
+            .await;
         if let Err(failure) = &followed {
             tracing::error!(%failure, epoch = metadata.epoch.0, "failed to apply a schema change to local storage; will retry");
         }
@@ -807,16 +804,16 @@ impl<W: World> MetadataService<W> {
     /// Waits until this node knows the epoch at which a peer planned a request. This must precede executing
     /// the request. `table` is given if the request depends on nothing but that table.
     pub(crate) async fn wait_for_plan_epoch(
-        &self,
+        self: &Arc<Self>,
         from: HostId,
         epoch: Epoch,
         table: Option<(TableId, Access)>,
     ) -> Result<(), PeerFailure> {
-        if epoch <= self.epoch() {
+        if epoch <= self.context.epoch() {
             return Ok(());
         }
         // This delays no client: the coordinator gives up at its own deadline.
-        let timeout = self.config().request_timeout() / 2;
+        let timeout = self.context.config.request_timeout() / 2;
         if Box::pin(self.catch_up_within(from, epoch, timeout, table)).await {
             return Ok(());
         }
@@ -826,7 +823,7 @@ impl<W: World> MetadataService<W> {
     fn lacks_epoch(&self, epoch: Epoch) -> PeerFailure {
         let message = format!(
             "the request needs metadata epoch {epoch}, but this node is still at epoch {}",
-            self.epoch()
+            self.context.epoch()
         );
         PeerFailure::new(FailureReason::IncompatibleSchema, &message)
     }

@@ -9,7 +9,6 @@ use crate::membership::gossip::Gossiper;
 use crate::{Condition, World};
 use quorate_gossip::ApplicationState;
 use quorate_types::{HostId, Monotonic};
-use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -81,43 +80,24 @@ impl Readiness {
 }
 
 /// Decides whether clients should be routed to this node.
-#[derive(Clone)]
-pub(crate) struct ReadinessProbe<W: World>(Arc<ReadinessProbeInner<W>>);
-
-struct ReadinessProbeInner<W: World> {
-    context: NodeContext<W>,
-    gossiper: Gossiper<W>,
+pub(crate) struct ReadinessProbe<W: World> {
+    context: Arc<NodeContext<W>>,
+    gossiper: Arc<Gossiper<W>>,
     readiness: Readiness,
 }
 
-impl<W: World> Deref for ReadinessProbe<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> ReadinessProbe<W> {
-    pub(crate) fn new(context: &NodeContext<W>, gossiper: &Gossiper<W>) -> Self {
-        Self(Arc::new(ReadinessProbeInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>, gossiper: &Arc<Gossiper<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             gossiper: gossiper.clone(),
             readiness: Readiness::default(),
-        }))
-    }
-
-    fn inner(&self) -> &ReadinessProbeInner<W> {
-        &self.0
-    }
-
-    fn gossiper(&self) -> &Gossiper<W> {
-        &self.0.gossiper
+        })
     }
 
     /// Records that the node has started to accept client requests.
     pub(crate) fn record_serving(&self) {
-        self.inner().readiness.record_serving(self.now());
+        self.readiness.record_serving(self.context.now());
     }
 
     /// Checks whether this node is ready, so that another node may be stopped.
@@ -125,48 +105,53 @@ impl<W: World> ReadinessProbe<W> {
     /// # Errors
     /// The reason why it is not ready.
     pub(crate) fn readiness(&self) -> Result<(), NotReady> {
-        if let Some(fork) = self.describe_fork()
-            && (self.is_in_forked_minority() || self.is_fenced(self.me()))
+        let context = &self.context;
+        if let Some(fork) = context.forks.describe()
+            && (context.forks.is_in_forked_minority() || context.health.is_fenced(context.me()))
         {
             return Err(NotReady::Forked(fork));
         }
-        let readiness = &self.inner().readiness;
-        let fence = self
-            .fence()
+        let readiness = &self.readiness;
+        let fence = context
+            .fence
             .cause()
             .filter(|(cause, _)| !matches!(cause, Cause::Table(..)));
-        let waits_for = self.waits_for().load_full();
+        let waits_for = context.waits_for.load_full();
         if let Some(reason) = waits_for.filter(|reason| **reason != STARTING || fence.is_none()) {
             return Err(NotReady::Waiting(reason));
         }
         if let Some((cause, _)) = fence {
-            if self.gossip().is_superseded() {
+            if context.gossip().is_superseded() {
                 return Err(NotReady::Superseded);
             }
             let mut cause = cause.description().to_owned();
-            if let Some(reason) = self.fence().blocked_by() {
+            if let Some(reason) = context.fence.blocked_by() {
                 cause.extend(["; ", &reason]);
             }
             return Err(NotReady::Fenced { cause });
         }
-        let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
+        let Some(since) = readiness
+            .serves_since
+            .get()
+            .filter(|_| context.is_serving())
+        else {
             return Err(NotReady::NotServing);
         };
         if self.is_draining() {
             return Err(NotReady::ShuttingDown);
         }
         // If every node has a problem, sending clients away from all of them would only make it worse.
-        if let Some(problem) = self.disk_problem(self.me()) {
-            let metadata = self.current_metadata();
+        if let Some(problem) = self.disk_problem(context.me()) {
+            let metadata = context.current_metadata();
             let mut hosts = metadata.present_nodes().map(|node| node.host_id);
-            if hosts.any(|host| self.is_peer_up(host) && self.disk_problem(host).is_none()) {
+            if hosts.any(|host| context.is_peer_up(host) && self.disk_problem(host).is_none()) {
                 return Err(NotReady::Disk(problem));
             }
         }
         if readiness.was_ready.load(Ordering::Relaxed) {
             return Ok(());
         }
-        if let Some(reason) = self.reason_to_wait(self.now().since(*since)) {
+        if let Some(reason) = self.reason_to_wait(context.now().since(*since)) {
             return Err(reason);
         }
         readiness.was_ready.store(true, Ordering::Relaxed);
@@ -175,11 +160,12 @@ impl<W: World> ReadinessProbe<W> {
 
     /// Describes a problem of a node's disk that makes it count as one failed replica.
     pub(crate) fn disk_problem(&self, host: HostId) -> Option<&'static str> {
-        if self.is_full(host) {
+        let context = &self.context;
+        if context.health.is_full(host) {
             Some("the disk is full, so writes are rejected")
-        } else if self.has_condition(host, Condition::DiskStalled) {
+        } else if context.health.has_condition(host, Condition::DiskStalled) {
             Some("the disk is stalled")
-        } else if self.has_condition(host, Condition::CorruptFile) {
+        } else if context.health.has_condition(host, Condition::CorruptFile) {
             Some("a table has a corrupt file")
         } else {
             None
@@ -189,24 +175,28 @@ impl<W: World> ReadinessProbe<W> {
     /// Announces that this node is about to stop. Peers notify their drivers, and the readiness check fails.
     /// Requests that still arrive are served.
     pub(crate) fn announce_shutdown(&self) {
-        self.inner().readiness.ends.store(true, Ordering::Relaxed);
-        self.gossip()
+        self.readiness.ends.store(true, Ordering::Relaxed);
+        self.context
+            .gossip()
             .set(ApplicationState::Draining, "true".to_owned());
-        self.gossiper().gossip_round();
-        self.notify_change();
+        self.gossiper.gossip_round();
+        self.context.notify_change();
     }
 
     /// Returns whether this node has announced that it is about to stop.
     pub(crate) fn is_draining(&self) -> bool {
-        self.inner().readiness.ends.load(Ordering::Relaxed)
+        self.readiness.ends.load(Ordering::Relaxed)
     }
 
     /// Returns the reason why a node that has served for `served` is not ready yet. Peers that are down are
     /// no such reason, because load balancers then need this node all the more.
     fn reason_to_wait(&self, served: Duration) -> Option<NotReady> {
-        let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
+        let context = &self.context;
+        let (metadata, is_up) = (context.current_metadata(), context.liveness_check());
         let others = metadata.present_nodes();
-        let mut others = others.filter(|node| node.host_id != self.me()).peekable();
+        let mut others = others
+            .filter(|node| node.host_id != context.me())
+            .peekable();
         others.peek()?;
         if !others.any(|node| is_up(node.host_id)) && served < ISOLATION_TIMEOUT {
             return Some(NotReady::Isolated);
@@ -214,22 +204,22 @@ impl<W: World> ReadinessProbe<W> {
         if served >= READINESS_TIMEOUT {
             return None;
         }
-        if served < self.config().gossip_interval * PROPAGATION_ROUNDS {
+        if served < context.config.gossip_interval * PROPAGATION_ROUNDS {
             return Some(NotReady::JustStarted);
         }
         let peer = self.missed_by()?;
-        let peer = self.named(peer);
+        let peer = context.cluster.named(peer);
         Some(NotReady::MissedByPeer { peer })
     }
 
     /// Returns a live peer that considers this node down or holds hints for it.
     fn missed_by(&self) -> Option<HostId> {
-        let me = self.me().to_string();
-        let gossip = self.gossip();
+        let me = self.context.me().to_string();
+        let gossip = self.context.gossip();
         // A forked peer treats this node as down until the fork is resolved.
         let mut live = gossip
             .peers()
-            .filter(|(host, _, verdict)| verdict.up && !self.is_forked_from(*host));
+            .filter(|(host, _, verdict)| verdict.up && !self.context.forks.is_forked_from(*host));
         let names_me = |hosts_text: &str| hosts_text.split(' ').any(|host| host == me);
         live.find(|(_, state, _)| state.value(ApplicationState::Missed).is_some_and(names_me))
             .map(|(host, ..)| host)

@@ -5,11 +5,12 @@ use crate::World;
 use quorate_cluster::{ClusterValue, Setting, Transformation};
 use quorate_diagnostics::settings::SettingReport;
 use quorate_types::RequestError;
+use std::sync::Arc;
 
 impl<W: World> MetadataService<W> {
     /// Sets the cluster's value of a live setting, or removes it if `value` is `None`.
     pub(crate) async fn change_setting(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         value: Option<&str>,
         author: Option<&str>,
@@ -24,7 +25,7 @@ impl<W: World> MetadataService<W> {
             value: value.map(|value| ClusterValue {
                 value,
                 author: author.map(str::to_owned),
-                changed_at_ms: self.unix_millis(),
+                changed_at_ms: self.context.clock.unix_millis(),
             }),
         };
         // Every node logs the author of the entry, even for a reset.
@@ -36,13 +37,13 @@ impl<W: World> MetadataService<W> {
             None => change,
         };
         let (_, metadata) = self.commit(change).await?;
-        Ok(self.setting_report(setting, &metadata))
+        Ok(self.context.live.setting_report(setting, &metadata))
     }
 
     fn not_live(&self, name: &str) -> RequestError {
         RequestError::Invalid(if name == "log_filter" {
             "log_filter is not a live setting: use `quorate admin log-level FILTER --all` to change it for a limited time".to_owned()
-        } else if self.config().shown_defaults.contains_key(name) {
+        } else if self.context.config.shown_defaults.contains_key(name) {
             format!(
                 "{name} is not a live setting: change it in the configuration of each node and restart the node"
             )

@@ -7,6 +7,7 @@ use crate::admin::consistency::ConsistencyAdmin;
 use crate::admin::metrics::MetricsReader;
 use crate::admin::operations::Admin;
 use crate::admin::reports::ReportService;
+use crate::context::history::History;
 use crate::context::world::random_bytes;
 use crate::context::{Identity, NodeContext};
 use crate::coordinator::batch_log::BatchReplayer;
@@ -35,6 +36,7 @@ use crate::services::repair::session::RangeComparer;
 use crate::services::reports::LocalReporter;
 use crate::services::request_monitor::RequestMonitor;
 use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::verify::Verifier;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
 use crate::statements::passwords::Passwords;
@@ -42,53 +44,54 @@ use crate::statements::requests::Executor;
 use crate::statements::system_tables::SystemTables;
 use crate::statements::traces::Tracer;
 use crate::{NodeConfig, World};
+use arc_swap::ArcSwap;
 use quorate_cluster::Metadata;
 use quorate_gossip::Gossip;
 use std::sync::Arc;
 
 /// All services of a node.
 pub(super) struct Services<W: World> {
-    pub(super) context: NodeContext<W>,
+    pub(super) context: Arc<NodeContext<W>>,
     pub(super) base: BaseServices<W>,
     pub(super) data: DataServices<W>,
-    pub(super) access: AccessControl<W>,
-    pub(super) system_tables: SystemTables<W>,
-    pub(super) executor: Executor<W>,
-    pub(super) admin: Admin<W>,
+    pub(super) access: Arc<AccessControl<W>>,
+    pub(super) system_tables: Arc<SystemTables<W>>,
+    pub(super) executor: Arc<Executor<W>>,
+    pub(super) admin: Arc<Admin<W>>,
     pub(super) consistency: ConsistencyAdmin<W>,
-    pub(super) metrics_reader: MetricsReader<W>,
-    pub(super) reports: ReportService<W>,
+    pub(super) metrics_reader: Arc<MetricsReader<W>>,
+    pub(super) reports: Arc<ReportService<W>>,
     pub(super) peer_handler: PeerHandler<W>,
     pub(super) startup: Startup<W>,
 }
 
 /// The services for membership and local storage, on which all others build.
 pub(super) struct BaseServices<W: World> {
-    pub(super) departure_tracker: DepartureTracker<W>,
-    pub(super) replica: LocalReplica<W>,
-    pub(super) metadata_service: MetadataService<W>,
-    pub(super) hint_store: HintStore<W>,
-    pub(super) gossiper: Gossiper<W>,
-    pub(super) readiness_probe: ReadinessProbe<W>,
+    pub(super) departure_tracker: Arc<DepartureTracker<W>>,
+    pub(super) replica: Arc<LocalReplica<W>>,
+    pub(super) metadata_service: Arc<MetadataService<W>>,
+    pub(super) hint_store: Arc<HintStore<W>>,
+    pub(super) gossiper: Arc<Gossiper<W>>,
+    pub(super) readiness_probe: Arc<ReadinessProbe<W>>,
 }
 
 /// The services that read, write, repair and move replicated data.
 pub(super) struct DataServices<W: World> {
-    pub(super) writer: Writer<W>,
-    pub(super) hint_dispatcher: HintDispatcher<W>,
-    pub(super) batch_replayer: BatchReplayer<W>,
-    pub(super) lwt: LwtService<W>,
-    pub(super) reader: Reader<W>,
-    pub(super) counter_service: CounterService<W>,
-    pub(super) views: ViewService<W>,
+    pub(super) writer: Arc<Writer<W>>,
+    pub(super) hint_dispatcher: Arc<HintDispatcher<W>>,
+    pub(super) batch_replayer: Arc<BatchReplayer<W>>,
+    pub(super) lwt: Arc<LwtService<W>>,
+    pub(super) reader: Arc<Reader<W>>,
+    pub(super) counter_service: Arc<CounterService<W>>,
+    pub(super) views: Arc<ViewService<W>>,
     #[cfg(test)]
-    pub(super) comparer: RangeComparer<W>,
-    pub(super) repairer: RepairService<W>,
-    pub(super) tombstone_gc: TombstoneGc<W>,
-    pub(super) movements: MovementService<W>,
-    pub(super) recovery: RecoveryService<W>,
-    pub(super) backups: BackupService<W>,
-    pub(super) barriers: BarrierService<W>,
+    pub(super) comparer: Arc<RangeComparer<W>>,
+    pub(super) repairer: Arc<RepairService<W>>,
+    pub(super) tombstone_gc: Arc<TombstoneGc<W>>,
+    pub(super) movements: Arc<MovementService<W>>,
+    pub(super) recovery: Arc<RecoveryService<W>>,
+    pub(super) backups: Arc<BackupService<W>>,
+    pub(super) barriers: Arc<BarrierService<W>>,
 }
 
 impl<W: World> Services<W> {
@@ -108,6 +111,7 @@ impl<W: World> Services<W> {
         let secret = [random_bytes(&world), random_bytes(&world)].concat();
         let counters = Arc::new(stored.counters);
         let context = NodeContext::new(world, identity, config, metadata, gossip, stored.fence);
+        let history = Arc::new(History::new(&context));
         let base = BaseServices::new(
             &context,
             log,
@@ -143,6 +147,7 @@ impl<W: World> Services<W> {
             &system_tables,
             prepared.clone(),
             &request_monitor,
+            &history,
         );
         let admin = Admin::new(
             &context,
@@ -158,45 +163,49 @@ impl<W: World> Services<W> {
             &system_tables,
         );
         let reports = ReportService::new(
+            &context,
             &reporter,
             &base.metadata_service,
             &data.backups,
             &system_tables,
         );
-        let peer_handler = PeerHandler::new(
-            &context,
-            &base.metadata_service,
-            &base.gossiper,
-            &base.replica,
-            &data.writer,
-            &data.lwt,
-            &data.counter_service,
-            &data.backups,
-            &data.barriers,
-            &system_tables,
-            &reports,
-        );
-        let startup = Startup::new(
-            &context,
-            &base.metadata_service,
-            &base.gossiper,
-            &base.readiness_probe,
-            &data.hint_dispatcher,
-            &data.batch_replayer,
-            &data.counter_service,
-            &data.views,
-            &data.backups,
-            &data.barriers,
-            &data.repairer,
-            &data.tombstone_gc,
-            &data.movements,
-            &data.recovery,
-            &access,
-            &executor,
-            &admin,
-        );
+        let verifier = Verifier::new(&context, &history, &base.replica, &data.repairer);
+        let peer_handler = PeerHandler {
+            context: context.clone(),
+            metadata_service: base.metadata_service.clone(),
+            gossiper: base.gossiper.clone(),
+            replica: base.replica.clone(),
+            writer: data.writer.clone(),
+            lwt: data.lwt.clone(),
+            counter_service: data.counter_service.clone(),
+            backups: data.backups.clone(),
+            barriers: data.barriers.clone(),
+            system_tables: system_tables.clone(),
+            reports: reports.clone(),
+            history,
+        };
+        let startup = Startup {
+            context: context.clone(),
+            metadata_service: base.metadata_service.clone(),
+            gossiper: base.gossiper.clone(),
+            readiness_probe: base.readiness_probe.clone(),
+            hint_dispatcher: data.hint_dispatcher.clone(),
+            batch_replayer: data.batch_replayer.clone(),
+            counter_service: data.counter_service.clone(),
+            views: data.views.clone(),
+            backups: data.backups.clone(),
+            barriers: data.barriers.clone(),
+            repairer: data.repairer.clone(),
+            tombstone_gc: data.tombstone_gc.clone(),
+            movements: data.movements.clone(),
+            recovery: data.recovery.clone(),
+            access: access.clone(),
+            executor: executor.clone(),
+            admin: admin.clone(),
+            own_names: ArcSwap::default(),
+        };
         Self {
-            consistency: ConsistencyAdmin::new(&context, &base.replica, &data.repairer),
+            consistency: ConsistencyAdmin::new(&context, verifier),
             context,
             base,
             data,
@@ -214,7 +223,7 @@ impl<W: World> Services<W> {
 
 impl<W: World> BaseServices<W> {
     fn new(
-        context: &NodeContext<W>,
+        context: &Arc<NodeContext<W>>,
         log: MetadataLog,
         acceptor: Acceptor,
         repair_state: RepairState,
@@ -250,7 +259,7 @@ impl<W: World> BaseServices<W> {
 
 impl<W: World> DataServices<W> {
     fn new(
-        context: &NodeContext<W>,
+        context: &Arc<NodeContext<W>>,
         base: &BaseServices<W>,
         prepared: &Arc<PreparedStatements>,
         counters: &Arc<Counters>,
@@ -336,7 +345,7 @@ impl<W: World> DataServices<W> {
 
 /// Forwards gossip events to the hint store and the counter leader.
 struct GossipSubscribers<W: World> {
-    hint_store: HintStore<W>,
+    hint_store: Arc<HintStore<W>>,
     counters: Arc<Counters>,
 }
 

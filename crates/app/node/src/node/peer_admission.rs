@@ -10,7 +10,7 @@ pub(super) fn admit<W: World>(
     caller: &Introduction,
     certificate: Option<&Certificate>,
 ) -> Result<(), AdmissionError> {
-    let (me, name) = (context.me(), &context.config().cluster_name);
+    let (me, name) = (context.me(), &context.config.cluster_name);
     if caller.cluster_name != *name {
         return Err(AdmissionError::OtherClusterName);
     }
@@ -42,13 +42,13 @@ fn verify_certificate<W: World>(
     if !certificate.is_for_servers {
         return Err(AdmissionError::ClientCertificate);
     }
-    let name = context.config().node_certificate_name.as_ref();
+    let name = context.config.node_certificate_name.as_ref();
     if let Some(name) = name.filter(|name| !certificate.is_valid_for(name)) {
         return Err(AdmissionError::CertificateName { name: name.clone() });
     }
     // A node that is down may come back elsewhere, with another certificate.
     let known = Some(caller.from).filter(|from| context.is_peer_up(*from));
-    let known = known.and_then(|from| context.address_of(from));
+    let known = known.and_then(|from| context.cluster.address_of(from));
     for address in known.iter().chain([&caller.address]) {
         if !certificate.is_valid_for(&address.host) {
             return Err(AdmissionError::CertificateAddress {

@@ -1,10 +1,10 @@
 //! The server side of internode messaging: admits connections (`peer_admission.rs`) and dispatches each request to a service.
 
-use super::peer_admission::admit;
 use crate::World;
 use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
 use crate::context::NodeContext;
+use crate::context::history::History;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::silence::wait_for_disk;
 use crate::coordinator::write_path::Writer;
@@ -23,106 +23,30 @@ use futures_util::future::{Either, select};
 use quorate_cluster::{Access, Ancestry, Level, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
-use quorate_internode::{
-    AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
-    RangeCommand,
-};
+use quorate_internode::{MessageHeader, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{LagRequest, Wire};
-use quorate_types::{
-    ClusterId, Deadline, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange,
-};
-use std::ops::Deref;
+use quorate_types::{Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Admits connections from peers and dispatches their requests to the services.
-#[derive(Clone)]
-pub(crate) struct PeerHandler<W: World>(Arc<PeerHandlerInner<W>>);
-
-struct PeerHandlerInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    gossiper: Gossiper<W>,
-    replica: LocalReplica<W>,
-    writer: Writer<W>,
-    lwt: LwtService<W>,
-    counter_service: CounterService<W>,
-    backups: BackupService<W>,
-    barriers: BarrierService<W>,
-    system_tables: SystemTables<W>,
-    reports: ReportService<W>,
-}
-
-impl<W: World> Deref for PeerHandler<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct PeerHandler<W: World> {
+    pub(super) context: Arc<NodeContext<W>>,
+    pub(super) metadata_service: Arc<MetadataService<W>>,
+    pub(super) gossiper: Arc<Gossiper<W>>,
+    pub(super) replica: Arc<LocalReplica<W>>,
+    pub(super) writer: Arc<Writer<W>>,
+    pub(super) lwt: Arc<LwtService<W>>,
+    pub(super) counter_service: Arc<CounterService<W>>,
+    pub(super) backups: Arc<BackupService<W>>,
+    pub(super) barriers: Arc<BarrierService<W>>,
+    pub(super) system_tables: Arc<SystemTables<W>>,
+    pub(super) reports: Arc<ReportService<W>>,
+    pub(super) history: Arc<History<W>>,
 }
 
 impl<W: World> PeerHandler<W> {
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "one argument for each service that it calls"
-    )]
-    pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        gossiper: &Gossiper<W>,
-        replica: &LocalReplica<W>,
-        writer: &Writer<W>,
-        lwt: &LwtService<W>,
-        counter_service: &CounterService<W>,
-        backups: &BackupService<W>,
-        barriers: &BarrierService<W>,
-        system_tables: &SystemTables<W>,
-        reports: &ReportService<W>,
-    ) -> Self {
-        Self(Arc::new(PeerHandlerInner {
-            context: context.clone(),
-            metadata_service: metadata_service.clone(),
-            gossiper: gossiper.clone(),
-            replica: replica.clone(),
-            writer: writer.clone(),
-            lwt: lwt.clone(),
-            counter_service: counter_service.clone(),
-            backups: backups.clone(),
-            barriers: barriers.clone(),
-            system_tables: system_tables.clone(),
-            reports: reports.clone(),
-        }))
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn gossiper(&self) -> &Gossiper<W> {
-        &self.0.gossiper
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
-    }
-
-    fn lwt(&self) -> &LwtService<W> {
-        &self.0.lwt
-    }
-
-    fn counter_service(&self) -> &CounterService<W> {
-        &self.0.counter_service
-    }
-
-    fn system_tables(&self) -> &SystemTables<W> {
-        &self.0.system_tables
-    }
-
     /// Applies a mutation that a peer coordinates, and reports if newer data supersedes it.
     async fn apply_for(
         &self,
@@ -131,19 +55,21 @@ impl<W: World> PeerHandler<W> {
         always_check: bool,
     ) -> Result<PeerReply, PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
-        self.metadata_service()
+        self.metadata_service
             .wait_for_plan_epoch(from, mutation.epoch, Some((mutation.table, Access::Write)))
             .await?;
         let applied = self
-            .replica()
+            .replica
             .apply_client_write(mutation, always_check)
             .await;
-        self.account_for_write_from(from);
+        self.context.lag.account_for_write_from(from);
         Ok(match applied? {
-            Some(lost) if self.peek().level >= Level::CONSISTENCY => PeerReply::Superseded {
-                written: lost.written,
-                winner: lost.winner,
-            },
+            Some(lost) if self.context.peek().level >= Level::CONSISTENCY => {
+                PeerReply::Superseded {
+                    written: lost.written,
+                    winner: lost.winner,
+                }
+            }
             _ => PeerReply::Done,
         })
     }
@@ -157,16 +83,16 @@ impl<W: World> PeerHandler<W> {
         epoch: Epoch,
     ) -> PeerReply {
         let applied = self
-            .writer()
+            .writer
             .apply_late(from, mutation, created_millis, epoch)
             .await;
-        self.account_for_write_from(from);
+        self.context.lag.account_for_write_from(from);
         done(applied)
     }
 
     async fn lag_for(&self, from: HostId, request: Bytes) -> PeerReply {
         match LagRequest::decode(&request) {
-            Some(request) => PeerReply::Lag(self.0.barriers.answer(from, request).await),
+            Some(request) => PeerReply::Lag(self.barriers.answer(from, request).await),
             None => failed(PeerFailure::corrupt("malformed replica lag request")),
         }
     }
@@ -180,10 +106,10 @@ impl<W: World> PeerHandler<W> {
         command: RangeCommand,
     ) -> PeerReply {
         let state = async {
-            self.metadata_service()
+            self.metadata_service
                 .wait_for_plan_epoch(from, epoch, None)
                 .await?;
-            self.replica()
+            self.replica
                 .state_of_range((table, epoch), range, command)
                 .await
         };
@@ -198,10 +124,10 @@ impl<W: World> PeerHandler<W> {
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
-        self.metadata_service()
+        self.metadata_service
             .wait_for_plan_epoch(from, mutation.epoch, Some((mutation.table, Access::Write)))
             .await?;
-        self.replica().apply_repair(mutation, read_at).await
+        self.replica.apply_repair(mutation, read_at).await
     }
 
     /// Reads for a bounded read or a session, and replies with this replica's lag.
@@ -213,10 +139,10 @@ impl<W: World> PeerHandler<W> {
         timeout: Duration,
     ) -> Result<PeerReply, PeerFailure> {
         let command = ReadCommand::decode(command).map_err(PeerFailure::corrupt)?;
-        self.metadata_service()
+        self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
-        let read = || self.replica().read_with_lag(command.clone());
+        let read = || self.replica.read_with_lag(command.clone());
         let (rows, lag) = if is_long(&command) {
             self.read_in_time(read, timeout).await?
         } else {
@@ -228,7 +154,7 @@ impl<W: World> PeerHandler<W> {
             PeerReply::Data(rows.encode())
         };
         Ok(self
-            .replica()
+            .replica
             .with_counts(&rows, PeerReply::WithLag(Box::new((lag, reply)))))
     }
 
@@ -242,18 +168,18 @@ impl<W: World> PeerHandler<W> {
         if let Some(table) = quorate_system::table_by_id(command.table) {
             return self.read_local_system_table(table, command);
         }
-        self.metadata_service()
+        self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
         let reply = if is_long(&command) {
-            let read = || self.replica().read_locally(command.clone());
+            let read = || self.replica.read_locally(command.clone());
             let reply = Box::pin(self.read_in_time(read, timeout)).await?;
             if matches!(command.target, ReadTarget::Copy(_)) {
                 Box::pin(self.wait_for_clients(reply.bytes())).await;
             }
             reply
         } else {
-            self.replica().read_locally(command.clone()).await?
+            self.replica.read_locally(command.clone()).await?
         };
         Ok((command, reply))
     }
@@ -281,8 +207,8 @@ impl<W: World> PeerHandler<W> {
         attempt: Attempt,
         timeout: Duration,
     ) -> PeerReply {
-        let service = self.counter_service();
-        let deadline = Deadline(self.now().after(timeout));
+        let service = &self.counter_service;
+        let deadline = Deadline(self.context.now().after(timeout));
         match service
             .counters()
             .promise(service, mutation, attempt, deadline)
@@ -301,12 +227,12 @@ impl<W: World> PeerHandler<W> {
         archive_until_secs: u32,
     ) -> PeerReply {
         let known = self
-            .metadata_service()
+            .metadata_service
             .wait_for_plan_epoch(from, epoch, None)
             .await;
         match known {
             Ok(()) => PeerReply::BackupStatus(Box::new(
-                self.0.backups.local_status(archive_until_secs).await,
+                self.backups.local_status(archive_until_secs).await,
             )),
             Err(failure) => failed(failure),
         }
@@ -314,9 +240,9 @@ impl<W: World> PeerHandler<W> {
 
     /// Throttles streaming and repair, so that client requests take priority.
     async fn wait_for_clients(&self, bytes: usize) {
-        let wait = self.latencies().pace(self.now(), bytes);
+        let wait = self.context.latencies().pace(self.context.now(), bytes);
         if !wait.is_zero() {
-            self.world().sleep(wait).await;
+            self.context.world.sleep(wait).await;
         }
     }
 
@@ -328,7 +254,7 @@ impl<W: World> PeerHandler<W> {
         timeout: Duration,
     ) -> Result<T, PeerFailure> {
         let read = Box::pin(read());
-        match select(read, pin!(self.world().sleep(timeout))).await {
+        match select(read, pin!(self.context.world.sleep(timeout))).await {
             Either::Left((reply, _)) => reply,
             Either::Right(_) => {
                 let message = "read cancelled: the coordinator's timeout expired";
@@ -345,8 +271,8 @@ impl<W: World> PeerHandler<W> {
     ) -> Result<(ReadCommand, DataReply), PeerFailure> {
         let refuse = |message: String| PeerFailure::new(FailureReason::Unknown, &message);
         let contents = self
-            .system_tables()
-            .system_table(table, &self.current_metadata(), None, Vec::new())
+            .system_tables
+            .system_table(table, &self.context.current_metadata(), None, Vec::new())
             .ok_or_else(|| refuse(format!("{} is not a system table", table.full_name())))?;
         let reply = quorate_data::partition::read(&contents, &command)
             .map_err(|error| refuse(error.to_string()))?;
@@ -406,14 +332,14 @@ impl<W: World> PeerHandler<W> {
                 done(self.repair_for(from, mutation, read_at).await)
             }
             PeerRequest::Lag(request) => self.lag_for(from, request).await,
-            PeerRequest::Verify(request) => verify::answer(self.replica(), &request)
+            PeerRequest::Verify(request) => verify::answer(&self.context, &self.history, &request)
                 .await
                 .map_or_else(failed, PeerReply::Verify),
-            PeerRequest::Report(request) => Box::pin(self.0.reports.answer(request, timeout))
+            PeerRequest::Report(request) => Box::pin(self.reports.answer(request, timeout))
                 .await
                 .map_or_else(failed, PeerReply::Report),
             PeerRequest::Samples(request) => {
-                answer_samples(&self.0.context, &request).unwrap_or_else(failed)
+                answer_samples(&self.context, &request).unwrap_or_else(failed)
             }
             PeerRequest::Increment {
                 mutation,
@@ -421,7 +347,7 @@ impl<W: World> PeerHandler<W> {
                 attempt,
                 wants_holders,
             } => {
-                let service = self.counter_service();
+                let service = &self.counter_service;
                 let led = service.counters().lead_for(
                     service,
                     from,
@@ -441,22 +367,20 @@ impl<W: World> PeerHandler<W> {
                 message,
                 progress,
             } => {
-                self.gossiper()
+                self.gossiper
                     .compare_history(from, header, progress.as_deref());
-                let peer_progress = self.gossiper().peer_progress();
-                peer_progress.receive(self.gossiper(), from, progress.as_deref());
-                self.gossiper()
+                let peer_progress = self.gossiper.peer_progress();
+                peer_progress.receive(&self.gossiper, from, progress.as_deref());
+                self.gossiper
                     .receive_gossip(from, &address, wall_micros, message);
                 PeerReply::Done
             }
-            PeerRequest::Metadata(request) => {
-                self.metadata_service().answer_metadata(request).await
-            }
+            PeerRequest::Metadata(request) => self.metadata_service.answer_metadata(request).await,
             PeerRequest::BackupStatus(epoch, secs) => self.backup_status(from, epoch, secs).await,
-            PeerRequest::MetadataSnapshot => self.metadata_service().metadata_snapshot(),
+            PeerRequest::MetadataSnapshot => self.metadata_service.metadata_snapshot(),
             PeerRequest::Lwt(message) => {
-                let reply = self.lwt().handle_lwt_message(from, message).await;
-                self.account_for_write_from(from);
+                let reply = self.lwt.handle_lwt_message(from, message).await;
+                self.context.lag.account_for_write_from(from);
                 reply.map_or_else(failed, |reply| PeerReply::Lwt(reply.encode()))
             }
             PeerRequest::Range {
@@ -484,16 +408,9 @@ impl<W: World> PeerHandler<W> {
     }
 }
 
-impl<W: World> Handler for PeerHandler<W> {
-    fn admit(
-        &self,
-        caller: &Introduction,
-        certificate: Option<&Certificate>,
-    ) -> Result<(), AdmissionError> {
-        admit(self, caller, certificate)
-    }
-
-    async fn handle(
+/// The methods behind the node's `Handler` implementation.
+impl<W: World> PeerHandler<W> {
+    pub(crate) async fn handle(
         &self,
         from: HostId,
         header: MessageHeader,
@@ -501,23 +418,20 @@ impl<W: World> Handler for PeerHandler<W> {
         request: PeerRequest,
     ) -> PeerReply {
         if timeout.is_zero() {
-            self.metrics().dropped(Dropped::TooLate);
+            self.context.metrics.dropped(Dropped::TooLate);
             // The coordinator has timed out, and stores a hint if this is a write.
             return PeerReply::Failed {
                 reason: FailureReason::Timeout,
                 message: "the request timed out before the replica could start it".to_owned(),
             };
         }
-        if self.observe_header(from, header) != Ancestry::Included
-            && let Err(refusal) = Box::pin(
-                self.metadata_service()
-                    .check_ancestry(from, header, &request),
-            )
-            .await
+        if self.context.observe_header(from, header) != Ancestry::Included
+            && let Err(refusal) =
+                Box::pin(self.metadata_service.check_ancestry(from, header, &request)).await
         {
             return refused(&request, refusal);
         }
-        if let Err(refusal) = self.check_fence(from, &request) {
+        if let Err(refusal) = self.context.check_fence(from, &request) {
             return refused(&request, refusal);
         }
         let always_check = matches!(request, PeerRequest::MutateChecked(_));
@@ -534,39 +448,23 @@ impl<W: World> Handler for PeerHandler<W> {
                 .unwrap_or_else(failed),
             PeerRequest::Read(command) => match self.read_for(from, command, timeout).await {
                 Ok((_, reply)) => self
-                    .replica()
+                    .replica
                     .with_counts(&reply, PeerReply::Data(reply.encode())),
                 Err(failure) => failed(failure),
             },
             PeerRequest::ReadDigest(probe) if probe.is_empty() => {
-                Box::pin(wait_for_disk(&self.0.context)).await;
+                Box::pin(wait_for_disk(&self.context)).await;
                 PeerReply::Done
             }
             PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {
                 Ok((command, reply)) => self
-                    .replica()
+                    .replica
                     .with_counts(&reply, PeerReply::Digest(reply.digest(&command))),
                 Err(failure) => failed(failure),
             },
             // Boxed so that rare requests do not enlarge the future of frequent ones.
             rare => Box::pin(self.handle_rare(from, header, timeout, rare)).await,
         }
-    }
-
-    fn address(&self) -> Option<&Endpoint> {
-        Some(&self.identity().internode)
-    }
-
-    fn cluster(&self) -> ClusterId {
-        self.current_metadata().cluster_id
-    }
-
-    fn sends_trailers(&self) -> bool {
-        self.replica().sends_trailers()
-    }
-
-    fn header(&self) -> MessageHeader {
-        NodeContext::message_header(self)
     }
 }
 

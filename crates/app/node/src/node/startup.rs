@@ -43,7 +43,6 @@ use quorate_internode::{Destination, PeerRequest};
 use quorate_types::{Endpoint, Epoch, HostId};
 use replacement::HeartbeatWatch;
 use std::fmt::Display;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,144 +139,26 @@ pub fn check_membership(
 }
 
 /// Finds or creates the cluster, joins it and starts the background jobs.
-#[derive(Clone)]
-pub(crate) struct Startup<W: World>(Arc<StartupInner<W>>);
-
-struct StartupInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    gossiper: Gossiper<W>,
-    readiness_probe: ReadinessProbe<W>,
-    hint_dispatcher: HintDispatcher<W>,
-    batch_replayer: BatchReplayer<W>,
-    counter_service: CounterService<W>,
-    views: ViewService<W>,
-    backups: BackupService<W>,
-    barriers: BarrierService<W>,
-    repairer: RepairService<W>,
-    tombstone_gc: TombstoneGc<W>,
-    movements: MovementService<W>,
-    recovery: RecoveryService<W>,
-    access: AccessControl<W>,
-    executor: Executor<W>,
-    admin: Admin<W>,
+pub(crate) struct Startup<W: World> {
+    pub(super) context: Arc<NodeContext<W>>,
+    pub(super) metadata_service: Arc<MetadataService<W>>,
+    pub(super) gossiper: Arc<Gossiper<W>>,
+    pub(super) readiness_probe: Arc<ReadinessProbe<W>>,
+    pub(super) hint_dispatcher: Arc<HintDispatcher<W>>,
+    pub(super) batch_replayer: Arc<BatchReplayer<W>>,
+    pub(super) counter_service: Arc<CounterService<W>>,
+    pub(super) views: Arc<ViewService<W>>,
+    pub(super) backups: Arc<BackupService<W>>,
+    pub(super) barriers: Arc<BarrierService<W>>,
+    pub(super) repairer: Arc<RepairService<W>>,
+    pub(super) tombstone_gc: Arc<TombstoneGc<W>>,
+    pub(super) movements: Arc<MovementService<W>>,
+    pub(super) recovery: Arc<RecoveryService<W>>,
+    pub(super) access: Arc<AccessControl<W>>,
+    pub(super) executor: Arc<Executor<W>>,
+    pub(super) admin: Arc<Admin<W>>,
     /// The seeds that are other names of this node.
-    own_names: ArcSwap<Vec<Endpoint>>,
-}
-
-impl<W: World> Deref for Startup<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
-impl<W: World> Startup<W> {
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "one argument for each service that it calls"
-    )]
-    pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        gossiper: &Gossiper<W>,
-        readiness_probe: &ReadinessProbe<W>,
-        hint_dispatcher: &HintDispatcher<W>,
-        batch_replayer: &BatchReplayer<W>,
-        counter_service: &CounterService<W>,
-        views: &ViewService<W>,
-        backups: &BackupService<W>,
-        barriers: &BarrierService<W>,
-        repairer: &RepairService<W>,
-        tombstone_gc: &TombstoneGc<W>,
-        movements: &MovementService<W>,
-        recovery: &RecoveryService<W>,
-        access: &AccessControl<W>,
-        executor: &Executor<W>,
-        admin: &Admin<W>,
-    ) -> Self {
-        Self(Arc::new(StartupInner {
-            context: context.clone(),
-            metadata_service: metadata_service.clone(),
-            gossiper: gossiper.clone(),
-            readiness_probe: readiness_probe.clone(),
-            hint_dispatcher: hint_dispatcher.clone(),
-            batch_replayer: batch_replayer.clone(),
-            counter_service: counter_service.clone(),
-            views: views.clone(),
-            backups: backups.clone(),
-            barriers: barriers.clone(),
-            repairer: repairer.clone(),
-            tombstone_gc: tombstone_gc.clone(),
-            movements: movements.clone(),
-            recovery: recovery.clone(),
-            access: access.clone(),
-            executor: executor.clone(),
-            admin: admin.clone(),
-            own_names: ArcSwap::default(),
-        }))
-    }
-
-    fn inner(&self) -> &StartupInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn gossiper(&self) -> &Gossiper<W> {
-        &self.0.gossiper
-    }
-
-    fn readiness_probe(&self) -> &ReadinessProbe<W> {
-        &self.0.readiness_probe
-    }
-
-    fn hint_dispatcher(&self) -> &HintDispatcher<W> {
-        &self.0.hint_dispatcher
-    }
-
-    fn batch_replayer(&self) -> &BatchReplayer<W> {
-        &self.0.batch_replayer
-    }
-
-    fn counter_service(&self) -> &CounterService<W> {
-        &self.0.counter_service
-    }
-
-    fn views(&self) -> &ViewService<W> {
-        &self.0.views
-    }
-
-    fn repairer(&self) -> &RepairService<W> {
-        &self.0.repairer
-    }
-
-    fn tombstone_gc(&self) -> &TombstoneGc<W> {
-        &self.0.tombstone_gc
-    }
-
-    fn movements(&self) -> &MovementService<W> {
-        &self.0.movements
-    }
-
-    fn recovery(&self) -> &RecoveryService<W> {
-        &self.0.recovery
-    }
-
-    fn access(&self) -> &AccessControl<W> {
-        &self.0.access
-    }
-
-    fn executor(&self) -> &Executor<W> {
-        &self.0.executor
-    }
-
-    fn admin(&self) -> &Admin<W> {
-        &self.0.admin
-    }
+    pub(super) own_names: ArcSwap<Vec<Endpoint>>,
 }
 
 impl<W: World> Node<W> {
@@ -340,7 +221,7 @@ impl<W: World> Node<W> {
             peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
-        node.0.context.open_lag_state().await?;
+        node.0.context.lag.open(&node.0.context.runs).await?;
         node.0.startup.refuse_if_cloned().await?;
         node.0.base.gossiper.publish_conditions();
         // The previous run may have ended between learning of a movement and publishing it.
@@ -359,23 +240,24 @@ impl<W: World> Startup<W> {
     /// Fails if this node has a new address and its host id still answers at the recorded one. This runs before
     /// the node answers peers, so it cannot reach itself under another name.
     async fn refuse_if_cloned(&self) -> Result<(), StartError> {
-        let metadata = self.current_metadata();
+        let context = &self.context;
+        let metadata = context.current_metadata();
         let recorded = metadata
             .nodes
-            .get(&self.me())
+            .get(&context.me())
             .map(|me| me.internode.clone());
-        let Some(recorded) = recorded.filter(|address| *address != self.identity().internode)
+        let Some(recorded) = recorded.filter(|address| *address != context.identity().internode)
         else {
             return Ok(());
         };
         let original = Destination {
-            host: Some(self.me()),
-            ..self.destination_at(recorded.clone())
+            host: Some(context.me()),
+            ..self.context.cluster.destination_at(recorded.clone())
         };
         let probe = PeerRequest::MetadataSnapshot;
-        match self
-            .world()
-            .call(original, self.message_header(), SEED_TIMEOUT, probe)
+        match context
+            .world
+            .call(original, context.message_header(), SEED_TIMEOUT, probe)
             .await
         {
             Ok(_) => Err(StartError::Cloned(recorded)),
@@ -385,17 +267,17 @@ impl<W: World> Startup<W> {
 
     /// Waits until recovery has lifted the fence of the node, if there is one, or the node may serve level ONE.
     async fn wait_until_unfenced(&self) {
-        if self.fence().is_raised() {
+        if self.context.fence.is_raised() {
             // Logins must be checked against the newest roles within reach.
-            self.metadata_service().catch_up().await;
-            self.admit_operators();
+            self.metadata_service.catch_up().await;
+            self.context.admit_operators();
         }
-        let mut seen = self.last_change();
-        while self.fence().is_raised()
-            && !self.has_left(self.me())
-            && !self.serves_level_one(self.me())
+        let mut seen = self.context.last_change();
+        while self.context.fence.is_raised()
+            && !self.context.cluster.has_left(self.context.me())
+            && !self.context.serves_level_one(self.context.me())
         {
-            seen = self.change_after(seen).await;
+            seen = self.context.change_after(seen).await;
         }
     }
 
@@ -405,133 +287,139 @@ impl<W: World> Startup<W> {
     /// # Errors
     /// [`StartError`].
     pub(crate) async fn bring_up(&self) -> Result<(), StartError> {
-        self.jobs()
-            .spawn_critical("gossip", self.gossiper().clone().gossip_rounds());
-        self.jobs().spawn("probes", &self.0.context, probe_rounds);
-        if self.epoch() == Epoch::NONE {
+        let context = &self.context;
+        context
+            .jobs()
+            .spawn_critical("gossip", self.gossiper.clone().gossip_rounds());
+        context.jobs().spawn("probes", context, probe_rounds);
+        if context.epoch() == Epoch::NONE {
             self.find_cluster().await?;
         }
-        self.jobs().spawn(
+        context.jobs().spawn(
             "peer progress",
-            self.gossiper(),
+            &self.gossiper,
             PeerProgress::persist_periodically,
         );
-        self.jobs()
-            .spawn_critical("recovery", Recovery::run(self.recovery().clone()));
-        self.jobs()
-            .spawn("log archive", &self.0.backups, BackupService::archive_log);
-        let mut heartbeats = HeartbeatWatch::new(self.now());
-        if !self.current_metadata().nodes.contains_key(&self.me()) {
+        context
+            .jobs()
+            .spawn_critical("recovery", Recovery::run(self.recovery.clone()));
+        context
+            .jobs()
+            .spawn("log archive", &self.backups, BackupService::archive_log);
+        let mut heartbeats = HeartbeatWatch::new(context.now());
+        if !context.current_metadata().nodes.contains_key(&context.me()) {
             self.join(&mut heartbeats).await?;
-        } else if self.has_left(self.me()) {
+        } else if context.cluster.has_left(context.me()) {
             return Err(self.end_as_left().await);
         } else {
-            self.jobs().spawn(
+            context.jobs().spawn(
                 "address registration",
-                self.gossiper(),
+                &self.gossiper,
                 Gossiper::announce_addresses,
             );
         }
-        self.jobs().spawn(
+        context.jobs().spawn(
             "movement guard",
-            self.movements(),
+            &self.movements,
             MovementService::guard_movements,
         );
-        self.jobs().spawn(
+        context.jobs().spawn(
             "truncation guard",
-            self.executor(),
+            &self.executor,
             Executor::cancel_abandoned_truncations,
         );
-        self.jobs().spawn(
+        context.jobs().spawn(
             "range movements",
-            self.movements(),
+            &self.movements,
             MovementService::follow_movements,
         );
-        self.jobs()
-            .spawn("load reports", self.admin(), Admin::gossip_load);
+        context
+            .jobs()
+            .spawn("load reports", &self.admin, Admin::gossip_load);
         self.wait_for_ranges(&mut heartbeats).await?;
-        self.gossiper().wait_for_gossip().await;
+        self.gossiper.wait_for_gossip().await;
         self.wait_until_unfenced().await;
         if self.reaches_no_peer() {
             // No peer can confirm that this data directory is current, and the shards of an old copy are outdated.
-            self.counter_service()
+            self.counter_service
                 .counters()
-                .renew_shard_id(self.world());
+                .renew_shard_id(&context.world);
         }
         // Fetch the entries that were committed while this node was down.
-        self.metadata_service().catch_up().await;
-        if self.has_left(self.me()) {
+        self.metadata_service.catch_up().await;
+        if context.cluster.has_left(context.me()) {
             return Err(self.end_as_left().await);
         }
         self.start_maintenance();
-        if self.config().authentication {
+        if context.config.authentication {
             // No client can log in until the role exists.
-            self.access().clone().create_initial_superuser().await;
+            self.access.clone().create_initial_superuser().await;
         }
-        self.gossip()
+        context
+            .gossip()
             .set(ApplicationState::Ready, "true".to_owned());
-        self.set_serving(true);
-        self.readiness_probe().record_serving();
-        self.waits_for().store(None);
+        context.set_serving(true);
+        self.readiness_probe.record_serving();
+        context.waits_for.store(None);
         // Without authentication, startup need not wait for the role.
-        self.jobs().spawn(
+        context.jobs().spawn(
             "initial superuser",
-            self.access(),
+            &self.access,
             AccessControl::create_initial_superuser,
         );
-        self.notify_change();
+        context.notify_change();
         Ok(())
     }
 
     /// Starts the jobs of a node that has its ranges and the current metadata.
     fn start_maintenance(&self) {
-        let jobs = self.jobs();
+        let jobs = self.context.jobs();
         jobs.spawn(
             "hint dispatch",
-            self.hint_dispatcher(),
+            &self.hint_dispatcher,
             HintDispatcher::dispatch_hints,
         );
         jobs.spawn(
             "batch replay",
-            self.batch_replayer(),
+            &self.batch_replayer,
             BatchReplayer::replay_batches,
         );
         jobs.spawn(
             "tombstone GC",
-            self.tombstone_gc(),
+            &self.tombstone_gc,
             TombstoneGc::sweep_rounds,
         );
-        jobs.spawn("repair", self.repairer(), RepairService::repair_rounds);
-        jobs.spawn("gap repair", self.repairer(), RepairService::repair_gaps);
-        jobs.spawn("barriers", &self.0.barriers, BarrierService::barrier_rounds);
-        jobs.spawn("loss records", &self.0.context, share_losses);
-        jobs.spawn("view builds", self.views(), ViewService::build_views);
-        jobs.spawn("view cleanup", self.views(), ViewService::clean_views);
-        jobs.spawn("backup jobs", &self.0.backups, BackupService::follow_jobs);
+        jobs.spawn("repair", &self.repairer, RepairService::repair_rounds);
+        jobs.spawn("gap repair", &self.repairer, RepairService::repair_gaps);
+        jobs.spawn("barriers", &self.barriers, BarrierService::barrier_rounds);
+        jobs.spawn("loss records", &self.context, share_losses);
+        jobs.spawn("view builds", &self.views, ViewService::build_views);
+        jobs.spawn("view cleanup", &self.views, ViewService::clean_views);
+        jobs.spawn("backup jobs", &self.backups, BackupService::follow_jobs);
     }
 
     fn reaches_no_peer(&self) -> bool {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let mut peers = metadata
             .present_nodes()
-            .filter(|node| node.host_id != self.me())
+            .filter(|node| node.host_id != self.context.me())
             .peekable();
-        peers.peek().is_some() && !peers.any(|node| self.is_peer_up(node.host_id))
+        peers.peek().is_some() && !peers.any(|node| self.context.is_peer_up(node.host_id))
     }
 
     /// Fails the start of a node that has left, after delivering any hints and batches from its previous run.
     async fn end_as_left(&self) -> StartError {
-        self.jobs().spawn(
+        self.context.jobs().spawn(
             "hint dispatch",
-            self.hint_dispatcher(),
+            &self.hint_dispatcher,
             HintDispatcher::dispatch_hints,
         );
-        self.jobs().spawn(
+        self.context.jobs().spawn(
             "batch replay",
-            self.batch_replayer(),
+            &self.batch_replayer,
             BatchReplayer::replay_batches,
         );
-        self.movements().retire().await;
+        self.movements.retire().await;
         StartError::Refused(LEFT.to_owned())
     }
 }

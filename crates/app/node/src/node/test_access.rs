@@ -22,81 +22,82 @@ use crate::services::tombstone_gc::TombstoneGc;
 use crate::services::views::ViewService;
 use crate::{Node, World};
 use quorate_types::{HostId, Monotonic};
+use std::sync::Arc;
 
 impl<W: World> Node<W> {
-    pub(crate) fn context(&self) -> &NodeContext<W> {
+    pub(crate) fn context(&self) -> &Arc<NodeContext<W>> {
         &self.0.context
     }
 
-    pub(crate) fn departure_tracker(&self) -> &DepartureTracker<W> {
+    pub(crate) fn departure_tracker(&self) -> &Arc<DepartureTracker<W>> {
         &self.0.base.departure_tracker
     }
 
-    pub(crate) fn gossiper(&self) -> &Gossiper<W> {
+    pub(crate) fn gossiper(&self) -> &Arc<Gossiper<W>> {
         &self.0.base.gossiper
     }
 
-    pub(crate) fn metadata_service(&self) -> &MetadataService<W> {
+    pub(crate) fn metadata_service(&self) -> &Arc<MetadataService<W>> {
         &self.0.base.metadata_service
     }
 
-    pub(crate) fn replica(&self) -> &LocalReplica<W> {
+    pub(crate) fn replica(&self) -> &Arc<LocalReplica<W>> {
         &self.0.base.replica
     }
 
-    pub(crate) fn hint_store(&self) -> &HintStore<W> {
+    pub(crate) fn hint_store(&self) -> &Arc<HintStore<W>> {
         &self.0.base.hint_store
     }
 
-    pub(crate) fn writer(&self) -> &Writer<W> {
+    pub(crate) fn writer(&self) -> &Arc<Writer<W>> {
         &self.0.data.writer
     }
 
-    pub(crate) fn hint_dispatcher(&self) -> &HintDispatcher<W> {
+    pub(crate) fn hint_dispatcher(&self) -> &Arc<HintDispatcher<W>> {
         &self.0.data.hint_dispatcher
     }
 
-    pub(crate) fn batch_replayer(&self) -> &BatchReplayer<W> {
+    pub(crate) fn batch_replayer(&self) -> &Arc<BatchReplayer<W>> {
         &self.0.data.batch_replayer
     }
 
-    pub(crate) fn lwt(&self) -> &LwtService<W> {
+    pub(crate) fn lwt(&self) -> &Arc<LwtService<W>> {
         &self.0.data.lwt
     }
 
-    pub(crate) fn counter_service(&self) -> &CounterService<W> {
+    pub(crate) fn counter_service(&self) -> &Arc<CounterService<W>> {
         &self.0.data.counter_service
     }
 
-    pub(crate) fn views(&self) -> &ViewService<W> {
+    pub(crate) fn views(&self) -> &Arc<ViewService<W>> {
         &self.0.data.views
     }
 
-    pub(crate) fn comparer(&self) -> &RangeComparer<W> {
+    pub(crate) fn comparer(&self) -> &Arc<RangeComparer<W>> {
         &self.0.data.comparer
     }
 
-    pub(crate) fn barriers(&self) -> &BarrierService<W> {
+    pub(crate) fn barriers(&self) -> &Arc<BarrierService<W>> {
         &self.0.data.barriers
     }
 
-    pub(crate) fn repairer(&self) -> &RepairService<W> {
+    pub(crate) fn repairer(&self) -> &Arc<RepairService<W>> {
         &self.0.data.repairer
     }
 
-    pub(crate) fn tombstone_gc(&self) -> &TombstoneGc<W> {
+    pub(crate) fn tombstone_gc(&self) -> &Arc<TombstoneGc<W>> {
         &self.0.data.tombstone_gc
     }
 
-    pub(crate) fn recovery(&self) -> &RecoveryService<W> {
+    pub(crate) fn recovery(&self) -> &Arc<RecoveryService<W>> {
         &self.0.data.recovery
     }
 
-    pub(crate) fn movements(&self) -> &MovementService<W> {
+    pub(crate) fn movements(&self) -> &Arc<MovementService<W>> {
         &self.0.data.movements
     }
 
-    pub(crate) fn request_monitor(&self) -> &RequestMonitor<W> {
+    pub(crate) fn request_monitor(&self) -> &Arc<RequestMonitor<W>> {
         self.0.executor.monitor()
     }
 

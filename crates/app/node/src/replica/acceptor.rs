@@ -181,11 +181,11 @@ impl Acceptor {
         // Cap the promise bound of the previous run. If the clock once ran ahead, ids from that time would no longer be
         // accepted anyway. The start time is computed from the current clock, because a clock that was behind at
         // startup may have been corrected since.
-        let begun = u64::try_from(replica.unix_micros_at(self.begun)).unwrap_or(0);
+        let begun = u64::try_from(replica.context.clock.unix_micros_at(self.begun)).unwrap_or(0);
         let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
         let before = self.promise_bound.at_start().min(last_id);
         // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
-        let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(replica)));
+        let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(&replica.context)));
         let moved = self.moved.load(Ordering::Acquire).min(last_micros);
         // The promise bound is ahead of the clock, and alone would rule out the keys of new requests too.
         let before = if may_be_truncated {
@@ -199,15 +199,15 @@ impl Acceptor {
     /// Records the outcomes of requests.
     pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, outcomes: LwtOutcomes) {
         let mut known = lock(&self.outcomes);
-        known.note(outcomes, unix_micros(replica));
+        known.note(outcomes, unix_micros(&replica.context));
     }
 
     /// Records that the outcomes of all requests until now may be known only to other nodes.
     pub(crate) async fn ranges_have_moved<W: World>(
         &self,
-        replica: &LocalReplica<W>,
+        replica: &Arc<LocalReplica<W>>,
     ) -> Result<(), PromiseBoundError> {
-        let now = unix_micros(replica);
+        let now = unix_micros(&replica.context);
         self.moved
             .store(now.saturating_add(ID_AHEAD_MAX_MICROS), Ordering::Release);
         // Make this survive a restart.
@@ -217,11 +217,11 @@ impl Acceptor {
     /// Treats every ballot up to now as promised, and every outcome as possibly forgotten, after a loss of data.
     pub(crate) async fn assume_lost_promises<W: World>(
         &self,
-        replica: &LocalReplica<W>,
+        replica: &Arc<LocalReplica<W>>,
     ) -> Result<(), PromiseBoundError> {
         {
             let mut promise_table = self.lock();
-            promise_table.floor = promise_table.floor.max(unix_micros(replica));
+            promise_table.floor = promise_table.floor.max(unix_micros(&replica.context));
         }
         self.ranges_have_moved(replica).await
     }
@@ -229,9 +229,10 @@ impl Acceptor {
     /// Promises a ballot, and performs the reads that the proposer requested.
     pub(crate) async fn prepare<W: World>(
         &self,
-        replica: &LocalReplica<W>,
+        replica: &Arc<LocalReplica<W>>,
         prepare: Prepare,
     ) -> Result<LocalPromise, Refusal> {
+        let context = &replica.context;
         let Prepare {
             instance,
             epoch,
@@ -243,10 +244,10 @@ impl Acceptor {
         if ballot.micros <= self.promise_bound.at_start() {
             // The round can proceed without this node. An immediate rejection would force the proposer to use
             // a ballot in the future.
-            let silence = self.delay_until.since(replica.now());
-            replica.world().sleep(silence).await;
+            let silence = self.delay_until.since(context.now());
+            context.world.sleep(silence).await;
         }
-        let promise_lock = self.of(&instance, unix_micros(replica));
+        let promise_lock = self.of(&instance, unix_micros(&replica.context));
         let mut promised = promise_lock.lock().await;
         let admitted = admit(replica, &instance, epoch)?;
         let StoredState {
@@ -263,7 +264,7 @@ impl Acceptor {
         for command in reads {
             // RA2
             rows.push(
-                replica
+                context
                     .engine()
                     .read(replica.limit_purge_cutoff(command))
                     .await
@@ -277,11 +278,11 @@ impl Acceptor {
             _ => Vec::new(),
         };
         if !replica.is_still_valid(admitted) {
-            return Err(Refusal::Stale(replica.me()));
+            return Err(Refusal::Stale(context.me()));
         }
         drop(promised);
         let may_be_truncated = paxos_state.accepted.is_none()
-            && replica
+            && context
                 .current_metadata()
                 .is_outdated(instance.table, Epoch::NONE);
         let known = lock(&self.outcomes);
@@ -302,7 +303,7 @@ impl Acceptor {
     /// Makes a promise survive a restart. `newest_id` is the latest time in the ids of its requests.
     async fn cover<W: World>(
         &self,
-        replica: &LocalReplica<W>,
+        replica: &Arc<LocalReplica<W>>,
         instance: &PaxosInstance,
         epoch: Epoch,
         ballot: Ballot,
@@ -315,7 +316,7 @@ impl Acceptor {
         // The ballot is far in the future, so store the promise in the partition's Paxos state, where it affects no
         // other partition. The request ids are not far in the future, and the promise bound must cover them so that a
         // restarted node knows that it may have forgotten their outcomes.
-        let now = cluster_micros(replica);
+        let now = cluster_micros(&replica.context);
         let newest_id = newest_id.clamp(now, now.saturating_add(ID_AHEAD_MAX_MICROS));
         let covered = self.promise_bound.cover(replica, newest_id).await;
         covered.map_err(failed)?;
@@ -327,12 +328,12 @@ impl Acceptor {
     /// Accepts a proposal and applies its mutation, unless a higher ballot was promised.
     pub(crate) async fn propose<W: World>(
         &self,
-        replica: &LocalReplica<W>,
+        replica: &Arc<LocalReplica<W>>,
         instance: PaxosInstance,
         ballot: Ballot,
         mutation: EncodedMutation,
     ) -> Result<(), Refusal> {
-        let promise_lock = self.of(&instance, unix_micros(replica));
+        let promise_lock = self.of(&instance, unix_micros(&replica.context));
         let accept = {
             let replica = replica.clone();
             async move {
@@ -352,16 +353,19 @@ impl Acceptor {
                 if replica.is_still_valid(admitted) {
                     Ok(())
                 } else {
-                    Err(Refusal::Stale(replica.me()))
+                    Err(Refusal::Stale(replica.context.me()))
                 }
             }
         };
         // RA3: the next message must see the write that this one has started.
-        let accepted = DetachOnDrop::new(replica.world().clone(), accept).await;
+        let accepted = DetachOnDrop::new(replica.context.world.clone(), accept).await;
         accepted.unwrap_or_else(|| Err(Refusal::Failed("the node is stopping".to_owned())))?;
         // Later writes on this node must get later timestamps.
         let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
-        replica.observe_timestamp(WriteTimestamp::saturating(micros));
+        replica
+            .context
+            .clock
+            .observe_timestamp(WriteTimestamp::saturating(micros));
         Ok(())
     }
 }
@@ -402,13 +406,13 @@ impl PromiseTable {
 
 /// Returns the cluster time in microseconds since 1970.
 pub(crate) fn unix_micros<W: World>(context: &NodeContext<W>) -> u64 {
-    u64::try_from(context.unix_micros()).unwrap_or(0)
+    u64::try_from(context.clock.unix_micros()).unwrap_or(0)
 }
 
 /// Like [`unix_micros`], but returns the earlier time of a dispute. A promise bound that
 /// followed a wrong clock would give future timestamps to the LWTs of all partitions after a restart.
 pub(crate) fn cluster_micros<W: World>(context: &NodeContext<W>) -> u64 {
-    u64::try_from(context.expiry_micros()).unwrap_or(0)
+    u64::try_from(context.clock.expiry_micros()).unwrap_or(0)
 }
 
 /// Checks that this node is not fenced and that the round's plan is valid under the current layout.
@@ -417,20 +421,20 @@ fn admit<W: World>(
     instance: &PaxosInstance,
     epoch: Epoch,
 ) -> Result<AdmittedPlan, Refusal> {
-    if replica.fence().covers(instance.table) {
+    if replica.context.fence.covers(instance.table) {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
     }
     let range = || TokenRange::only(Token::of_key(&instance.key));
     let admitted = replica.admit_planned(Access::Write, (instance.table, epoch), range);
-    admitted.ok_or(Refusal::Stale(replica.me()))
+    admitted.ok_or(Refusal::Stale(replica.context.me()))
 }
 
 async fn apply<W: World>(
-    replica: &LocalReplica<W>,
+    replica: &Arc<LocalReplica<W>>,
     mutation: EncodedMutation,
 ) -> Result<(), Refusal> {
     match replica.apply_here(mutation).await {
-        Err(EngineError::Stale(_)) => Err(Refusal::Stale(replica.me())),
+        Err(EngineError::Stale(_)) => Err(Refusal::Stale(replica.context.me())),
         applied => applied.map_err(failed),
     }
 }

@@ -23,8 +23,9 @@ impl<W: World> LocalReplica<W> {
         (table, epoch): (TableId, Epoch),
         range: impl FnOnce() -> TokenRange,
     ) -> Option<AdmittedPlan> {
-        let metadata = self.peek();
-        let is_plan_stale = metadata.is_plan_stale(self.me(), access, (table, epoch), range);
+        let metadata = self.context.peek();
+        let is_plan_stale =
+            metadata.is_plan_stale(self.context.me(), access, (table, epoch), range);
         (!is_plan_stale).then(|| AdmittedPlan {
             table,
             epoch,
@@ -35,7 +36,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Returns whether an admitted request would still be admitted.
     pub(crate) fn is_still_valid(&self, admitted: AdmittedPlan) -> bool {
-        let metadata = self.peek();
+        let metadata = self.context.peek();
         let AdmittedPlan {
             table,
             epoch,

@@ -7,6 +7,7 @@ use quorate_cluster::batches_table_id;
 use quorate_data::EncodedMutation;
 use quorate_engine::{Engine, EngineError};
 use quorate_types::TokenRange;
+use std::sync::Arc;
 
 /// The maximum number and size of the mutations that are written concurrently. Without the second limit, the pieces of a
 /// large row could overflow the queue at every attempt.
@@ -16,7 +17,7 @@ const BYTES_AT_ONCE: usize = 256 << 10;
 impl<W: World> LocalReplica<W> {
     /// Applies mutations locally. Those whose table has since been dropped or truncated are skipped.
     pub(crate) async fn apply_all(
-        &self,
+        self: &Arc<Self>,
         mutations: Vec<EncodedMutation>,
     ) -> Result<(), EngineError> {
         let mut rest = mutations.into_iter().peekable();
@@ -37,10 +38,15 @@ impl<W: World> LocalReplica<W> {
         Ok(())
     }
 
-    async fn apply_unless_obsolete(&self, mutation: EncodedMutation) -> Result<(), EngineError> {
+    async fn apply_unless_obsolete(
+        self: &Arc<Self>,
+        mutation: EncodedMutation,
+    ) -> Result<(), EngineError> {
         match self.apply_here(mutation).await {
             Err(EngineError::Stale(_)) => Ok(()),
-            Err(EngineError::UnknownTable(id)) if !self.current_metadata().stores_table(id) => {
+            Err(EngineError::UnknownTable(id))
+                if !self.context.current_metadata().stores_table(id) =>
+            {
                 Ok(())
             }
             applied => applied,
@@ -49,7 +55,8 @@ impl<W: World> LocalReplica<W> {
 
     /// Makes all acknowledged writes durable, whatever the sync mode.
     pub(crate) async fn sync_log(&self) -> Result<(), EngineError> {
-        self.engine()
+        self.context
+            .engine()
             .write_mark(batches_table_id(), TokenRange::FULL)
             .await
             .map(drop)

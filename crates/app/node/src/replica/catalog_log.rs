@@ -10,19 +10,20 @@ use std::sync::atomic::Ordering;
 impl<W: World> LocalReplica<W> {
     /// Logs the catalog of metadata that is about to be published. A failure must not delay that.
     pub(super) async fn log_changed_catalog(&self, metadata: &Metadata) {
-        if metadata.needs_archive_catalog(&self.current_metadata())
+        if metadata.needs_archive_catalog(&self.context.current_metadata())
             && let Err(error) = self
+                .context
                 .engine()
                 .log_catalog(metadata.archive_catalog().encode())
                 .await
         {
             tracing::warn!(%error, "failed to write the schema to the commit log for the archive");
-            self.inner().lacks_catalog.store(true, Ordering::Relaxed);
+            self.lacks_catalog.store(true, Ordering::Relaxed);
         }
     }
 
     /// Returns whether a catalog could not be logged since the last call.
     pub(crate) fn take_missing_catalog(&self) -> bool {
-        self.inner().lacks_catalog.swap(false, Ordering::Relaxed)
+        self.lacks_catalog.swap(false, Ordering::Relaxed)
     }
 }

@@ -10,6 +10,7 @@ use quorate_cluster::Metadata;
 use quorate_engine::{Engine, EngineError};
 use quorate_types::{Epoch, TableId, TokenRange};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The blob that stores [`CleanupState`].
 const CLEANUP_BLOB: &str = "movement";
@@ -46,31 +47,34 @@ impl CleanupState {
 impl<W: World> LocalReplica<W> {
     /// Deletes this node's old data in the ranges that it gains. Called before `metadata` is published
     /// (**MO1**).
-    pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), StorageError> {
-        let known = self.current_metadata();
+    pub(crate) async fn clear_gained(
+        self: &Arc<Self>,
+        metadata: &Metadata,
+    ) -> Result<(), StorageError> {
+        let known = self.context.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
-            self.inner().acceptor.ranges_have_moved(self).await?;
+            self.acceptor.ranges_have_moved(self).await?;
             self.record_participation().await;
         }
         let Some(movement) = &metadata.movement else {
             return Ok(());
         };
-        let cleared = CleanupState::load(self.world())?;
+        let cleared = CleanupState::load(&self.context.world)?;
         if cleared.gained_for == movement.id {
             return Ok(());
         }
-        let gained = metadata.ranges_gained_by(self.me());
+        let gained = metadata.ranges_gained_by(self.context.me());
         if !gained.is_empty() {
             self.clear(gained).await?;
-            self.inner().counter_listener.ranges_cleared(self.world());
+            self.counter_listener.ranges_cleared(&self.context.world);
             self.begin_diversion(metadata);
         }
         let cleared = CleanupState {
             gained_for: movement.id,
             ..cleared
         };
-        cleared.persist(self.world()).await
+        cleared.persist(&self.context.world).await
     }
 
     /// Durably removes the rows and repair watermarks of these ranges.
@@ -80,7 +84,7 @@ impl<W: World> LocalReplica<W> {
     ) -> Result<(), StorageError> {
         self.remove_watermarks(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
-            match self.engine().clear(table, ranges).await {
+            match self.context.engine().clear(table, ranges).await {
                 // The table was dropped, so there is nothing to delete.
                 Ok(()) | Err(EngineError::UnknownTable(_)) => Ok(()),
                 Err(failure) => Err(StorageError::Engine(failure)),
@@ -90,14 +94,14 @@ impl<W: World> LocalReplica<W> {
     }
 }
 
-impl<W: World> MetadataListener for LocalReplica<W> {
+impl<W: World> MetadataListener for Arc<LocalReplica<W>> {
     fn before_publish<'a>(
         &'a self,
         metadata: &'a Metadata,
     ) -> BoxFuture<'a, Result<(), ListenerError>> {
         Box::pin(async move {
             self.clear_gained(metadata).await?;
-            self.record_removed_replicas(metadata).await?;
+            self.context.record_removed_replicas(metadata).await?;
             self.log_changed_catalog(metadata).await;
             Ok(())
         })

@@ -66,16 +66,19 @@ impl<W: World> LocalReplica<W> {
     pub(super) fn begin_diversion(&self, metadata: &Metadata) {
         let is_new = metadata
             .nodes
-            .get(&self.me())
+            .get(&self.context.me())
             .is_some_and(|node| !node.state.owns_ranges());
         let streams = metadata.movement.as_ref().is_some_and(|movement| {
-            movement.step == MovementStep::Copying && movement.waits_for.contains(&self.me())
+            movement.step == MovementStep::Copying
+                && movement.waits_for.contains(&self.context.me())
         });
         // An earlier release would not apply the writes after a downgrade.
         if is_new && streams && metadata.level >= Level::BACKUPS {
-            let diversion = &self.inner().diversion;
-            let mut tables: BTreeSet<_> =
-                metadata.ranges_gained_by(self.me()).into_keys().collect();
+            let diversion = &self.diversion;
+            let mut tables: BTreeSet<_> = metadata
+                .ranges_gained_by(self.context.me())
+                .into_keys()
+                .collect();
             tables.retain(|id| has_no_indexes(metadata, *id));
             diversion
                 .bytes_left
@@ -86,22 +89,25 @@ impl<W: World> LocalReplica<W> {
     }
 
     fn diverted_bytes_max(&self) -> u64 {
-        self.world().free_bytes().map_or(u64::MAX, |free| free / 4)
+        self.context
+            .world
+            .free_bytes()
+            .map_or(u64::MAX, |free| free / 4)
     }
 
     /// Returns whether the next streamed rows of a table should be ingested. If not, its writes are no longer diverted.
-    pub(crate) async fn keeps_diverting(&self, table: TableId) -> Result<bool, EngineError> {
+    pub(crate) async fn keeps_diverting(
+        self: &Arc<Self>,
+        table: TableId,
+    ) -> Result<bool, EngineError> {
         // Draining needs disk space, so it must happen before the streamed rows use that up.
-        if self
-            .engine()
-            .hint_summary()
-            .iter()
-            .any(|hints| hints.target == self.me() && hints.bytes > self.diverted_bytes_max())
-        {
+        if self.context.engine().hint_summary().iter().any(|hints| {
+            hints.target == self.context.me() && hints.bytes > self.diverted_bytes_max()
+        }) {
             self.drain_diverted().await?;
         }
-        let mut tables = lock(&self.inner().diversion.tables);
-        if !has_no_indexes(&self.current_metadata(), table) {
+        let mut tables = lock(&self.diversion.tables);
+        if !has_no_indexes(&self.context.current_metadata(), table) {
             tables.remove(&table);
         }
         Ok(tables.contains(&table))
@@ -115,31 +121,31 @@ impl<W: World> LocalReplica<W> {
         on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
     ) {
         let hint = Hint {
-            created_millis: self.write_millis(),
+            created_millis: self.context.clock.write_millis(),
             gc_grace_secs: 0,
             mutation: mutation.bytes().clone(),
         };
-        let stored = self.engine().store_hint(self.me(), hint);
-        self.world().spawn(async move {
+        let stored = self.context.engine().store_hint(self.context.me(), hint);
+        self.context.world.spawn(async move {
             on_complete(stored.await);
             drop(guard);
         });
     }
 
     /// Ends the diversion and applies the diverted writes (**DV1**). A node whose bootstrap was aborted discards them.
-    pub(crate) async fn drain_diverted(&self) -> Result<(), EngineError> {
-        let (diversion, engine) = (&self.inner().diversion, self.engine());
+    pub(crate) async fn drain_diverted(self: &Arc<Self>) -> Result<(), EngineError> {
+        let (diversion, engine) = (&self.diversion, self.context.engine());
         lock(&diversion.tables).clear();
         diversion.is_active.store(false, Ordering::Release);
         let _draining = diversion.in_flight.write().await;
         while engine
             .hint_summary()
             .iter()
-            .any(|hints| hints.target == self.me() && hints.hints > 0)
+            .any(|hints| hints.target == self.context.me() && hints.hints > 0)
         {
-            let page = engine.hints(self.me(), PAGE_BYTES).await?;
+            let page = engine.hints(self.context.me(), PAGE_BYTES).await?;
             let Some(&(end, _)) = page.last() else { break };
-            if !self.has_left(self.me()) {
+            if !self.context.cluster.has_left(self.context.me()) {
                 let mutations = page
                     .into_iter()
                     .map(|(_, hint)| EncodedMutation::decode(hint.mutation));
@@ -149,7 +155,7 @@ impl<W: World> LocalReplica<W> {
                 self.apply_all(mutations).await?;
                 self.sync_log().await?;
             }
-            engine.hints_delivered(self.me(), end).await?;
+            engine.hints_delivered(self.context.me(), end).await?;
         }
         Ok(())
     }

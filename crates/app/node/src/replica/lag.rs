@@ -14,12 +14,12 @@ impl<W: World> LocalReplica<W> {
         command: ReadCommand,
     ) -> Result<(DataReply, ReplicaLag), PeerFailure> {
         let (table, range) = (command.table, command.target.tokens());
-        let mut lag = self.replica_lag(table, range);
+        let mut lag = self.context.lag.replica_lag(table, range);
         let reply = self.read_locally(command).await?;
         if ProtocolBug::LagAfterRows.is_injected() {
-            lag = self.replica_lag(table, range);
+            lag = self.context.lag.replica_lag(table, range);
         }
-        if lag.run != self.run() {
+        if lag.run != self.context.lag.run() {
             return Err(PeerFailure::new(
                 FailureReason::NodeDown,
                 "the replica was fenced during the read",

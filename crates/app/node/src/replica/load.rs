@@ -12,16 +12,18 @@ impl<W: World> LocalReplica<W> {
     /// Counts a client request, and returns the current time if it is sampled.
     #[inline]
     pub(super) fn begin_load_sample(&self) -> Option<Monotonic> {
-        let number = self.inner().client_requests.fetch_add(1, Ordering::Relaxed);
-        number.is_multiple_of(SAMPLE_INTERVAL).then(|| self.now())
+        let number = self.client_requests.fetch_add(1, Ordering::Relaxed);
+        number
+            .is_multiple_of(SAMPLE_INTERVAL)
+            .then(|| self.context.now())
     }
 
     /// Records the latency of a request, if it was sampled.
     #[inline]
     pub(super) fn end_load_sample(&self, begun: Option<Monotonic>) {
         if let Some(begun) = begun {
-            let now = self.now();
-            self.latencies().record_local(now, now.since(begun));
+            let now = self.context.now();
+            self.context.latencies().record_local(now, now.since(begun));
         }
     }
 }
@@ -41,7 +43,7 @@ mod tests {
             (cluster.table().id, context.epoch()),
             ReadTarget::Copy(TokenRange::FULL),
         );
-        let command = ReadCommand::all_of(plan, target, context.now_in_seconds(), 1 << 20);
+        let command = ReadCommand::all_of(plan, target, context.clock.now_in_seconds(), 1 << 20);
         let deadline = Deadline(begun.after(Duration::from_secs(10)));
         for _ in 0..2 {
             node.replica()

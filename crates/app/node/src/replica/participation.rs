@@ -13,10 +13,10 @@ const BLOB: &str = "repaired";
 impl<W: World> LocalReplica<W> {
     /// Returns the recorded time, which is zero without a record, or `None` if it cannot be known.
     fn participated_at(&self) -> Option<u32> {
-        if self.peek().level < Level::REPAIR_PARTICIPATION {
+        if self.context.peek().level < Level::REPAIR_PARTICIPATION {
             return None;
         }
-        match self.world().load_blob(BLOB).ok()? {
+        match self.context.world.load_blob(BLOB).ok()? {
             Some(bytes) => bytes.first_chunk().copied().map(u32::from_be_bytes),
             None => Some(0),
         }
@@ -24,16 +24,17 @@ impl<W: World> LocalReplica<W> {
 
     /// Records the current time, unless this directory may be an old copy.
     pub(super) async fn record_participation(&self) {
-        if self.peek().level < Level::REPAIR_PARTICIPATION || self.fence().may_be_outdated() {
+        let context = &self.context;
+        if context.peek().level < Level::REPAIR_PARTICIPATION || context.fence.may_be_outdated() {
             return;
         }
         let mut recorded_at = self.repair_state().participation.lock().await;
-        let now = self.now_in_seconds().0;
+        let now = context.clock.now_in_seconds().0;
         if recorded_at.abs_diff(now) < PARTICIPATION_INTERVAL_SECS {
             return;
         }
-        match self
-            .world()
+        match context
+            .world
             .persist_blob(BLOB, Bytes::copy_from_slice(&now.to_be_bytes()))
             .await
         {
@@ -46,14 +47,15 @@ impl<W: World> LocalReplica<W> {
 
     /// Returns the times from which recovery decides which writes to hand over.
     pub(crate) fn directory_history(&self) -> DirectoryHistory {
-        let started_secs = u32::try_from(self.started_micros() / 1_000_000).unwrap_or(0);
-        let generations = self.fence().earlier_generations().into_iter();
+        let started_secs =
+            u32::try_from(self.context.clock.started_micros() / 1_000_000).unwrap_or(0);
+        let generations = self.context.fence.earlier_generations().into_iter();
         DirectoryHistory {
             participated_at: self.participated_at(),
             earlier_starts: generations
                 .filter_map(|generation| u32::try_from(generation.0).ok())
                 .collect(),
-            serving_since: self.has_served().then_some(started_secs),
+            serving_since: self.context.has_served().then_some(started_secs),
         }
     }
 }

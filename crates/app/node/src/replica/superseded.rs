@@ -14,6 +14,7 @@ use quorate_engine::{Engine, EngineError};
 use quorate_system::SupersededWrite;
 use quorate_verify::Superseded;
 use std::pin::pin;
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// The rate at which suspects are checked.
@@ -26,7 +27,7 @@ type Acknowledgement = Result<Option<Superseded>, PeerFailure>;
 impl<W: World> LocalReplica<W> {
     /// Like [`Self::apply_planned`], and reports whether the write was found to be superseded.
     pub(crate) async fn apply_client_write(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
         always_check: bool,
     ) -> Acknowledgement {
@@ -42,7 +43,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Like [`Self::apply_client_write`], but calls `on_complete` once, on any thread. The callback must not block.
     pub(crate) fn apply_client_write_then(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
         always_check: bool,
         on_complete: impl FnOnce(Acknowledgement) + Send + 'static,
@@ -67,19 +68,19 @@ impl<W: World> LocalReplica<W> {
     /// Starts the check on a task of its own, because the caller may be the commit log's thread.
     #[cold]
     fn check_superseded(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
         is_requested: bool,
         on_complete: Box<dyn FnOnce(Acknowledgement) + Send>,
     ) {
-        let metadata = self.peek();
+        let metadata = self.context.peek();
         let Some(table) = metadata.table_by_id(mutation.table).filter(|table| {
-            has_plain_rows(table) && (is_requested || self.inner().suspect_checks.admit(self.now()))
+            has_plain_rows(table) && (is_requested || self.suspect_checks.admit(self.context.now()))
         }) else {
             return on_complete(Ok(None));
         };
         let (replica, has_clustering) = (self.clone(), !table.clustering().is_empty());
-        self.world().spawn(async move {
+        self.context.world.spawn(async move {
             let superseded = replica.find_superseded(&mutation, has_clustering).await;
             on_complete(Ok(superseded));
         });
@@ -90,14 +91,15 @@ impl<W: World> LocalReplica<W> {
         mutation: &EncodedMutation,
         has_clustering: bool,
     ) -> Option<Superseded> {
-        let read = pin!(self.engine().read(Superseded::read(
+        let read = pin!(self.context.engine().read(Superseded::read(
             mutation,
             has_clustering,
-            self.now_in_seconds()
+            self.context.clock.now_in_seconds()
         )?));
         let timeout = pin!(
-            self.world()
-                .sleep(self.config().write_timeout / TIMEOUT_DIVISOR)
+            self.context
+                .world
+                .sleep(self.context.config.write_timeout / TIMEOUT_DIVISOR)
         );
         let Either::Left((Ok(stored), _)) = select(read, timeout).await else {
             return None;
@@ -106,12 +108,12 @@ impl<W: World> LocalReplica<W> {
         let write = SupersededWrite {
             table: mutation.table,
             token: mutation.token(),
-            detected_millis: self.unix_millis(),
+            detected_millis: self.context.clock.unix_millis(),
             written: superseded.written,
             winner: superseded.winner,
         };
-        self.superseded_log().add(write, superseded.is_race());
-        self.metrics().superseded_write(mutation.table);
+        self.context.superseded_log.add(write, superseded.is_race());
+        self.context.metrics.superseded_write(mutation.table);
         Some(superseded)
     }
 }

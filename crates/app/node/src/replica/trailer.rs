@@ -9,7 +9,7 @@ use quorate_internode::PeerReply;
 impl<W: World> LocalReplica<W> {
     /// Returns whether all nodes can read reply trailers.
     pub(crate) fn sends_trailers(&self) -> bool {
-        self.peek().level >= Level::REPORTS
+        self.context.peek().level >= Level::REPORTS
     }
 
     /// Adds the counts of `read` to its reply, unless it examined at most one row and no tombstone.

@@ -20,7 +20,7 @@ use quorate_types::sync::lock;
 use quorate_types::{Epoch, FailureReason, NowInSeconds, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The blob with the watermarks that tombstone GC has used.
@@ -84,7 +84,7 @@ impl RepairState {
 
 impl<W: World> LocalReplica<W> {
     pub(crate) fn repair_state(&self) -> &RepairState {
-        &self.inner().repair_state
+        &self.repair_state
     }
 
     /// Returns the time, in seconds, before which tombstones may be purged throughout a range. Reads omit
@@ -95,7 +95,7 @@ impl<W: World> LocalReplica<W> {
         table: &TableSchema,
         range: TokenRange,
     ) -> u32 {
-        let now = self.now_in_seconds();
+        let now = self.context.clock.now_in_seconds();
         let by_age = metadata.purge_by_age(table, now);
         by_age.unwrap_or_else(|| {
             let watermarks = self.repair_state().watermarks.load();
@@ -106,13 +106,13 @@ impl<W: World> LocalReplica<W> {
     /// Returns the time, in seconds, before which decided Paxos state may be purged throughout a range. Even a single
     /// replica uses only recorded cutoffs, because [`Self::paxos_floor_micros`] must cover them.
     pub(crate) fn paxos_purge_before(&self, table: TableId, range: TokenRange) -> u32 {
-        let now = self.now_in_seconds();
+        let now = self.context.clock.now_in_seconds();
         let cutoff = self
             .repair_state()
             .watermarks
             .load()
             .purge_before(table, range, now);
-        if self.peek().level >= Level::PAXOS_PURGE && cutoff <= now.0 {
+        if self.context.peek().level >= Level::PAXOS_PURGE && cutoff <= now.0 {
             cutoff
         } else {
             0
@@ -129,11 +129,14 @@ impl<W: World> LocalReplica<W> {
     /// which could otherwise resurrect deleted data. For a replicated table, see [`replicated_grace_secs`].
     pub(crate) fn grace_secs(&self, table: &TableSchema) -> u32 {
         let grace_secs = table.options.gc_grace_secs();
-        let is_alone = self.peek().purge_by_age(table, self.now_in_seconds());
+        let is_alone = self
+            .context
+            .peek()
+            .purge_by_age(table, self.context.clock.now_in_seconds());
         if is_alone.is_some() {
             return grace_secs;
         }
-        let config = self.config();
+        let config = &self.context.config;
         replicated_grace_secs(grace_secs, config.hints.window, config.purge_delay)
     }
 
@@ -144,17 +147,17 @@ impl<W: World> LocalReplica<W> {
 
     /// Persists the watermarks, so that this node never accepts a late write whose tombstone it has purged.
     pub(crate) async fn persist_watermarks(&self) -> Result<(), StorageError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let repair_state = self.repair_state();
         repair_state
             .change(|watermarks| watermarks.retain(|table| metadata.table_by_id(table).is_some()));
         let bytes = repair_state.watermarks.load().encode();
-        Ok(self.world().persist_blob(BLOB, bytes.into()).await?)
+        Ok(self.context.world.persist_blob(BLOB, bytes.into()).await?)
     }
 
     /// Like [`Self::persist_watermarks`], but after a delay that batches the changes. A node that lost its
     /// watermarks would return tombstones that the others omit, and cause read repairs until the next repair.
-    fn persist_watermarks_soon(&self) {
+    fn persist_watermarks_soon(self: &Arc<Self>) {
         if self
             .repair_state()
             .is_persist_scheduled
@@ -163,8 +166,8 @@ impl<W: World> LocalReplica<W> {
             return;
         }
         let replica = self.clone();
-        self.world().spawn(async move {
-            replica.world().sleep(replica.config().purge_delay / 2).await;
+        self.context.world.spawn(async move {
+            replica.context.world.sleep(replica.context.config.purge_delay / 2).await;
             replica.repair_state().is_persist_scheduled.store(false, Ordering::Relaxed);
             if let Err(why) = replica.persist_watermarks().await {
                 tracing::warn!(why = why.to_string(), "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
@@ -174,7 +177,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Records, for each range, the time before which tombstones are about to be purged by age alone.
     pub(crate) fn record_age_cutoffs(&self, ranges: &[(TableId, TokenRange, u32)]) {
-        let now = self.now_in_seconds();
+        let now = self.context.clock.now_in_seconds();
         self.repair_state().change(|watermarks| {
             for (table, range, purge_before_secs) in ranges {
                 let watermark = RepairWatermark {
@@ -202,13 +205,18 @@ impl<W: World> LocalReplica<W> {
 
     /// Applies repair data, unless tombstones that cover it may have been purged since it was read.
     pub(crate) async fn apply_repair(
-        &self,
+        self: &Arc<Self>,
         mutation: EncodedMutation,
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
         let (table, token) = (mutation.table, mutation.token());
         let watermarks = self.repair_state().watermarks.load_full();
-        if watermarks.is_read_before_watermark(table, token, read_at, self.now_in_seconds()) {
+        if watermarks.is_read_before_watermark(
+            table,
+            token,
+            read_at,
+            self.context.clock.now_in_seconds(),
+        ) {
             let message = "the repair data was rejected as too old: tombstones that cover it may have been purged since it was read";
             return Err(PeerFailure::new(FailureReason::Timeout, message));
         }
@@ -219,13 +227,13 @@ impl<W: World> LocalReplica<W> {
     /// this node. Refuses to raise the watermark of a range that is being recovered, because only the old watermark
     /// shows that the range must be emptied (**RC2**).
     pub(crate) async fn state_of_range(
-        &self,
+        self: &Arc<Self>,
         (table, epoch): (TableId, Epoch),
         range: TokenRange,
         command: RangeCommand,
     ) -> Result<ReplicaState, PeerFailure> {
         if let RangeCommand::SetWatermark(report) = command
-            && self.fence().is_recovering(table, range)
+            && self.context.fence.is_recovering(table, range)
             && report.purge_before_secs > self.newest_watermark(table, range).purge_before_secs
         {
             return Err(WatermarkError::OutdatedRows.into());
@@ -236,7 +244,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Sets the watermark of a range that recovery has just emptied.
     pub(crate) async fn set_watermark_of_emptied(
-        &self,
+        self: &Arc<Self>,
         planned: (TableId, Epoch),
         range: TokenRange,
         report: WatermarkReport,
@@ -248,18 +256,18 @@ impl<W: World> LocalReplica<W> {
     }
 
     async fn execute_range_command(
-        &self,
+        self: &Arc<Self>,
         (table, epoch): (TableId, Epoch),
         range: TokenRange,
         command: RangeCommand,
     ) -> Result<ReplicaState, PeerFailure> {
         let admitted = self.admit_planned(Access::Write, (table, epoch), || range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
-        let now = self.now_in_seconds();
+        let now = self.context.clock.now_in_seconds();
         match command {
             RangeCommand::GetState => {}
             RangeCommand::Flush => {
-                self.engine().flush(Some(table)).await?;
+                self.context.engine().flush(Some(table)).await?;
                 self.record_participation().await;
             }
             RangeCommand::SetWatermark(message) => {
@@ -270,7 +278,7 @@ impl<W: World> LocalReplica<W> {
                 self.repair_state().failures().remove(&(table, range.end()));
             }
         }
-        let mark = self.engine().write_mark(table, range).await?;
+        let mark = self.context.engine().write_mark(table, range).await?;
         if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
@@ -279,17 +287,17 @@ impl<W: World> LocalReplica<W> {
             watermark: WatermarkReport::of(watermarks.newest(table, range), now),
             watermark_boundary: watermarks.first_boundary(table, range),
             mark,
-            is_recovering: self.fence().is_recovering(table, range),
+            is_recovering: self.context.fence.is_recovering(table, range),
         })
     }
 
     /// Removes expired comparisons, and the failures of dropped tables.
     pub(crate) fn expire_repair_history(&self) {
-        let exists = |table| self.peek().table_by_id(table).is_some();
+        let exists = |table| self.context.peek().table_by_id(table).is_some();
         self.repair_state()
             .failures()
             .retain(|(table, _), _| exists(*table));
-        let now = self.now();
+        let now = self.context.now();
         self.repair_state().history().expire(now);
     }
 }

@@ -59,13 +59,10 @@ const IDLE_PAUSE_MAX: Duration = Duration::from_secs(10);
 const STORE_OUTAGE_MAX: Duration = Duration::from_mins(15);
 
 /// Takes snapshots, and starts, runs and reports jobs.
-#[derive(Clone)]
-pub struct BackupService<W: World>(Arc<BackupServiceInner<W>>);
-
-struct BackupServiceInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    comparer: RangeComparer<W>,
+pub struct BackupService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    comparer: Arc<RangeComparer<W>>,
     /// The jobs for which a task is running.
     running: Mutex<BTreeMap<Epoch, Arc<Progress>>>,
     /// The times at which this node learned of the snapshots that have no creation time yet.
@@ -79,18 +76,18 @@ struct BackupServiceInner<W: World> {
 /// This node's task for one job.
 #[derive(Clone)]
 struct Worker<W: World> {
-    service: BackupService<W>,
+    service: Arc<BackupService<W>>,
     id: Epoch,
     progress: Arc<Progress>,
 }
 
 impl<W: World> BackupService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        comparer: &RangeComparer<W>,
-    ) -> Self {
-        Self(Arc::new(BackupServiceInner {
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        comparer: &Arc<RangeComparer<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             comparer: comparer.clone(),
@@ -99,21 +96,17 @@ impl<W: World> BackupService<W> {
             archive: Mutex::default(),
             timelines: Mutex::default(),
             restore_lock: tokio::sync::Mutex::default(),
-        }))
-    }
-
-    fn context(&self) -> &NodeContext<W> {
-        &self.0.context
+        })
     }
 
     /// Starts a task for every new job, until the node stops.
-    pub(crate) async fn follow_jobs(self) {
-        let (context, mut has_scheduler) = (self.context(), false);
+    pub(crate) async fn follow_jobs(self: Arc<Self>) {
+        let (context, mut has_scheduler) = (&self.context, false);
         loop {
             let metadata = context.current_metadata();
             self.note_undated_snapshots(&metadata);
             for id in metadata.backups.jobs.keys().copied() {
-                lock(&self.0.running).entry(id).or_insert_with(|| {
+                lock(&self.running).entry(id).or_insert_with(|| {
                     let progress = Arc::new(Progress::new(id, context.now()));
                     let worker = Worker {
                         service: self.clone(),
@@ -137,8 +130,8 @@ impl<W: World> BackupService<W> {
     /// Waits until the metadata satisfies a condition.
     async fn until(&self, is_met: impl Fn(&Metadata) -> bool) {
         loop {
-            let moved = self.0.metadata_service.log().moved.notified();
-            if is_met(&self.context().current_metadata()) {
+            let moved = self.metadata_service.log().moved.notified();
+            if is_met(&self.context.current_metadata()) {
                 return;
             }
             moved.await;
@@ -148,32 +141,28 @@ impl<W: World> BackupService<W> {
     /// Returns whether this node is the first live one, which does the work that is not divided by range. Two nodes
     /// may both think so, so that work must be safe to repeat.
     fn is_leader(&self) -> bool {
-        let (metadata, is_up) = (
-            self.context().current_metadata(),
-            self.context().liveness_check(),
-        );
+        let context = &self.context;
+        let (metadata, is_up) = (context.current_metadata(), context.liveness_check());
         let mut owners = metadata
             .nodes
             .values()
             .filter(|node| node.state.owns_ranges());
         owners
             .find(|node| is_up(node.host_id))
-            .is_some_and(|node| node.host_id == self.context().me())
+            .is_some_and(|node| node.host_id == context.me())
     }
 
     fn now_secs(&self) -> u32 {
-        let context = self.context();
+        let context = &self.context;
         context
+            .clock
             .cluster_time()
-            .unwrap_or_else(|| context.now_in_seconds())
+            .unwrap_or_else(|| context.clock.now_in_seconds())
             .0
     }
 
     async fn commit(&self, change: BackupChange) -> Result<Change, BackupError> {
-        let committed = self
-            .0
-            .metadata_service
-            .commit(Transformation::Backup(change));
+        let committed = self.metadata_service.commit(Transformation::Backup(change));
         Ok(committed.await?.0)
     }
 
@@ -194,7 +183,7 @@ impl<W: World> BackupService<W> {
     }
 
     fn access(&self, name: &str) -> Result<quorate_repository::RepositoryAccess, BackupError> {
-        let access = self.context().world().repository(name);
+        let access = self.context.world.repository(name);
         Ok(access.ok_or_else(|| BackupError::UnknownRepository(name.to_owned()))??)
     }
 
@@ -224,7 +213,7 @@ impl<W: World> BackupService<W> {
     /// Opens a repository that this cluster may write to.
     async fn open_owned(&self, name: &str) -> Result<Repository, BackupError> {
         let repository = Repository::open(self.access(name)?).await?;
-        repository.check_owner(self.context().current_metadata().cluster_id)?;
+        repository.check_owner(self.context.current_metadata().cluster_id)?;
         self.announce(name, &repository).await?;
         Ok(repository.following(self.branch()))
     }
@@ -247,8 +236,8 @@ fn ranges_of(host: HostId, placement: Vec<(TokenRange, ReplicaSet)>) -> Vec<Toke
 }
 
 impl<W: World> Worker<W> {
-    fn context(&self) -> &NodeContext<W> {
-        self.service.context()
+    fn context(&self) -> &Arc<NodeContext<W>> {
+        &self.service.context
     }
 
     /// Does this node's share of the job until the job has ended.
@@ -258,8 +247,8 @@ impl<W: World> Worker<W> {
         loop {
             let metadata = context.current_metadata();
             let job = metadata.backups.jobs.get(&self.id);
-            let Some(job) = job.filter(|_| !context.requests().is_stopping()) else {
-                lock(&self.service.0.running).remove(&self.id);
+            let Some(job) = job.filter(|_| !context.requests.is_stopping()) else {
+                lock(&self.service.running).remove(&self.id);
                 return;
             };
             match self.work(&metadata, job, &mut upload).await {
@@ -271,7 +260,7 @@ impl<W: World> Worker<W> {
             }
             let pause = (context.now().since(begun) / 20).clamp(IDLE_PAUSE_MIN, IDLE_PAUSE_MAX);
             let changed = self.service.until(|now| now.epoch > metadata.epoch);
-            select(pin!(changed), pin!(context.world().sleep(pause))).await;
+            select(pin!(changed), pin!(context.world.sleep(pause))).await;
         }
     }
 
@@ -283,7 +272,7 @@ impl<W: World> Worker<W> {
         upload: &mut Option<upload::Upload>,
     ) -> Result<(), BackupError> {
         let context = self.context();
-        if context.fence().cause().is_some() || context.has_left(context.me()) {
+        if context.fence.cause().is_some() || context.cluster.has_left(context.me()) {
             return Ok(());
         }
         if job.is_paused {
@@ -353,7 +342,7 @@ impl<W: World> Worker<W> {
                 tracing::warn!(job = self.id.0, %error, "failed to record the failure of a job; will retry");
             }
         }
-        context.world().sleep(RETRY_PAUSE).await;
+        context.world.sleep(RETRY_PAUSE).await;
     }
 
     /// Runs `work` until the job ends or is paused, or the restore `attempt` is abandoned. The work is then dropped,

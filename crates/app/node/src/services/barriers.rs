@@ -10,87 +10,68 @@ use bytes::Bytes;
 use futures_util::future::{join_all, select};
 use quorate_cluster::Level;
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_lag::{Barrier, BarrierReply, LagRequest, Wire, offset_bound};
+use quorate_lag::{Barrier, BarrierReply, LagRequest, Wire};
 use quorate_types::{Deadline, HostId, ProtocolBug};
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Exchanges the messages about replica lag.
-#[derive(Clone)]
-pub(crate) struct BarrierService<W: World>(Arc<BarrierServiceInner<W>>);
-
-struct BarrierServiceInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    hint_store: HintStore<W>,
-}
-
-impl<W: World> Deref for BarrierService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct BarrierService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    hint_store: Arc<HintStore<W>>,
 }
 
 impl<W: World> BarrierService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        hint_store: &HintStore<W>,
-    ) -> Self {
-        Self(Arc::new(BarrierServiceInner {
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        hint_store: &Arc<HintStore<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             hint_store: hint_store.clone(),
-        }))
+        })
     }
 
     /// Starts rounds of barriers until the node stops or leaves. A round does not wait for the previous one.
-    pub(crate) async fn barrier_rounds(self) {
-        while !self.requests().is_stopping() && !self.has_left(self.me()) {
-            let (begun, service) = (self.now(), self.clone());
+    pub(crate) async fn barrier_rounds(self: Arc<Self>) {
+        while !self.context.requests.is_stopping()
+            && !self.context.cluster.has_left(self.context.me())
+        {
+            let (begun, service) = (self.context.now(), self.clone());
             // An interrupted round would leave its barriers outstanding for good.
-            self.jobs().spawn_critical("barrier round", async move {
-                service.round().await;
-            });
+            self.context
+                .jobs()
+                .spawn_critical("barrier round", async move {
+                    service.round().await;
+                });
             let (interval, due) = (
-                self.world().sleep(self.interval()),
-                self.lag().barriers_due.notified(),
+                self.context
+                    .world
+                    .sleep(self.context.lag.barrier_interval(&self.context.config)),
+                self.context.lag.barriers_due(),
             );
             select(pin!(interval), pin!(due)).await;
             let pause = self
-                .config()
+                .context
+                .config
                 .barrier_interval_min
-                .saturating_sub(self.now().since(begun));
+                .saturating_sub(self.context.now().since(begun));
             if !pause.is_zero() {
-                self.world().sleep(pause).await;
+                self.context.world.sleep(pause).await;
             }
         }
     }
 
-    fn interval(&self) -> Duration {
-        let limits = (
-            self.config().barrier_interval_min,
-            self.config().barrier_interval,
-        );
-        let nodes = self.peek().present_nodes().count() as u32;
-        let (state, now) = self.lag_state();
-        state.demand.interval(limits, nodes, now)
-    }
-
     /// Sends a barrier to every node, and returns whether all confirmed delivery. The future must not be cancelled.
-    pub(crate) async fn round(self) -> bool {
-        let metadata = self.current_metadata();
+    pub(crate) async fn round(self: Arc<Self>) -> bool {
+        let metadata = self.context.current_metadata();
         if metadata.level < Level::CONSISTENCY {
             return false;
         }
-        let barrier = {
-            let (mut state, now) = self.lag_state();
-            state.demand.next_barrier(now)
-        };
+        let barrier = self.context.lag.next_barrier();
         let sends: Vec<_> = metadata
             .present_nodes()
             .map(|node| self.send(node.host_id, barrier.clone()))
@@ -98,63 +79,49 @@ impl<W: World> BarrierService<W> {
         !join_all(sends).await.contains(&false)
     }
 
-    async fn send(&self, host: HostId, mut barrier: Barrier) -> bool {
-        let sent = {
-            let (mut state, now) = self.lag_state();
-            // A gap that opens after the state was saved must not be acknowledged.
-            match state.tracker.begin_barrier(host) {
-                Some(acknowledged) if !state.is_saved => barrier.acknowledged = acknowledged,
-                _ => return false,
-            }
-            now
+    async fn send(self: &Arc<Self>, host: HostId, mut barrier: Barrier) -> bool {
+        let Some(sent) = self.context.lag.begin_barrier(host, &mut barrier) else {
+            return false;
         };
-        let sent_micros = self.world().unix_micros();
-        let reply = if host == self.me() {
+        let sent_micros = self.context.world.unix_micros();
+        let reply = if host == self.context.me() {
             Some(self.answer_barrier(host, &barrier).await)
         } else {
             self.call(host, &LagRequest::Barrier(barrier))
                 .await
                 .and_then(|bytes| BarrierReply::decode(&bytes))
         };
-        let wall_micros = (sent_micros, self.world().unix_micros());
+        let wall_micros = (sent_micros, self.context.world.unix_micros());
         if let Some(reply) = &reply {
-            self.runs()
-                .observe(host, reply.run, reply.monotonic, self.now());
-            if host != self.me()
-                && self.peek().level >= Level::RUN_CLOCKS
-                && self.runs().begin_fetch(host, reply.run)
+            self.context
+                .runs
+                .observe(host, reply.run, reply.monotonic, self.context.now());
+            if host != self.context.me()
+                && self.context.peek().level >= Level::RUN_CLOCKS
+                && self.context.runs.begin_fetch(host, reply.run)
             {
-                self.world().spawn(self.clone().fetch_clocks(host));
+                self.context.world.spawn(self.clone().fetch_clocks(host));
             }
-            if reply.epoch > self.epoch() && !ProtocolBug::BarrierIgnoresEpoch.is_injected() {
-                Box::pin(self.0.metadata_service.catch_up_to(host, reply.epoch)).await;
-            }
-        }
-        let (mut state, now) = self.lag_state();
-        if let Some(reply) = &reply {
-            state
-                .tracker
-                .set_clock_error(host, offset_bound(wall_micros, reply.wall_micros));
-            self.lag().publish_clock_error(&state.tracker);
-            if !reply.losses.is_empty() {
-                self.lag().repair_due.notify_one();
+            if reply.epoch > self.context.epoch() && !ProtocolBug::BarrierIgnoresEpoch.is_injected()
+            {
+                Box::pin(self.metadata_service.catch_up_to(host, reply.epoch)).await;
             }
         }
-        state.tracker.end_barrier(host, sent, reply, now)
+        self.context.lag.end_barrier(host, sent, wall_micros, reply)
     }
 
     /// Learns from a peer about the runs that this node has missed, which older session tokens may name.
-    async fn fetch_clocks(self, peer: HostId) {
+    async fn fetch_clocks(self: Arc<Self>, peer: HostId) {
         let reply = self.call(peer, &LagRequest::Clocks).await;
         match reply.and_then(|bytes| Wire::decode(&bytes)) {
-            Some(clocks) => self.runs().import(clocks, self.now()),
-            None => self.runs().fetch_failed(peer),
+            Some(clocks) => self.context.runs.import(clocks, self.context.now()),
+            None => self.context.runs.fetch_failed(peer),
         }
     }
 
     /// Sends a request to a node, which may be this one. Returns `None` if there is no reply.
-    pub(crate) async fn ask(&self, host: HostId, request: LagRequest) -> Option<Bytes> {
-        if host == self.me() {
+    pub(crate) async fn ask(self: &Arc<Self>, host: HostId, request: LagRequest) -> Option<Bytes> {
+        if host == self.context.me() {
             Some(self.answer(host, request).await)
         } else {
             self.call(host, &request).await
@@ -162,12 +129,13 @@ impl<W: World> BarrierService<W> {
     }
 
     async fn call(&self, peer: HostId, request: &LagRequest) -> Option<Bytes> {
-        if !self.is_peer_up(peer) {
+        let context = &self.context;
+        if !context.is_peer_up(peer) {
             return None;
         }
         // The peer waits for its writes for up to one write timeout.
-        let deadline = Deadline(self.now().after(2 * self.config().write_timeout));
-        match self
+        let deadline = Deadline(context.now().after(2 * context.config.write_timeout));
+        match context
             .ask_peer(peer, PeerRequest::Lag(request.encode()), deadline)
             .await
         {

@@ -56,7 +56,6 @@ use quorate_types::{
     ConsistencyLevel, Deadline, FailureReason, HostId, Monotonic, RequestError, WriteType,
 };
 use std::future::Future;
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -100,61 +99,34 @@ impl<W: World> CounterListener<W> for Counters {
 }
 
 /// Coordinates and leads counter increments.
-#[derive(Clone)]
-pub(crate) struct CounterService<W: World>(Arc<CounterServiceInner<W>>);
-
-struct CounterServiceInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    replica: LocalReplica<W>,
-    writer: Writer<W>,
+pub(crate) struct CounterService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    replica: Arc<LocalReplica<W>>,
+    writer: Arc<Writer<W>>,
     counters: Arc<Counters>,
-}
-
-impl<W: World> Deref for CounterService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
 }
 
 impl<W: World> CounterService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        replica: &LocalReplica<W>,
-        writer: &Writer<W>,
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        writer: &Arc<Writer<W>>,
         counters: Arc<Counters>,
-    ) -> Self {
-        Self(Arc::new(CounterServiceInner {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             writer: writer.clone(),
             counters,
-        }))
-    }
-
-    fn inner(&self) -> &CounterServiceInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
+        })
     }
 
     /// Returns the state of the counter leader.
     pub(crate) fn counters(&self) -> &Counters {
-        &self.0.counters
+        &self.counters
     }
 }
 
@@ -188,7 +160,7 @@ impl Counters {
     fn remembers_since<W: World>(&self, context: &NodeContext<W>) -> i64 {
         let lost_at = match self.records {
             Records::All => i64::MIN,
-            Records::SinceStart(begun) => context.unix_micros_at(begun),
+            Records::SinceStart(begun) => context.clock.unix_micros_at(begun),
             Records::None => i64::MAX,
         };
         let lost_at = lost_at.max(self.lost_writes_at.load(Ordering::Acquire));
@@ -198,13 +170,13 @@ impl Counters {
     /// Stores the shard id at a clean shutdown, when every shard that was sent is durable locally.
     pub(crate) async fn close<W: World>(&self, context: &NodeContext<W>) -> Result<(), BlobError> {
         let forgets_until = self.remembers_since(context).saturating_add(AGE_MAX_MICROS);
-        if context.unix_micros() < forgets_until {
+        if context.clock.unix_micros() < forgets_until {
             // An earlier shutdown was unclean, and clients may still retry operations whose records were lost
             // then.
             return Ok(());
         }
         let shard = Bytes::copy_from_slice(&self.shard.load()[..]);
-        context.world().persist_blob(SHARD_BLOB, shard).await
+        context.world.persist_blob(SHARD_BLOB, shard).await
     }
 
     /// Starts a new shard id, because this node has lost shards that other replicas may hold (**CO3**).
@@ -224,14 +196,14 @@ impl Counters {
 
     /// Starts new shards and distrusts the records of earlier operations, after a loss of data.
     pub(crate) fn assume_lost_writes<W: World>(&self, context: &NodeContext<W>) {
-        self.renew_shard_id(context.world());
+        self.renew_shard_id(&context.world);
         self.lost_writes_at
-            .store(context.unix_micros(), Ordering::Release);
+            .store(context.clock.unix_micros(), Ordering::Release);
     }
 
     /// Notes that this node was out of contact and may have missed deletions (**CO4**).
     pub(crate) fn suspect_missed_deletions<W: World>(&self, context: &NodeContext<W>) {
-        let now = context.next_timestamp().micros();
+        let now = context.clock.next_timestamp().micros();
         if context.has_served() {
             self.suspect_before.fetch_max(now, Ordering::AcqRel);
         } else {
@@ -249,7 +221,7 @@ impl Counters {
     /// Sends each increment to its leader. With an idempotency key, each is applied at most once.
     pub(crate) async fn increment<W: World>(
         &self,
-        service: &CounterService<W>,
+        service: &Arc<CounterService<W>>,
         request: &WriteRequest,
         increments: Vec<Mutation>,
         operation: Option<Operation>,
@@ -263,7 +235,7 @@ impl Counters {
             )));
         }
         // Check that every partition has enough live replicas before any increment is applied.
-        let mut planned = service.writer().plan_writes(request, increments)?;
+        let mut planned = service.writer.plan_writes(request, increments)?;
         if planned.len() == 1
             && let Some(planned) = planned.pop()
         {
@@ -294,7 +266,7 @@ impl Counters {
     /// Applies one partition's increments, planning again until its leaders accept the plan.
     async fn increment_one<W: World>(
         &self,
-        service: &CounterService<W>,
+        service: &Arc<CounterService<W>>,
         request: &WriteRequest,
         mut planned: PlannedWrite,
         operation: Option<Operation>,
@@ -308,23 +280,24 @@ impl Counters {
                 Err(AttemptError::Failed(error)) => return Err(error),
                 Err(AttemptError::StalePlan(host, timeout_error)) => (host, timeout_error),
             };
-            if !service.writer().replan(&mut request, host).await {
+            if !service.writer.replan(&mut request, host).await {
                 return Err(timeout_error);
             }
             let increment = EncodedMutation::decode(increment)
                 .map_err(|corruption| RequestError::Server(corruption.to_string()))?;
             let increment = increment.planned_under(request.metadata.epoch);
-            planned = service.writer().plan_write(&request, increment, made)?;
+            planned = service.writer.plan_write(&request, increment, made)?;
         }
     }
 
     async fn increment_as_planned<W: World>(
         &self,
-        service: &CounterService<W>,
+        service: &Arc<CounterService<W>>,
         request: &WriteRequest,
         planned: PlannedWrite,
         operation: Option<Operation>,
     ) -> Result<Option<Box<Receipt>>, AttemptError> {
+        let context = &service.context;
         let required = planned.plan.block_for.total();
         let admission = match operation {
             None => None,
@@ -341,22 +314,22 @@ impl Counters {
         let mut is_refused = false;
         let last_choice = leaders.last().map(|leader| leader.host_id);
         for leader in leaders {
-            if leader.host_id == service.me() {
+            if leader.host_id == context.me() {
                 let led = lead(service, request, planned.clone(), attempt).await?;
                 if let LeaderOutcome::Counted(receipt) = led {
                     return Ok(receipt);
                 }
-                if attempt.is_none() && service.epoch() > request.metadata.epoch {
-                    return Err(AttemptError::StalePlan(service.me(), all_declined()));
+                if attempt.is_none() && context.epoch() > request.metadata.epoch {
+                    return Err(AttemptError::StalePlan(context.me(), all_declined()));
                 }
                 is_refused = true;
                 continue;
             }
             // CO1: once the increment is sent, no other leader can take over.
             if attempt.is_none()
-                && service.silence().is_unprobed(leader.host_id)
+                && context.silence.is_unprobed(leader.host_id)
                 && last_choice != Some(leader.host_id)
-                && Box::pin(service.turns_silent(leader.host_id, request.deadline)).await
+                && Box::pin(context.turns_silent(leader.host_id, request.deadline)).await
             {
                 continue;
             }
@@ -367,7 +340,7 @@ impl Counters {
                 wants_holders: request.wants_holders()
                     && request.metadata.level >= Level::CONSISTENCY,
             };
-            let asked = service.ask_peer(leader.host_id, message, request.deadline);
+            let asked = context.ask_peer(leader.host_id, message, request.deadline);
             let reply = asked.await;
             record_leader(service, request, leader.host_id, reply.is_ok());
             let failure = match reply {
@@ -414,7 +387,7 @@ impl Counters {
     /// Returns whether an operation was applied on this node. If not, no earlier attempt at it will be.
     pub(crate) async fn promise<W: World>(
         &self,
-        service: &CounterService<W>,
+        service: &Arc<CounterService<W>>,
         increment: Bytes,
         attempt: Attempt,
         deadline: Deadline,
@@ -442,25 +415,26 @@ impl Counters {
     /// Leads an increment that a peer coordinates. After the reply `NotCounted`, another replica may lead it.
     pub(crate) async fn lead_for<W: World>(
         &self,
-        service: &CounterService<W>,
+        service: &Arc<CounterService<W>>,
         from: HostId,
         mutation: Bytes,
         (level, wants_holders): (ConsistencyLevel, bool),
         attempt: Option<Attempt>,
         timeout: Duration,
     ) -> Result<PeerReply, PeerFailure> {
+        let context = &service.context;
         let increment = EncodedMutation::decode(mutation)?;
         service
-            .metadata_service()
+            .metadata_service
             .wait_for_plan_epoch(from, increment.epoch, None)
             .await?;
         let request = WriteRequest {
-            metadata: service.current_metadata(),
+            metadata: context.current_metadata(),
             level,
             write_type: WriteType::Counter,
-            timestamp: service.next_timestamp(),
-            started: service.now(),
-            deadline: Deadline(service.now().after(timeout)),
+            timestamp: context.clock.next_timestamp(),
+            started: context.now(),
+            deadline: Deadline(context.now().after(timeout)),
             wants_receipt: wants_holders,
             recorder: Recorder::default(),
             session: Session::default(),
@@ -468,12 +442,13 @@ impl Counters {
         let replicas = request
             .metadata
             .replicas_in(increment.table, increment.token());
-        if replicas.is_some_and(|set| !set.is_natural(service.me())) {
+        if replicas.is_some_and(|set| !set.is_natural(context.me())) {
             return Err(PeerFailure::stale());
         }
         let lead = async {
-            let writer = service.writer();
-            let planned = match writer.plan_write(&request, increment, service.write_millis()) {
+            let writer = &service.writer;
+            let planned = match writer.plan_write(&request, increment, context.clock.write_millis())
+            {
                 // The coordinator saw enough live replicas, so another leader may see them too.
                 Err(RequestError::Unavailable { .. }) => return Ok(PeerReply::NotCounted),
                 planned => planned?,
@@ -506,7 +481,7 @@ fn leaders<'p, W: World>(
     planned: &'p PlannedWrite,
     admitted: Option<&[HostId]>,
 ) -> Vec<&'p Arc<Replica>> {
-    let here = &service.identity().datacenter;
+    let here = &service.context.identity().datacenter;
     let replicas = request
         .metadata
         .replicas_in(planned.mutation.table, planned.mutation.token());
@@ -520,8 +495,8 @@ fn leaders<'p, W: World>(
     let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();
     leaders.sort_by_key(|replica| {
         (
-            service.is_impaired(replica.host_id),
-            service.silence().contains(replica.host_id),
+            service.context.health.is_impaired(replica.host_id),
+            service.context.silence.contains(replica.host_id),
             replica.datacenter != *here,
         )
     });
@@ -534,7 +509,8 @@ async fn within<W: World, T>(
     deadline: Deadline,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let late = pin!(service.world().sleep(deadline.remaining(service.now())));
+    let context = &service.context;
+    let late = pin!(context.world.sleep(deadline.remaining(context.now())));
     match select(pin!(work), late).await {
         Either::Left((done, _)) => Some(done),
         Either::Right(_) => None,
@@ -550,7 +526,7 @@ enum LeaderOutcome {
 
 /// Applies a planned increment locally and replicates it. The work continues after the request has timed out.
 async fn lead<W: World>(
-    service: &CounterService<W>,
+    service: &Arc<CounterService<W>>,
     request: &WriteRequest,
     planned: PlannedWrite,
     attempt: Option<Attempt>,
@@ -560,10 +536,10 @@ async fn lead<W: World>(
         let (service, request) = (service.clone(), request.clone());
         async move { count_and_write(&service, request, planned, attempt).await }
     };
-    let led = DetachOnDrop::new(service.world().clone(), led);
+    let led = DetachOnDrop::new(service.context.world.clone(), led);
     let led = within(service, request.deadline, led).await.flatten();
     led.unwrap_or_else(|| {
-        record_leader(service, request, service.me(), false);
+        record_leader(service, request, service.context.me(), false);
         Err(unknown(request, required))
     })
 }
@@ -581,44 +557,45 @@ fn record_leader<W: World>(
         "leader, failed"
     };
     service
-        .writer()
+        .writer
         .record_wait(request, "counter update", leader, answer);
 }
 
 /// Applies a planned increment locally and replicates the result, planning again as often as necessary.
 async fn count_and_write<W: World>(
-    service: &CounterService<W>,
+    service: &Arc<CounterService<W>>,
     mut request: WriteRequest,
     mut planned: PlannedWrite,
     attempt: Option<Attempt>,
 ) -> Result<LeaderOutcome, RequestError> {
+    let context = &service.context;
     let (table, mut counted) = (planned.mutation.table, None);
     loop {
         let (result, pending) = match counted.take() {
             Some(result) => (
                 result,
-                service.pending_change(table, planned.mutation.token()),
+                context.lag.pending_change(table, planned.mutation.token()),
             ),
             None => match count(service, &request, &planned, attempt).await? {
                 Some(applied) => applied,
                 None => return Ok(LeaderOutcome::Declined),
             },
         };
-        record_leader(service, &request, service.me(), true);
+        record_leader(service, &request, context.me(), true);
         // The increment was applied at this node's epoch at that time, which may differ from the plan's.
         let sent = if result.epoch == request.metadata.epoch {
             result.clone()
         } else {
             result.planned_under(request.metadata.epoch)
         };
-        let written = service.writer().write_counted(&request, &planned, sent);
+        let written = service.writer.write_counted(&request, &planned, sent);
         pending.finish();
         let (host, timeout_error) = match written.await {
             Ok(receipt) => return Ok(LeaderOutcome::Counted(receipt)),
             Err(AttemptError::Failed(error)) => return Err(error),
             Err(AttemptError::StalePlan(host, timeout_error)) => (host, timeout_error),
         };
-        if !service.writer().replan(&mut request, host).await {
+        if !service.writer.replan(&mut request, host).await {
             return Err(timeout_error);
         }
         // A `TRUNCATE` has removed the increment, so it must be applied again.
@@ -628,7 +605,7 @@ async fn count_and_write<W: World>(
         let (increment, made) = (planned.mutation, planned.hint.created_millis);
         let increment = increment.planned_under(request.metadata.epoch);
         planned = service
-            .writer()
+            .writer
             .plan_write(&request, increment, made)
             .map_err(|_| timeout_error)?;
     }
@@ -637,13 +614,14 @@ async fn count_and_write<W: World>(
 /// Applies a planned increment locally, and returns the mutation to replicate. `None` means that it was not
 /// applied and that this node cannot lead it.
 async fn count<W: World>(
-    service: &CounterService<W>,
+    service: &Arc<CounterService<W>>,
     request: &WriteRequest,
     planned: &PlannedWrite,
     attempt: Option<Attempt>,
 ) -> Result<Option<(EncodedMutation, PendingChange)>, RequestError> {
+    let context = &service.context;
     // A retried operation may have been applied here, in which case no other node can lead it.
-    if service.is_full(service.me()) && attempt.is_none_or(attempts::is_first) {
+    if context.health.is_full(context.me()) && attempt.is_none_or(attempts::is_first) {
         return Ok(None);
     }
     let increment = &planned.mutation;
@@ -652,9 +630,11 @@ async fn count<W: World>(
         RequestError::Server(format!("a counter update is corrupt: {corruption}"))
     })?;
     let queued = IncrementRequest::Count(increments, attempt);
-    let queues = &service.inner().counters.queues;
+    let queues = &service.counters.queues;
     // The new total can be read here before it is sent, so barriers must already wait for it.
-    let pending = service.pending_change(increment.table, increment.token());
+    let pending = context
+        .lag
+        .pending_change(increment.table, increment.token());
     match queues
         .wait(service, partition, queued, request.deadline)
         .await
@@ -686,7 +666,7 @@ async fn count<W: World>(
                 block_for: 1,
                 write_type: WriteType::Counter,
                 failures: vec![(
-                    service.identity().internode.to_string(),
+                    context.identity().internode.to_string(),
                     FailureReason::Unknown,
                 )],
             })

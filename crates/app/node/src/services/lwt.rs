@@ -46,7 +46,6 @@ use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::Voters;
 use quorate_query::BoundValue;
 use quorate_types::{ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token};
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,7 +89,7 @@ pub(crate) enum Outcome {
     Rows(DataReply),
 }
 
-impl<W: World> SerialReader for LwtService<W> {
+impl<W: World> SerialReader for Arc<LwtService<W>> {
     fn read<'a>(
         &'a self,
         request: &'a ReadRequest,
@@ -101,63 +100,36 @@ impl<W: World> SerialReader for LwtService<W> {
 }
 
 /// Coordinates lightweight transactions and serial reads, and leads their Paxos rounds.
-#[derive(Clone)]
-pub(crate) struct LwtService<W: World>(Arc<LwtServiceInner<W>>);
-
-struct LwtServiceInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    replica: LocalReplica<W>,
-    writer: Writer<W>,
+pub(crate) struct LwtService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    replica: Arc<LocalReplica<W>>,
+    writer: Arc<Writer<W>>,
     leader_queues: LeaderQueues,
     prepared: Arc<PreparedStatements>,
 }
 
-impl<W: World> Deref for LwtService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> LwtService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        replica: &LocalReplica<W>,
-        writer: &Writer<W>,
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        writer: &Arc<Writer<W>>,
         prepared: Arc<PreparedStatements>,
-    ) -> Self {
-        Self(Arc::new(LwtServiceInner {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             writer: writer.clone(),
             leader_queues: LeaderQueues::default(),
             prepared,
-        }))
-    }
-
-    fn inner(&self) -> &LwtServiceInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
+        })
     }
 
     /// Executes a serial read of one partition.
     pub(crate) async fn read_serially(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         mut command: ReadCommand,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
@@ -170,7 +142,7 @@ impl<W: World> LwtService<W> {
             serial_level: request.level,
             level: ConsistencyLevel::One,
             started: request.started,
-            compiled_after: self.now().since(request.started),
+            compiled_after: self.context.now().since(request.started),
             deadline: request.deadline,
             wants_receipt: request.wants_receipt,
             recorder: request.recorder.clone(),
@@ -189,18 +161,18 @@ impl<W: World> LwtService<W> {
 
     /// Returns whether no fault is known that would delay a replica's part in a round.
     fn is_healthy(&self, host: HostId, instance: &PaxosInstance) -> bool {
-        self.is_peer_up(host)
-            && !self.is_rebuilding(host, instance.table)
-            && !self.is_impaired(host)
-            && !self.silence().contains(host)
+        self.context.is_peer_up(host)
+            && !self.context.is_rebuilding(host, instance.table)
+            && !self.context.health.is_impaired(host)
+            && !self.context.silence.contains(host)
     }
 
     /// Returns whether a replica is silent, and the healthy replicas outside `excluded` are a majority.
     #[cold]
     fn can_bypass(&self, instance: &PaxosInstance, replica: HostId, excluded: &[HostId]) -> bool {
         let is_usable = |host| self.is_healthy(host, instance) && !excluded.contains(&host);
-        self.silence().contains(replica)
-            && Voters::of(&self.current_metadata(), instance).is_ok_and(|voters| {
+        self.context.silence.contains(replica)
+            && Voters::of(&self.context.current_metadata(), instance).is_ok_and(|voters| {
                 let usable = voters
                     .replicas
                     .iter()
@@ -217,7 +189,7 @@ impl<W: World> LwtService<W> {
         serial_level: ConsistencyLevel,
     ) -> PaxosInstance {
         let is_local = serial_level == ConsistencyLevel::LocalSerial;
-        let datacenter = is_local.then(|| datacenter_bytes(&self.identity().datacenter));
+        let datacenter = is_local.then(|| datacenter_bytes(&self.context.identity().datacenter));
         PaxosInstance {
             table: table.id,
             key,

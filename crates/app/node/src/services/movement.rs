@@ -38,7 +38,6 @@ use quorate_cluster::{
 use quorate_engine::Engine;
 use quorate_types::{Epoch, HostId, RequestError, TokenRange};
 use std::future::pending;
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,29 +51,18 @@ const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Plans range movements and performs this node's part of them.
-#[derive(Clone)]
-pub(crate) struct MovementService<W: World>(Arc<MovementServiceInner<W>>);
-
-struct MovementServiceInner<W: World> {
-    context: NodeContext<W>,
-    departure_tracker: DepartureTracker<W>,
-    metadata_service: MetadataService<W>,
-    replica: LocalReplica<W>,
-    hint_store: HintStore<W>,
-    batch_replayer: BatchReplayer<W>,
-    progress_tracker: ProgressTracker<W>,
-    comparer: RangeComparer<W>,
+pub(crate) struct MovementService<W: World> {
+    context: Arc<NodeContext<W>>,
+    departure_tracker: Arc<DepartureTracker<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    replica: Arc<LocalReplica<W>>,
+    hint_store: Arc<HintStore<W>>,
+    batch_replayer: Arc<BatchReplayer<W>>,
+    progress_tracker: Arc<ProgressTracker<W>>,
+    comparer: Arc<RangeComparer<W>>,
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
     stalls: liveness::Stalls,
-}
-
-impl<W: World> Deref for MovementService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
 }
 
 impl<W: World> MovementService<W> {
@@ -83,16 +71,16 @@ impl<W: World> MovementService<W> {
         reason = "one argument for each service that it calls"
     )]
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        departure_tracker: &DepartureTracker<W>,
-        metadata_service: &MetadataService<W>,
-        replica: &LocalReplica<W>,
-        hint_store: &HintStore<W>,
-        batch_replayer: &BatchReplayer<W>,
-        progress_tracker: &ProgressTracker<W>,
-        comparer: &RangeComparer<W>,
-    ) -> Self {
-        Self(Arc::new(MovementServiceInner {
+        context: &Arc<NodeContext<W>>,
+        departure_tracker: &Arc<DepartureTracker<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        hint_store: &Arc<HintStore<W>>,
+        batch_replayer: &Arc<BatchReplayer<W>>,
+        progress_tracker: &Arc<ProgressTracker<W>>,
+        comparer: &Arc<RangeComparer<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             departure_tracker: departure_tracker.clone(),
             metadata_service: metadata_service.clone(),
@@ -103,62 +91,31 @@ impl<W: World> MovementService<W> {
             comparer: comparer.clone(),
             has_retired: AtomicBool::new(false),
             stalls: liveness::Stalls::default(),
-        }))
-    }
-
-    fn inner(&self) -> &MovementServiceInner<W> {
-        &self.0
-    }
-
-    fn departure_tracker(&self) -> &DepartureTracker<W> {
-        &self.0.departure_tracker
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn hint_store(&self) -> &HintStore<W> {
-        &self.0.hint_store
-    }
-
-    fn batch_replayer(&self) -> &BatchReplayer<W> {
-        &self.0.batch_replayer
-    }
-
-    fn progress_tracker(&self) -> &ProgressTracker<W> {
-        &self.0.progress_tracker
-    }
-
-    fn comparer(&self) -> &RangeComparer<W> {
-        &self.0.comparer
+        })
     }
 
     /// Performs this node's part of every range movement, until the node has left.
-    pub(crate) async fn follow_movements(self) {
+    pub(crate) async fn follow_movements(self: Arc<Self>) {
+        let context = &self.context;
         let mut takeovers = Takeovers::default();
         loop {
-            let moved = pin!(self.metadata_service().log().moved.notified());
-            let metadata = self.current_metadata();
-            if self.has_left(self.me()) {
+            let moved = pin!(self.metadata_service.log().moved.notified());
+            let metadata = context.current_metadata();
+            if context.cluster.has_left(context.me()) {
                 return self.retire().await;
             }
             let done = if let Some(movement) = &metadata.movement {
                 let assignment =
-                    takeovers.next_assignment(&metadata, self.me(), &self.0.stalls.view(&self));
+                    takeovers.next_assignment(&metadata, context.me(), &self.stalls.view(context));
                 let Some(assignment) = assignment else {
-                    let retry = pin!(self.world().sleep(RETRY_PAUSE));
+                    let retry = pin!(context.world.sleep(RETRY_PAUSE));
                     select(moved, retry).await;
                     continue;
                 };
                 self.perform_step(&metadata, movement, assignment).await
             } else {
                 takeovers = Takeovers::default();
-                self.0.stalls.clear();
+                self.stalls.clear();
                 self.clean_up_lost_ranges().await
             };
             match done {
@@ -167,7 +124,7 @@ impl<W: World> MovementService<W> {
                         why = why.to_string(),
                         "a step of the range movement failed; will retry"
                     );
-                    self.world().sleep(RETRY_PAUSE).await;
+                    context.world.sleep(RETRY_PAUSE).await;
                 }
                 Ok(()) if metadata.movement.is_none() => moved.await,
                 Ok(()) => {}
@@ -181,14 +138,14 @@ impl<W: World> MovementService<W> {
     /// # Errors
     /// If no movement is in progress, or if the change cannot be committed.
     pub(crate) async fn abort_movement(&self) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
             return Err(RequestError::Invalid(
                 "no range movement is in progress".to_owned(),
             ));
         };
         let abort = Transformation::Movement(MovementChange::Abort { movement });
-        self.metadata_service().commit(abort).await?;
+        self.metadata_service.commit(abort).await?;
         Ok(())
     }
 
@@ -197,7 +154,7 @@ impl<W: World> MovementService<W> {
     /// # Errors
     /// If no movement is in progress, or if the change cannot be committed.
     pub(crate) async fn pause_movement(&self, is_paused: bool) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
             return Err(RequestError::Invalid(
                 "no range movement is in progress".to_owned(),
@@ -207,7 +164,7 @@ impl<W: World> MovementService<W> {
             movement,
             is_paused,
         };
-        self.metadata_service()
+        self.metadata_service
             .commit(Transformation::Movement(pause))
             .await?;
         Ok(())
@@ -221,56 +178,56 @@ impl<W: World> MovementService<W> {
             why,
             "failed to stream or repair a moving range; will retry"
         );
-        self.progress_tracker()
+        self.progress_tracker
             .report_obstacle(&format!("{table}: {why}"));
-        self.world().sleep(RETRY_PAUSE).await;
+        self.context.world.sleep(RETRY_PAUSE).await;
     }
 
     /// Returns whether this node has left the cluster and delivered all its hints and batches.
     pub(crate) fn has_retired(&self) -> bool {
-        self.inner().has_retired.load(Ordering::Acquire)
+        self.has_retired.load(Ordering::Acquire)
     }
 
     /// Completes when this node has left the cluster. Drivers should then move to other nodes.
     pub(crate) async fn left(&self) {
-        let mut seen = self.last_change();
-        while !self.has_left(self.me()) {
-            seen = self.change_after(seen).await;
+        let mut seen = self.context.last_change();
+        while !self.context.cluster.has_left(self.context.me()) {
+            seen = self.context.change_after(seen).await;
         }
     }
 
     /// Stops serving clients after a delay, and waits until all hints and batches are delivered.
     pub(crate) async fn retire(&self) {
-        if self.is_serving() {
-            self.world().sleep(RETIREMENT_PAUSE).await;
-            self.stop_serving();
+        if self.context.is_serving() {
+            self.context.world.sleep(RETIREMENT_PAUSE).await;
+            self.context.stop_serving();
             // Requests in progress may still store hints, even after their client was answered.
-            self.wait_for_requests(RETIREMENT_PAUSE).await;
-            self.world().sleep(RETIREMENT_PAUSE).await;
+            self.context.wait_for_requests(RETIREMENT_PAUSE).await;
+            self.context.world.sleep(RETIREMENT_PAUSE).await;
         }
         let mut last_logged = None;
         loop {
-            if let Err(error) = self.replica().drain_diverted().await {
+            if let Err(error) = self.replica.drain_diverted().await {
                 tracing::warn!(%error, "failed to delete the writes of an aborted bootstrap; will retry");
             }
-            let hints = self.engine().hint_summary().into_iter();
+            let hints = self.context.engine().hint_summary().into_iter();
             let hints: u64 = hints.map(|backlog| backlog.hints).sum();
-            match self.batch_replayer().has_stored_batches().await {
+            match self.batch_replayer.has_stored_batches().await {
                 Ok(false) if hints == 0 => break,
-                Ok(_) => self.log_wait(
+                Ok(_) => self.context.log_wait(
                     &mut last_logged,
                     format!("this node has left the ring and is still delivering {hints} hints and any logged batches; do not stop it yet"),
                 ),
                 Err(why) => tracing::warn!(why = why.to_string(), "failed to read the batch log; decommissioning cannot finish until it is readable"),
             }
-            self.hint_store().hints().dispatch_soon();
-            self.world().sleep(RETRY_PAUSE).await;
+            self.hint_store.hints().dispatch_soon();
+            self.context.world.sleep(RETRY_PAUSE).await;
         }
-        self.departure_tracker().record_retired().await;
+        self.departure_tracker.record_retired().await;
         tracing::info!(
             "this node has left the cluster: it can be stopped, and its data directory deleted"
         );
-        self.inner().has_retired.store(true, Ordering::Release);
+        self.has_retired.store(true, Ordering::Release);
     }
 
     /// Performs the part of `host` in the current step. If `yields` is set, stops when `host` comes up.
@@ -288,16 +245,16 @@ impl<W: World> MovementService<W> {
         );
         let mut ranges = metadata.assigned_ranges(step, host);
         if step == MovementStep::Copying {
-            let done = self.progress_tracker().streamed_ranges(movement);
+            let done = self.progress_tracker.streamed_ranges(movement);
             ranges.retain(|(table, range)| !done.contains(&(table.id, *range)));
         }
-        self.progress_tracker()
+        self.progress_tracker
             .begin_step(ranges.iter().map(|(table, range)| (table.id, *range)));
         let parts = ranges.into_iter().map(|(table, range)| async move {
             match step {
                 MovementStep::Copying => {
                     self.stream_range(movement, &table, range).await?;
-                    self.progress_tracker()
+                    self.progress_tracker
                         .record_streamed_range(movement, (table.id, range))
                         .await?;
                     Ok(())
@@ -313,19 +270,24 @@ impl<W: World> MovementService<W> {
             if !yields {
                 pending::<()>().await;
             }
-            while !self.is_peer_up(host) || self.has_condition(host, Condition::DiskStalled) {
-                self.world().sleep(RETRY_PAUSE).await;
+            while !self.context.is_peer_up(host)
+                || self
+                    .context
+                    .health
+                    .has_condition(host, Condition::DiskStalled)
+            {
+                self.context.world.sleep(RETRY_PAUSE).await;
             }
         };
         let done = match select(pin!(done), pin!(host_returned)).await {
             Either::Left((done, _)) => Some(done),
             Either::Right(_) => None,
         };
-        self.progress_tracker().end_step();
+        self.progress_tracker.end_step();
         if done.transpose()?.is_none() {
             return Ok(());
         }
-        self.replica()
+        self.replica
             .drain_diverted()
             .await
             .map_err(StorageError::Engine)?;
@@ -334,14 +296,14 @@ impl<W: World> MovementService<W> {
             step,
             host,
         });
-        while let Err(error) = self.metadata_service().commit(report.clone()).await {
-            let now = self.current_metadata();
+        while let Err(error) = self.metadata_service.commit(report.clone()).await {
+            let now = self.context.current_metadata();
             let now = now.movement.as_ref().map(|now| (now.id, now.step));
             if now != Some((movement, step)) {
                 break;
             }
             tracing::warn!(%error, "failed to record the progress of the range movement; will retry");
-            self.world().sleep(RETRY_PAUSE).await;
+            self.context.world.sleep(RETRY_PAUSE).await;
         }
         Ok(())
     }
@@ -354,7 +316,7 @@ impl<W: World> MovementService<W> {
         table: &TableSchema,
         range: TokenRange,
     ) -> Result<Option<(Arc<Metadata>, ReplicaSet)>, MovementError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let present = metadata.movement.as_ref().map(|one| (one.id, one.step));
         if present != Some((movement, step)) {
             return Err(MovementError::StepEnded);
@@ -376,7 +338,7 @@ impl<W: World> MovementService<W> {
             && let Some((metadata, set)) = self.moving(step, table, range)?
         {
             if is_paused(&metadata) {
-                self.wait_while_paused().await;
+                self.context.wait_while_paused().await;
                 continue;
             }
             let compared = match self.repair_participants(&metadata, &set) {
@@ -387,8 +349,8 @@ impl<W: World> MovementService<W> {
                     });
                     let may_skip = |host| is_complete && set.is_natural(host);
                     let session = RepairSession {
-                        read_only: set.spared(&hosts, |host| self.is_full(host)),
-                        comparer: self.comparer(),
+                        read_only: set.spared(&hosts, |host| self.context.health.is_full(host)),
+                        comparer: &self.comparer,
                         table: table.id,
                         epoch: metadata.epoch,
                         hosts,
@@ -412,41 +374,45 @@ impl<W: World> MovementService<W> {
         metadata: &Metadata,
         set: &ReplicaSet,
     ) -> Result<Vec<HostId>, MovementError> {
-        let hosts = metadata.repair_participants(set, &self.0.stalls.view(self), DOWN_NODE_TIMEOUT);
+        let context = &self.context;
+        let hosts =
+            metadata.repair_participants(set, &self.stalls.view(context), DOWN_NODE_TIMEOUT);
         hosts.map_err(|missing| match missing {
             MissingParticipants::Majority(datacenter) => MovementError::NoMajority { datacenter },
-            MissingParticipants::Node(host) if self.has_condition(host, Condition::DiskStalled) => {
+            MissingParticipants::Node(host)
+                if context.health.has_condition(host, Condition::DiskStalled) =>
+            {
                 MovementError::DiskStalled {
-                    name: self.named(host),
+                    name: context.cluster.named(host),
                 }
             }
             MissingParticipants::Node(host) => MovementError::NodeDown {
-                name: self.named(host),
+                name: context.cluster.named(host),
             },
         })
     }
 
     /// Deletes the data of ranges that this node no longer replicates, to free disk space.
-    async fn clean_up_lost_ranges(&self) -> Result<(), MovementError> {
-        let cleared = CleanupState::load(self.world())?;
-        if cleared.lost_since == self.current_metadata().layout.changed {
+    async fn clean_up_lost_ranges(self: &Arc<Self>) -> Result<(), MovementError> {
+        let cleared = CleanupState::load(&self.context.world)?;
+        if cleared.lost_since == self.context.current_metadata().layout.changed {
             return Ok(());
         }
         let service = self.clone();
-        let done = self.on_own_task(async move {
+        let done = self.context.on_own_task(async move {
             // Holding the log delays any movement in which this node regains a range.
-            let _state = service.metadata_service().log().lock().await;
-            let metadata = service.current_metadata();
+            let _state = service.metadata_service.log().lock().await;
+            let metadata = service.context.current_metadata();
             if metadata.movement.is_some() {
                 return Ok(());
             }
-            let lost = metadata.ranges_not_on(service.me());
-            service.replica().clear(lost).await?;
+            let lost = metadata.ranges_not_on(service.context.me());
+            service.replica.clear(lost).await?;
             let cleared = CleanupState {
                 lost_since: metadata.layout.changed,
-                ..CleanupState::load(service.world())?
+                ..CleanupState::load(&service.context.world)?
             };
-            cleared.persist(service.world()).await
+            cleared.persist(&service.context.world).await
         });
         Ok(done.await.unwrap_or(Ok(()))?)
     }

@@ -13,7 +13,6 @@ use quorate_gossip::ApplicationState;
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, Monotonic, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
@@ -94,41 +93,26 @@ impl CopyProgress {
 }
 
 /// Tracks, gossips and persists the progress of a range movement on this node.
-#[derive(Clone)]
-pub(crate) struct ProgressTracker<W: World>(Arc<ProgressTrackerInner<W>>);
-
-struct ProgressTrackerInner<W: World> {
-    context: NodeContext<W>,
+pub(crate) struct ProgressTracker<W: World> {
+    context: Arc<NodeContext<W>>,
     step: Mutex<StepProgress>,
 }
 
-impl<W: World> Deref for ProgressTracker<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> ProgressTracker<W> {
-    pub(crate) fn new(context: &NodeContext<W>) -> Self {
-        Self(Arc::new(ProgressTrackerInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             step: Mutex::default(),
-        }))
-    }
-
-    fn inner(&self) -> &ProgressTrackerInner<W> {
-        &self.0
+        })
     }
 
     /// Starts tracking a step that streams or repairs these ranges.
     pub(super) fn begin_step(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
-        let mut step = lock(&self.inner().step);
+        let mut step = lock(&self.step);
         *step = StepProgress {
-            begun: self.now(),
-            gossiped_at: self.now(),
-            persisted_at: self.now(),
+            begun: self.context.now(),
+            gossiped_at: self.context.now(),
+            persisted_at: self.context.now(),
             done: std::mem::take(&mut step.done),
             tables: BTreeMap::new(),
         };
@@ -140,14 +124,15 @@ impl<W: World> ProgressTracker<W> {
     /// Gossips a failure. It is shown until the next progress report.
     pub(super) fn report_obstacle(&self, obstacle: &str) {
         let progress = {
-            let mut step = lock(&self.inner().step);
-            step.gossiped_at = self.now();
+            let mut step = lock(&self.step);
+            step.gossiped_at = self.context.now();
             CopyProgress {
                 obstacle: obstacle.chars().take(OBSTACLE_CHARS_MAX).collect(),
-                ..step.progress(self.now())
+                ..step.progress(self.context.now())
             }
         };
-        self.gossip()
+        self.context
+            .gossip()
             .set(ApplicationState::Copying, progress.to_text());
     }
 
@@ -163,9 +148,9 @@ impl<W: World> ProgressTracker<W> {
             .as_ref()
             .map_or(range.start(), |from| from.token.value());
         let part = TokenRange::new(from, to.as_ref().map_or(range.end(), |to| to.token));
-        let now = self.now();
+        let now = self.context.now();
         let due = {
-            let mut step = lock(&self.inner().step);
+            let mut step = lock(&self.step);
             let one = step.tables.entry(table).or_default();
             one.done += part.map_or(0.0, TokenRange::fraction);
             one.bytes += bytes as u64;
@@ -176,7 +161,8 @@ impl<W: World> ProgressTracker<W> {
             })
         };
         if let Some(progress) = due {
-            self.gossip()
+            self.context
+                .gossip()
                 .set(ApplicationState::Copying, progress.to_text());
         }
     }
@@ -184,7 +170,7 @@ impl<W: World> ProgressTracker<W> {
     /// Returns the ranges that an earlier run or attempt has streamed for a movement. Their rows are durable
     /// in the commit log.
     pub(super) fn streamed_ranges(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
-        let stored = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
+        let stored = self.context.world.load_blob(COPIED_BLOB).unwrap_or_else(|why| {
             tracing::warn!(
                 why = why.to_string(),
                 "failed to load the saved streaming progress; streaming restarts from the beginning"
@@ -193,7 +179,7 @@ impl<W: World> ProgressTracker<W> {
         });
         let done = stored.and_then(|bytes| decode(movement, &bytes));
         let done = done.unwrap_or_default();
-        lock(&self.inner().step).done.clone_from(&done);
+        lock(&self.step).done.clone_from(&done);
         done
     }
 
@@ -203,9 +189,9 @@ impl<W: World> ProgressTracker<W> {
         movement: Epoch,
         range: (TableId, TokenRange),
     ) -> Result<(), StorageError> {
-        let now = self.now();
+        let now = self.context.now();
         let bytes = {
-            let mut step = lock(&self.inner().step);
+            let mut step = lock(&self.step);
             step.done.insert(range);
             if now.since(step.persisted_at) < REPORT_INTERVAL {
                 return Ok(());
@@ -213,12 +199,14 @@ impl<W: World> ProgressTracker<W> {
             step.persisted_at = now;
             encode(movement, &step.done)
         };
-        Ok(self.world().persist_blob(COPIED_BLOB, bytes).await?)
+        Ok(self.context.world.persist_blob(COPIED_BLOB, bytes).await?)
     }
 
     /// Stops tracking a step that has finished or was abandoned.
     pub(super) fn end_step(&self) {
-        self.gossip().set(ApplicationState::Copying, String::new());
+        self.context
+            .gossip()
+            .set(ApplicationState::Copying, String::new());
     }
 }
 

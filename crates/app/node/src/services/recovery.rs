@@ -34,7 +34,6 @@ use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};
 use sources::Sources;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,42 +44,31 @@ const POSTPONE_FACTOR: u32 = 4;
 
 /// The state of the recovery task.
 pub(crate) struct Recovery<W: World> {
-    service: RecoveryService<W>,
+    service: Arc<RecoveryService<W>>,
     last_logged: Option<Monotonic>,
 }
 
 /// Repairs a fenced node and rebuilds corrupt tables.
-#[derive(Clone)]
-pub(crate) struct RecoveryService<W: World>(Arc<RecoveryServiceInner<W>>);
-
-struct RecoveryServiceInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    gossiper: Gossiper<W>,
-    replica: LocalReplica<W>,
-    counter_service: CounterService<W>,
-    comparer: RangeComparer<W>,
+pub(crate) struct RecoveryService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    gossiper: Arc<Gossiper<W>>,
+    replica: Arc<LocalReplica<W>>,
+    counter_service: Arc<CounterService<W>>,
+    comparer: Arc<RangeComparer<W>>,
     epoch_at_start: Epoch,
-}
-
-impl<W: World> Deref for RecoveryService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
 }
 
 impl<W: World> RecoveryService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        gossiper: &Gossiper<W>,
-        replica: &LocalReplica<W>,
-        counter_service: &CounterService<W>,
-        comparer: &RangeComparer<W>,
-    ) -> Self {
-        Self(Arc::new(RecoveryServiceInner {
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        gossiper: &Arc<Gossiper<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        counter_service: &Arc<CounterService<W>>,
+        comparer: &Arc<RangeComparer<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             gossiper: gossiper.clone(),
@@ -88,40 +76,20 @@ impl<W: World> RecoveryService<W> {
             counter_service: counter_service.clone(),
             comparer: comparer.clone(),
             epoch_at_start: context.epoch(),
-        }))
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn gossiper(&self) -> &Gossiper<W> {
-        &self.0.gossiper
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn counter_service(&self) -> &CounterService<W> {
-        &self.0.counter_service
-    }
-
-    fn comparer(&self) -> &RangeComparer<W> {
-        &self.0.comparer
+        })
     }
 }
 
 impl<W: World> Recovery<W> {
     /// Runs until the node stops.
-    pub(crate) async fn run(service: RecoveryService<W>) {
+    pub(crate) async fn run(service: Arc<RecoveryService<W>>) {
         let mut recovery = Self {
             service: service.clone(),
             last_logged: None,
         };
         let mut postponed = BTreeMap::new();
         loop {
-            match service.fence().cause() {
+            match service.context.fence.cause() {
                 Some((Cause::Table(table, _), attempt)) => {
                     recovery.resume_rebuild(table, attempt).await;
                 }
@@ -129,7 +97,7 @@ impl<W: World> Recovery<W> {
                 None => {
                     recovery.rebuild_corrupt_tables(&mut postponed).await;
                     // Each gossip round notifies while a table is corrupt.
-                    service.fence().work.notified().await;
+                    service.context.fence.work.notified().await;
                 }
             }
         }
@@ -139,36 +107,37 @@ impl<W: World> Recovery<W> {
     async fn rebuild_corrupt_tables(&mut self, postponed: &mut BTreeMap<TableId, Monotonic>) {
         let service = self.service.clone();
         postponed.retain(|table, until| {
-            *until > service.now() && !service.fence().accepts_loss_in(*table)
+            *until > service.context.now() && !service.context.fence.accepts_loss_in(*table)
         });
-        for table in service.engine().corrupt_tables() {
+        for table in service.context.engine().corrupt_tables() {
             let is_due = self.can_rebuild(table)
                 || !postponed.contains_key(&table) && self.can_hand_over(table);
-            let started_at = service.now();
+            let started_at = service.context.now();
             if is_due
-                && service.fence().cause().is_none()
+                && service.context.fence.cause().is_none()
                 && let Err(reason) = self.rebuild(table).await
             {
-                service.log_wait(
+                service.context.log_wait(
                     &mut self.last_logged,
                     format!(
                         "cannot rebuild table {} yet: {reason}",
-                        name_of(&service, table)
+                        name_of(&service.context, table)
                     ),
                 );
-                let pause = service.now().since(started_at) * POSTPONE_FACTOR;
-                postponed.insert(table, service.now().after(pause.max(RETRY_PAUSE)));
+                let pause = service.context.now().since(started_at) * POSTPONE_FACTOR;
+                postponed.insert(table, service.context.now().after(pause.max(RETRY_PAUSE)));
             }
         }
         service
-            .fence()
-            .limit_accepted_loss_to(&service.engine().corrupt_tables());
+            .context
+            .fence
+            .limit_accepted_loss_to(&service.context.engine().corrupt_tables());
     }
 
     /// Continues a rebuild that a restart has interrupted.
     async fn resume_rebuild(&mut self, table: TableId, attempt: u64) {
-        self.service.gossiper().wait_for_gossip().await;
-        self.service.metadata_service().catch_up().await;
+        self.service.gossiper.wait_for_gossip().await;
+        self.service.metadata_service.catch_up().await;
         self.repair(vec![table], &[], attempt).await;
         self.finish(attempt).await;
     }
@@ -177,38 +146,42 @@ impl<W: World> Recovery<W> {
         let service = self.service.clone();
         self.persist_fence().await;
         self.discard_late_snapshots().await;
-        for host in &service.config().lost_for_good {
-            if service.has_left(*host) {
+        for host in &service.context.config.lost_for_good {
+            if service.context.cluster.has_left(*host) {
                 tracing::warn!(%host, "--accept-data-loss names a node that is not in the cluster");
             } else {
                 tracing::warn!(%host, "--accept-data-loss: recovery will not wait for the lost node");
             }
         }
-        while service.gossip().is_superseded() {
+        while service.context.gossip().is_superseded() {
             self.wait("another process is running with this node's host id; stop one of them")
                 .await;
         }
-        service.gossiper().wait_for_gossip().await;
+        service.gossiper.wait_for_gossip().await;
         self.outlast_writes().await;
         let mut votes = VoteRecovery::default();
         while let Err(reason) = service
-            .metadata_service()
+            .metadata_service
             .recover_metadata_votes(&mut votes)
             .await
         {
             self.note_missing_sources();
             self.wait(reason).await;
         }
-        service.fence().restore_votes(attempt);
-        service.fence().set_blocked_by(None);
+        service.context.fence.restore_votes(attempt);
+        service.context.fence.set_blocked_by(None);
         // Only now is the metadata known to be current.
-        service.outlast_live_write_timeout().await;
-        let staging = service.current_metadata().staging_schemas();
+        service.context.live.outlast_live_write_timeout().await;
+        let staging = service.context.current_metadata().staging_schemas();
         let staging: Vec<TableId> = staging.iter().map(|table| table.id).collect();
-        let tables = service.tables("", "").into_iter().map(|table| table.id);
+        let tables = service
+            .context
+            .tables("", "")
+            .into_iter()
+            .map(|table| table.id);
         self.repair(tables.collect(), &staging, attempt).await;
         if !staging.is_empty() {
-            while let Err(reason) = invalidate_restore_checkpoint(service.world()).await {
+            while let Err(reason) = invalidate_restore_checkpoint(&service.context.world).await {
                 self.wait(reason).await;
             }
             // The restore starts over, unless it was published meanwhile on this node's earlier report.
@@ -220,12 +193,12 @@ impl<W: World> Recovery<W> {
     /// Deletes the snapshots that this node has exported since it started. It may have done so before it learned of
     /// its loss, and they would then lack writes or hold deleted rows.
     async fn discard_late_snapshots(&self) {
-        let _log = self.service.metadata_service().log().lock().await;
-        let mut snapshots = engine_snapshots(&self.service.current_metadata());
+        let _log = self.service.metadata_service.log().lock().await;
+        let mut snapshots = engine_snapshots(&self.service.context.current_metadata());
         let count = snapshots.len();
-        snapshots.retain(|snapshot| snapshot.epoch <= self.service.0.epoch_at_start);
+        snapshots.retain(|snapshot| snapshot.epoch <= self.service.epoch_at_start);
         if snapshots.len() < count {
-            self.service.engine().set_snapshots(snapshots).await;
+            self.service.context.engine().set_snapshots(snapshots).await;
         }
     }
 
@@ -236,30 +209,34 @@ impl<W: World> Recovery<W> {
         }
         // This check precedes the fence too, so that a rebuild that has to wait does not keep taking the replica away.
         self.prepare_discard(table).await?;
-        if !service.engine().corrupt_tables().contains(&table) {
+        if !service.context.engine().corrupt_tables().contains(&table) {
             // The table was truncated or dropped meanwhile.
             return Ok(());
         }
-        let reason = format!("table {} has a corrupt file", name_of(&service, table));
-        let cause = if service.peek().level >= PARTIAL_FENCES {
+        let reason = format!(
+            "table {} has a corrupt file",
+            name_of(&service.context, table)
+        );
+        let cause = if service.context.peek().level >= PARTIAL_FENCES {
             Cause::Table(table, reason)
         } else {
             Cause::Rebuild(reason)
         };
-        service.gossiper().raise_fence(cause);
-        let Some((Cause::Rebuild(_) | Cause::Table(..), attempt)) = service.fence().cause() else {
+        service.gossiper.raise_fence(cause);
+        let Some((Cause::Rebuild(_) | Cause::Table(..), attempt)) = service.context.fence.cause()
+        else {
             return Ok(());
         };
         self.outlast_writes().await;
-        service.outlast_live_write_timeout().await;
+        service.context.live.outlast_live_write_timeout().await;
         if let Err(reason) = self.prepare_discard(table).await {
-            service.fence().lift(attempt);
-            service.gossiper().publish_conditions();
+            service.context.fence.lift(attempt);
+            service.gossiper.publish_conditions();
             return Err(reason);
         }
         self.persist_fence().await;
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
-        if service.fence().set_unrepaired(attempt, everything)
+        if service.context.fence.set_unrepaired(attempt, everything)
             && let Err(reason) = self.discard(table).await
         {
             // The repair tries again.
@@ -272,23 +249,27 @@ impl<W: World> Recovery<W> {
 
     /// Offers requests at level ONE, if the rules of the fence allow that.
     fn note_missing_sources(&self) {
-        self.service.fence().note_missing_sources();
-        self.service.gossiper().publish_conditions();
+        self.service.context.fence.note_missing_sources();
+        self.service.gossiper.publish_conditions();
     }
 
     async fn persist_fence(&mut self) {
-        while let Err(reason) = self.service.fence().persist(self.service.world()).await {
+        while let Err(reason) = self
+            .service
+            .context
+            .fence
+            .persist(&self.service.context.world)
+            .await
+        {
             self.wait(reason).await;
         }
     }
 
     /// Waits until the writes that this node acknowledged before the fence have reached the other replicas.
     async fn outlast_writes(&self) {
-        if self.service.current_metadata().present_nodes().count() > 1 {
-            self.service
-                .world()
-                .sleep(self.service.config().write_timeout)
-                .await;
+        let context = &self.service.context;
+        if context.current_metadata().present_nodes().count() > 1 {
+            context.world.sleep(context.config.write_timeout).await;
         }
     }
 
@@ -306,11 +287,17 @@ impl<W: World> Recovery<W> {
                     .iter()
                     .map(|table| (*table, vec![TokenRange::FULL])),
             );
-            if !self.service.fence().set_unrepaired(attempt, unrepaired) || pending.is_empty() {
+            if !self
+                .service
+                .context
+                .fence
+                .set_unrepaired(attempt, unrepaired)
+                || pending.is_empty()
+            {
                 return;
             }
             let mut obstacle = None;
-            for table in self.service.engine().corrupt_tables() {
+            for table in self.service.context.engine().corrupt_tables() {
                 if !pending.contains_key(&table) {
                     continue;
                 }
@@ -339,16 +326,11 @@ impl<W: World> Recovery<W> {
     }
 
     async fn discard(&self, table: TableId) -> Result<(), RecoveryError> {
-        self.service
-            .fence()
-            .prepare_to_delete_rows(self.service.world())
-            .await?;
+        let context = &self.service.context;
+        context.fence.prepare_to_delete_rows(&context.world).await?;
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
-        self.service
-            .replica()
-            .remove_watermarks(&everything)
-            .await?;
-        Ok(self.service.engine().discard(table).await?)
+        self.service.replica.remove_watermarks(&everything).await?;
+        Ok(context.engine().discard(table).await?)
     }
 
     /// Tries to repair each range once, and leaves the parts that remain in `ranges`. A part that has to wait must not
@@ -380,23 +362,24 @@ impl<W: World> Recovery<W> {
         table: TableId,
         left: &mut Option<TokenRange>,
     ) -> Result<(), RecoveryError> {
+        let context = &self.service.context;
         while let Some(rest) = *left {
-            let metadata = self.service.current_metadata();
+            let metadata = context.current_metadata();
             let Some((mut part, set)) = first_part(&metadata, table, rest) else {
                 *left = None;
                 break;
             };
             let mut left_of_part = None;
             let mut outcome = Ok(());
-            if set.contains(self.service.me()) {
-                let sources = Sources::of(&self.service, table, &set);
+            if set.contains(context.me()) {
+                let sources = Sources::of(context, table, &set);
                 let hosts = sources.choose()?;
                 sources.record_loss(&metadata, part);
                 let session = self.session(table, metadata.epoch, hosts);
                 part = watermark::adopt(&session, part).await?;
                 left_of_part = Some(part);
                 outcome = session
-                    .repair_around_corruption(&mut left_of_part, |host| host != self.service.me())
+                    .repair_around_corruption(&mut left_of_part, |host| host != context.me())
                     .await;
             }
             *left = remainder(rest, part, left_of_part);
@@ -412,12 +395,14 @@ impl<W: World> Recovery<W> {
             read_only: others
                 .iter()
                 .copied()
-                .filter(|host| service.is_full(*host))
+                .filter(|host| service.context.health.is_full(*host))
                 .collect(),
-            comparer: service.comparer(),
+            comparer: &service.comparer,
             table,
             epoch,
-            hosts: std::iter::once(service.me()).chain(others).collect(),
+            hosts: std::iter::once(service.context.me())
+                .chain(others)
+                .collect(),
             trigger: RepairTrigger::Requested,
         }
     }
@@ -428,17 +413,17 @@ impl<W: World> Recovery<W> {
         let mut left = Some(TokenRange::FULL);
         while let Some(rest) = left {
             // Ranges may move meanwhile, so each range and its replicas must come from the same metadata.
-            let metadata = self.service.current_metadata();
+            let metadata = self.service.context.current_metadata();
             let Some((range, set)) = first_part(&metadata, table, rest) else {
                 return;
             };
             left = remainder(rest, range, None);
-            if !set.contains(self.service.me()) {
+            if !set.contains(self.service.context.me()) {
                 continue;
             }
-            let others = Sources::of(&self.service, table, &set).healthy();
+            let others = Sources::of(&self.service.context, table, &set).healthy();
             let mut session = self.session(table, metadata.epoch, others);
-            session.read_only.push(self.service.me());
+            session.read_only.push(self.service.context.me());
             if let Err(failure) = session.repair_readable_parts(range).await {
                 tracing::warn!(
                     error = failure.message,
@@ -455,56 +440,67 @@ impl<W: World> Recovery<W> {
             self.wait(reason).await;
         }
         service
-            .counter_service()
+            .counter_service
             .counters()
-            .assume_lost_writes::<W>(&service);
-        service.fence().lift(attempt);
-        service.gossiper().publish_conditions();
+            .assume_lost_writes::<W>(&service.context);
+        service.context.fence.lift(attempt);
+        service.gossiper.publish_conditions();
     }
 
     async fn persist_recovery(&self, attempt: u64) -> Result<(), StorageError> {
-        let (service, replica) = (&self.service, self.service.replica());
-        service.loss_store().persist(service.world()).await?;
-        service.engine().flush(None).await?;
+        let (service, replica) = (&self.service, &self.service.replica);
+        service
+            .context
+            .loss_store
+            .persist(&service.context.world)
+            .await?;
+        service.context.engine().flush(None).await?;
         replica.acceptor().assume_lost_promises(replica).await?;
         let generation = service
-            .generation_of(service.me())
+            .context
+            .cluster
+            .generation_of(service.context.me())
             .unwrap_or(Generation::NONE);
-        let recorded = service
-            .fence()
-            .persist_recovery(service.world(), generation, attempt);
+        let recorded =
+            service
+                .context
+                .fence
+                .persist_recovery(&service.context.world, generation, attempt);
         Ok(recorded.await?)
     }
 
     fn ranges_of(&self, table: TableId) -> Vec<TokenRange> {
-        let metadata = self.service.current_metadata();
+        let metadata = self.service.context.current_metadata();
         let ranges = metadata
             .table_by_id(table)
             .into_iter()
             .flat_map(|table| metadata.ranges_of(table));
-        let own = ranges.filter(|(_, set)| set.contains(self.service.me()));
+        let own = ranges.filter(|(_, set)| set.contains(self.service.context.me()));
         own.map(|(range, _)| range).collect()
     }
 
     /// **RC3**. The batch log has no other replica; `BatchReplayer` rebuilds it.
     fn can_rebuild(&self, table: TableId) -> bool {
-        let metadata = self.service.current_metadata();
+        let metadata = self.service.context.current_metadata();
         metadata.table_by_id(table).is_some_and(|table| {
             let mut sets = metadata.ranges_of(table).into_iter().map(|(_, set)| set);
             sets.all(|set| {
-                !set.contains(self.service.me())
-                    || Sources::of(&self.service, table.id, &set).allow_discarding()
+                !set.contains(self.service.context.me())
+                    || Sources::of(&self.service.context, table.id, &set).allow_discarding()
             })
         })
     }
 
     async fn wait(&mut self, reason: impl Display) {
         self.service
-            .fence()
+            .context
+            .fence
             .set_blocked_by(Some(reason.to_string()));
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
-        self.service.log_wait(&mut self.last_logged, message);
-        self.service.world().sleep(RETRY_PAUSE).await;
+        self.service
+            .context
+            .log_wait(&mut self.last_logged, message);
+        self.service.context.world.sleep(RETRY_PAUSE).await;
     }
 }
 

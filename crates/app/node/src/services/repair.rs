@@ -26,98 +26,79 @@ use quorate_repair::{
 use quorate_types::TokenRange;
 use session::{RangeComparer, RepairSession, RepairTrigger};
 use std::future::ready;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Schedules and runs anti-entropy repair.
-#[derive(Clone)]
-pub(crate) struct RepairService<W: World>(Arc<RepairServiceInner<W>>);
-
-struct RepairServiceInner<W: World> {
-    context: NodeContext<W>,
-    replica: LocalReplica<W>,
-    views: ViewService<W>,
-    comparer: RangeComparer<W>,
-    barriers: BarrierService<W>,
-}
-
-impl<W: World> Deref for RepairService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct RepairService<W: World> {
+    context: Arc<NodeContext<W>>,
+    replica: Arc<LocalReplica<W>>,
+    views: Arc<ViewService<W>>,
+    comparer: Arc<RangeComparer<W>>,
+    barriers: Arc<BarrierService<W>>,
 }
 
 impl<W: World> RepairService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        replica: &LocalReplica<W>,
-        views: &ViewService<W>,
-        comparer: &RangeComparer<W>,
-        barriers: &BarrierService<W>,
-    ) -> Self {
-        Self(Arc::new(RepairServiceInner {
+        context: &Arc<NodeContext<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        views: &Arc<ViewService<W>>,
+        comparer: &Arc<RangeComparer<W>>,
+        barriers: &Arc<BarrierService<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             replica: replica.clone(),
             views: views.clone(),
             comparer: comparer.clone(),
             barriers: barriers.clone(),
-        }))
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn views(&self) -> &ViewService<W> {
-        &self.0.views
-    }
-
-    fn comparer(&self) -> &RangeComparer<W> {
-        &self.0.comparer
+        })
     }
 
     /// Repairs each range of which this node is the first live replica once per interval, until the node
     /// stops.
-    pub(crate) async fn repair_rounds(self) {
+    pub(crate) async fn repair_rounds(self: Arc<Self>) {
         'rounds: loop {
-            let millis = self.live().get(Setting::RepairInterval);
+            let millis = self.context.live.get(Setting::RepairInterval);
             if millis == 0 {
-                self.live()
+                self.context
+                    .live
                     .wait_for_change(Setting::RepairInterval, 0)
                     .await;
                 continue;
             }
             let interval = Duration::from_millis(millis);
-            let sleep = |pause| self.sleep_unless_changed(pause, Setting::RepairInterval, millis);
-            let tables = self.tables("", "");
-            let mut due = replicated_ranges(&self.current_metadata(), &tables);
-            due.retain(|(table, range)| self.is_first_live_replica(table, *range));
+            let sleep = |pause| {
+                self.context
+                    .live
+                    .sleep_unless_changed(pause, Setting::RepairInterval, millis)
+            };
+            let tables = self.context.tables("", "");
+            let mut due = replicated_ranges(&self.context.current_metadata(), &tables);
+            due.retain(|(table, range)| self.context.is_first_live_replica(table, *range));
             if due.is_empty() {
                 sleep(idle_pause(interval)).await;
                 continue;
             }
-            let round = RepairRound::new(due, self.world().random(), |(table, range)| {
-                self.replica()
-                    .newest_watermark(table.id, *range)
-                    .received_at
+            let round = RepairRound::new(due, self.context.world.random(), |(table, range)| {
+                self.replica.newest_watermark(table.id, *range).received_at
             });
-            self.replica().expire_repair_history();
+            self.replica.expire_repair_history();
             let mut sum = RepairTotals::default();
-            for (start, (table, range)) in round.schedule(self.now(), interval) {
-                if !sleep(start.since(self.now())).await {
+            for (start, (table, range)) in round.schedule(self.context.now(), interval) {
+                if !sleep(start.since(self.context.now())).await {
                     // The round for the new interval starts with the oldest range, so no range is starved.
                     continue 'rounds;
                 }
-                if self.requests().is_stopping() {
+                if self.context.requests.is_stopping() {
                     return;
                 }
-                if self.is_first_live_replica(&table, range) {
-                    let _task =
-                        self.tasks()
-                            .begin("background_repair", Some(&table), self.unix_millis());
+                if self.context.is_first_live_replica(&table, range) {
+                    let _task = self.context.tasks.begin(
+                        "background_repair",
+                        Some(&table),
+                        self.context.clock.unix_millis(),
+                    );
                     sum += self
                         .repair_range(&table, range, RepairTrigger::Background)
                         .await;
@@ -136,13 +117,13 @@ impl<W: World> RepairService<W> {
     /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
     /// and a stream of running totals.
     pub(crate) fn repair(
-        &self,
+        self: &Arc<Self>,
         tables: &[Arc<TableSchema>],
     ) -> (
         u64,
         impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
     ) {
-        let ranges = replicated_ranges(&self.current_metadata(), tables);
+        let ranges = replicated_ranges(&self.context.current_metadata(), tables);
         let (count, service) = (ranges.len() as u64, self.clone());
         let begun = (service, ranges.into_iter(), RepairTotals::default());
         let sums = stream::unfold(begun, async |(service, mut ranges, mut sum)| {
@@ -158,14 +139,14 @@ impl<W: World> RepairService<W> {
     /// Like [`Self::repair`], and then restores missing entries in the views of these tables. The repair is
     /// listed as a task, and the stream ends early if that is cancelled.
     pub(crate) fn repair_with_views(
-        &self,
+        self: &Arc<Self>,
         tables: &[Arc<TableSchema>],
     ) -> (
         u64,
         impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
     ) {
         let (table_ranges, sums) = self.repair(tables);
-        let (view_ranges, additions) = self.views().repair_views(tables);
+        let (view_ranges, additions) = self.views.repair_views(tables);
         let steps = sums.map(Either::Left).chain(additions.map(Either::Right));
         let (ranges, task) = (table_ranges + view_ranges, self.begin_task(tables));
         let cancellable = Arc::clone(&task);
@@ -186,7 +167,10 @@ impl<W: World> RepairService<W> {
             .first()
             .filter(|_| tables.len() == 1)
             .map(Arc::as_ref);
-        let task = self.tasks().begin("repair", only, self.unix_millis());
+        let task = self
+            .context
+            .tasks
+            .begin("repair", only, self.context.clock.unix_millis());
         if only.is_none() {
             task.update(|task| task.subject = format!("{} tables", tables.len()));
         }
@@ -202,23 +186,24 @@ impl<W: World> RepairService<W> {
     ) -> RepairTotals {
         let mut repair = RangeRepair::new(range);
         let key = (table.id, range.end());
-        self.replica().repair_state().failures().remove(&key);
+        self.replica.repair_state().failures().remove(&key);
         while let Some(left) = repair.left() {
-            let metadata = self.current_metadata();
+            let metadata = self.context.current_metadata();
             let Some(table) = metadata.table_by_id(table.id) else {
                 break;
             };
             let Some((part, set)) = first_part(&metadata, table.id, left) else {
                 break;
             };
-            let plan =
-                repair.plan_session(&set, self.liveness_for(table.id), |host| self.is_full(host));
+            let plan = repair.plan_session(&set, self.context.liveness_for(table.id), |host| {
+                self.context.health.is_full(host)
+            });
             let gc_grace_secs = plan
                 .advances_watermark
-                .then(|| self.replica().grace_secs(table));
+                .then(|| self.replica.grace_secs(table));
             let session = RepairSession {
                 read_only: plan.read_only,
-                comparer: self.comparer(),
+                comparer: &self.comparer,
                 table: table.id,
                 epoch: metadata.epoch,
                 hosts: plan.hosts,
@@ -243,12 +228,9 @@ impl<W: World> RepairService<W> {
                         "an attempt to repair a range failed; its replicas may still be out of sync"
                     );
                     if let Some(pause) = repair.on_failure() {
-                        self.world().sleep(pause).await;
+                        self.context.world.sleep(pause).await;
                     } else {
-                        self.replica()
-                            .repair_state()
-                            .failures()
-                            .insert(key, message);
+                        self.replica.repair_state().failures().insert(key, message);
                     }
                 }
             }

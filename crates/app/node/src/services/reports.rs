@@ -32,7 +32,6 @@ use quorate_diagnostics::history::HistoryCopies;
 use quorate_diagnostics::{PartRequest, Report, ReportQuery, Section, SettingValues};
 use quorate_types::{HostId, Monotonic, RequestError};
 use sampling::Sampled;
-use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use watch::Watched;
@@ -41,15 +40,12 @@ use watch::Watched;
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Builds this node's parts of reports, and keeps the samples that they need.
-#[derive(Clone)]
-pub(crate) struct LocalReporter<W: World>(Arc<LocalReporterInner<W>>);
-
-struct LocalReporterInner<W: World> {
-    context: NodeContext<W>,
-    readiness_probe: ReadinessProbe<W>,
-    repairer: RepairService<W>,
-    backups: BackupService<W>,
-    request_monitor: RequestMonitor<W>,
+pub(crate) struct LocalReporter<W: World> {
+    context: Arc<NodeContext<W>>,
+    readiness_probe: Arc<ReadinessProbe<W>>,
+    repairer: Arc<RepairService<W>>,
+    backups: Arc<BackupService<W>>,
+    request_monitor: Arc<RequestMonitor<W>>,
     process: OnceLock<Arc<dyn ProcessSource>>,
     opened: Monotonic,
     sampled: Mutex<Sampled>,
@@ -59,24 +55,16 @@ struct LocalReporterInner<W: World> {
     virtual_tables: BlockingQueue,
 }
 
-impl<W: World> Deref for LocalReporter<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> LocalReporter<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        readiness_probe: &ReadinessProbe<W>,
-        repairer: &RepairService<W>,
-        backups: &BackupService<W>,
-        request_monitor: &RequestMonitor<W>,
-    ) -> Self {
+        context: &Arc<NodeContext<W>>,
+        readiness_probe: &Arc<ReadinessProbe<W>>,
+        repairer: &Arc<RepairService<W>>,
+        backups: &Arc<BackupService<W>>,
+        request_monitor: &Arc<RequestMonitor<W>>,
+    ) -> Arc<Self> {
         let opened = context.now();
-        Self(Arc::new(LocalReporterInner {
+        Arc::new(Self {
             context: context.clone(),
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
@@ -88,24 +76,24 @@ impl<W: World> LocalReporter<W> {
             watched: Mutex::default(),
             history_copies: Mutex::default(),
             virtual_tables: BlockingQueue::default(),
-        }))
+        })
     }
 
     /// Sets the source of the process's measurements, which are zero without one.
     pub(crate) fn set_process(&self, process: Arc<dyn ProcessSource>) {
-        self.0.process.get_or_init(|| process);
+        self.process.get_or_init(|| process);
     }
 
     /// Returns the report of this node for a virtual table, with only the keys that `viewer` may see.
     pub(crate) async fn for_viewer(
-        &self,
+        self: &Arc<Self>,
         sections: &[Section],
         viewer: Option<&Login>,
     ) -> Result<Report, RequestError> {
         let request = PartRequest {
             query: ReportQuery::local(sections),
             nodes: 1,
-            now_millis: self.unix_millis(),
+            now_millis: self.context.clock.unix_millis(),
             copy_of: None,
         };
         let jobs = self.running_jobs(&request.query).await;
@@ -115,18 +103,22 @@ impl<W: World> LocalReporter<W> {
             report.append(reporter.own_part(&request));
             report.consolidate();
             report.keep_top(request.entries_max());
-            keys::hide_keys(&mut report, &reporter.current_metadata(), viewer.as_ref());
+            keys::hide_keys(
+                &mut report,
+                &reporter.context.current_metadata(),
+                viewer.as_ref(),
+            );
             report
         };
-        let timeout = self.world().sleep(self.config().range_timeout);
-        self.0.virtual_tables.run_until(timeout, build).await
+        let timeout = self.context.world.sleep(self.context.config.range_timeout);
+        self.virtual_tables.run_until(timeout, build).await
     }
 
     /// Returns a report of this node without any section.
     pub(crate) fn empty_report(&self) -> Report {
         Report {
-            node: self.shown_address(self.me()),
-            collected_millis: self.wall_millis(),
+            node: self.shown_address(self.context.me()),
+            collected_millis: self.context.clock.wall_millis(),
             ..Report::default()
         }
     }
@@ -136,9 +128,8 @@ impl<W: World> LocalReporter<W> {
         if !query.sections.contains(&Section::Tasks) {
             return Vec::new();
         }
-        let metadata = self.current_metadata();
-        self.0
-            .backups
+        let metadata = self.context.current_metadata();
+        self.backups
             .running_jobs_within(&metadata, PEER_TIMEOUT)
             .await
     }
@@ -150,7 +141,7 @@ impl<W: World> LocalReporter<W> {
         jobs: &[JobStatus],
         silent: &[HostId],
     ) -> Report {
-        let (metadata, mut report) = (self.current_metadata(), self.empty_report());
+        let (metadata, mut report) = (self.context.current_metadata(), self.empty_report());
         for section in &query.sections {
             match section {
                 Section::Cluster => report.cluster = Some(self.cluster_summary(&metadata, silent)),
@@ -158,7 +149,7 @@ impl<W: World> LocalReporter<W> {
                 Section::Nodes => report.nodes = self.members(&metadata),
                 Section::Tasks => report.tasks = self.cluster_tasks(&metadata, jobs),
                 Section::Settings if query.node.is_none() => {
-                    report.settings = self.setting_reports();
+                    report.settings = self.context.live.setting_reports();
                 }
                 Section::Schema => report.schema = schema::statements(&metadata),
                 _ => {}
@@ -169,11 +160,13 @@ impl<W: World> LocalReporter<W> {
 
     /// Computes this node's own part, except for its clients and events. It may block, and it shows all keys.
     pub(crate) fn own_part(&self, request: &PartRequest) -> Report {
-        let (query, monitor) = (&request.query, &self.0.request_monitor);
+        let (query, monitor) = (&request.query, &self.request_monitor);
         let mut report = self.empty_report();
         for section in &query.sections {
             match section {
-                Section::Nodes => report.nodes.push(self.own_node(&self.current_metadata())),
+                Section::Nodes => report
+                    .nodes
+                    .push(self.own_node(&self.context.current_metadata())),
                 Section::Tables => self.add_tables(request, &mut report),
                 Section::HotPartitions => report.hot_partitions = self.hot_partitions(query),
                 Section::LargePartitions => report.large_partitions = self.large_partitions(query),
@@ -182,11 +175,11 @@ impl<W: World> LocalReporter<W> {
                 Section::RunningQueries => report.running_queries = monitor.running_queries(),
                 Section::Tasks => report.tasks = self.own_tasks(),
                 Section::Settings if query.node.is_some() => {
-                    report.settings = self.setting_reports();
+                    report.settings = self.context.live.setting_reports();
                 }
                 Section::Settings => {
                     report.differing_settings =
-                        SettingValues::of_node(&report.node, self.setting_reports());
+                        SettingValues::of_node(&report.node, self.context.live.setting_reports());
                 }
                 Section::History => report.history = self.history(request, &report.node),
                 Section::TableHistory => {

@@ -20,7 +20,6 @@ use quorate_types::sync::lock;
 use quorate_types::{Monotonic, TableId};
 use quorate_verify::RateLimit;
 use slots::Slots;
-use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
 /// The rate at which slow queries are kept. On an overloaded node, every request is slow.
@@ -33,11 +32,8 @@ const RUNNING_MAX: usize = 200;
 const REDACTED_TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// Collects diagnostics of the requests that this node coordinates.
-#[derive(Clone)]
-pub(crate) struct RequestMonitor<W: World>(Arc<RequestMonitorInner<W>>);
-
-struct RequestMonitorInner<W: World> {
-    context: NodeContext<W>,
+pub(crate) struct RequestMonitor<W: World> {
+    context: Arc<NodeContext<W>>,
     prepared: Arc<PreparedStatements>,
     slots: Slots,
     sampler: RequestSampler,
@@ -48,17 +44,12 @@ struct RequestMonitorInner<W: World> {
     logged: RateLimit<LOGGED_PER_SECOND>,
 }
 
-impl<W: World> Deref for RequestMonitor<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> RequestMonitor<W> {
-    pub(crate) fn new(context: &NodeContext<W>, prepared: Arc<PreparedStatements>) -> Self {
-        Self(Arc::new(RequestMonitorInner {
+    pub(crate) fn new(
+        context: &Arc<NodeContext<W>>,
+        prepared: Arc<PreparedStatements>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             prepared,
             slots: Slots::new(),
@@ -68,13 +59,13 @@ impl<W: World> RequestMonitor<W> {
             slow_queries: Mutex::default(),
             kept: RateLimit::default(),
             logged: RateLimit::default(),
-        }))
+        })
     }
 
     /// Claims a slot in the table of running queries.
     #[inline]
     pub(crate) fn claim_slot(&self) -> Option<SlotGuard<'_>> {
-        self.0.slots.claim()
+        self.slots.claim()
     }
 
     /// Returns the number of requests that this one represents, or zero if it is not sampled.
@@ -91,16 +82,16 @@ impl<W: World> RequestMonitor<W> {
         } else {
             table.map_or(0, |table| table.0.as_u128())
         };
-        let one_in = self.live().get(Setting::StatementSampleRate) as u32;
-        self.0.sampler.weight(hash as u64, started, one_in)
+        let one_in = self.context.live.get(Setting::StatementSampleRate) as u32;
+        self.sampler.weight(hash as u64, started, one_in)
     }
 
     pub(crate) fn record_statement(&self, now: Monotonic, sample: StatementSample<'_>) {
-        lock(&self.0.statements).record(now, sample);
+        lock(&self.statements).record(now, sample);
     }
 
     pub(crate) fn record_partition(&self, now: Monotonic, sample: &PartitionSample<'_>) {
-        lock(&self.0.hot_partitions).record(now, sample);
+        lock(&self.hot_partitions).record(now, sample);
     }
 
     /// Keeps and logs a slow query, as far as the rate limits allow. Returns whether it was kept.
@@ -109,11 +100,11 @@ impl<W: World> RequestMonitor<W> {
         now: Monotonic,
         describe: impl FnOnce() -> SlowQuery,
     ) -> bool {
-        if !self.0.kept.admit(now) {
+        if !self.kept.admit(now) {
             return false;
         }
         let query = describe();
-        if self.0.logged.admit(now) {
+        if self.logged.admit(now) {
             tracing::info!(
                 duration_ms = query.duration_micros / 1_000,
                 statement = query.statement.as_str(),
@@ -131,37 +122,37 @@ impl<W: World> RequestMonitor<W> {
                 "slow query"
             );
         }
-        lock(&self.0.slow_queries).push(query);
+        lock(&self.slow_queries).push(query);
         true
     }
 
     /// Returns the slow-query log, newest first.
     pub(crate) fn slow_queries(&self) -> Vec<SlowQuery> {
-        let snapshot = lock(&self.0.slow_queries).clone();
+        let snapshot = lock(&self.slow_queries).clone();
         snapshot.entries()
     }
 
     /// Returns the statement statistics, most time-consuming first.
     pub(crate) fn statements(&self) -> Vec<StatementStats> {
-        let snapshot = lock(&self.0.statements).clone();
-        snapshot.into_report(self.now())
+        let snapshot = lock(&self.statements).clone();
+        snapshot.into_report(self.context.now())
     }
 
     /// Returns the hot partitions, busiest first.
     pub(crate) fn hot_partitions(&self) -> Vec<HotKey> {
-        lock(&self.0.hot_partitions).report(self.now())
+        lock(&self.hot_partitions).report(self.context.now())
     }
 
     /// Returns the requests in progress, oldest first.
     pub(crate) fn running_queries(&self) -> Vec<RunningQuery> {
-        let (mut running, now) = (self.0.slots.running(), self.now());
+        let (mut running, now) = (self.slots.running(), self.context.now());
         running.sort_unstable_by_key(|(started, id, _)| (*started, *id));
         let queries = running.into_iter().filter_map(|(started, id, slot)| {
-            let (statement, is_batch) = slot.statement(&self.0.prepared)?;
+            let (statement, is_batch) = slot.statement(&self.prepared)?;
             let scanned = slot.recorder.scanned();
             let (keyspace, table) = table_names(&statement);
             (slot.started() == Some(started)).then(|| RunningQuery {
-                node: self.identity().internode.to_string(),
+                node: self.context.identity().internode.to_string(),
                 id,
                 running_micros: now.since(started).as_micros() as u64,
                 statement: redacted_text(&statement, is_batch).to_string(),

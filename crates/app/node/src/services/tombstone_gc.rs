@@ -8,7 +8,6 @@ use quorate_cluster::{TableSchema, is_system_keyspace, system_tables};
 use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport};
 use quorate_repair::SweepSchedule;
 use quorate_types::TokenRange;
-use std::ops::Deref;
 use std::sync::Arc;
 
 /// The result of a manual compaction.
@@ -23,41 +22,26 @@ pub struct CompactReport {
 }
 
 /// Schedules tombstone GC and runs manual compactions.
-#[derive(Clone)]
-pub(crate) struct TombstoneGc<W: World>(Arc<TombstoneGcInner<W>>);
-
-struct TombstoneGcInner<W: World> {
-    context: NodeContext<W>,
-    replica: LocalReplica<W>,
-}
-
-impl<W: World> Deref for TombstoneGc<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct TombstoneGc<W: World> {
+    context: Arc<NodeContext<W>>,
+    replica: Arc<LocalReplica<W>>,
 }
 
 impl<W: World> TombstoneGc<W> {
-    pub(crate) fn new(context: &NodeContext<W>, replica: &LocalReplica<W>) -> Self {
-        Self(Arc::new(TombstoneGcInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>, replica: &Arc<LocalReplica<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             replica: replica.clone(),
-        }))
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
+        })
     }
 
     /// Returns the local ranges of a table, each with its purge cutoff in seconds.
     fn sweepable(&self, table: &TableSchema) -> Vec<(TokenRange, u32)> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         if is_system_keyspace(&table.keyspace) {
             // A node-local table is not distributed over the ring.
             let all = TokenRange::FULL;
-            return vec![(all, self.replica().purge_before(&metadata, table, all))];
+            return vec![(all, self.replica.purge_before(&metadata, table, all))];
         }
         if metadata.backups.holds_tombstones() {
             return Vec::new();
@@ -65,33 +49,34 @@ impl<W: World> TombstoneGc<W> {
         let ranges = metadata.ranges_of(table).into_iter();
         // RC2: with outdated metadata, a restored node could purge by age, which raises its watermark.
         let mine = ranges.filter(|(range, replicas)| {
-            replicas.contains(self.me()) && !self.fence().is_recovering(table.id, *range)
+            replicas.contains(self.context.me())
+                && !self.context.fence.is_recovering(table.id, *range)
         });
-        mine.map(|(range, _)| (range, self.replica().purge_before(&metadata, table, range)))
+        mine.map(|(range, _)| (range, self.replica.purge_before(&metadata, table, range)))
             .collect()
     }
 
     async fn sweep_range(
-        &self,
+        self: &Arc<Self>,
         table: &Arc<TableSchema>,
         range: TokenRange,
         purge_before_secs: u32,
     ) -> Result<SweepReport, EngineError> {
         let (service, of) = (self.clone(), Arc::clone(table));
         let policy = PurgePolicy {
-            now: self.expiry_time(),
+            now: self.context.clock.expiry_time(),
             purge_before_secs,
             paxos_before_secs: self
-                .replica()
+                .replica
                 .paxos_purge_before(table.id, range)
                 .min(purge_before_secs),
             is_still_valid: Arc::new(move || {
-                let metadata = service.peek();
+                let metadata = service.context.peek();
                 (is_system_keyspace(&of.keyspace) || !metadata.backups.holds_tombstones())
-                    && service.replica().purge_before(&metadata, &of, range) >= purge_before_secs
+                    && service.replica.purge_before(&metadata, &of, range) >= purge_before_secs
             }),
         };
-        self.engine().sweep(table.id, range, policy).await
+        self.context.engine().sweep(table.id, range, policy).await
     }
 
     /// Persists the purge cutoffs before tombstones are purged. Otherwise a late write could resurrect their
@@ -100,12 +85,13 @@ impl<W: World> TombstoneGc<W> {
         &self,
         ranges: Vec<(&Arc<TableSchema>, TokenRange)>,
     ) -> Result<(), EngineError> {
-        let (metadata, now) = (self.current_metadata(), self.expiry_time());
+        let context = &self.context;
+        let (metadata, now) = (context.current_metadata(), context.clock.expiry_time());
         let ages = ranges.into_iter().filter_map(|(table, range)| {
             Some((table.id, range, metadata.purge_by_age(table, now)?))
         });
-        self.replica().record_age_cutoffs(&ages.collect::<Vec<_>>());
-        self.replica()
+        self.replica.record_age_cutoffs(&ages.collect::<Vec<_>>());
+        self.replica
             .persist_watermarks()
             .await
             .map_err(|error| EngineError::Io(error.to_string()))
@@ -116,23 +102,24 @@ impl<W: World> TombstoneGc<W> {
     /// # Errors
     /// The engine's error.
     pub(crate) async fn compact(
-        &self,
+        self: &Arc<Self>,
         table: &Arc<TableSchema>,
     ) -> Result<CompactReport, EngineError> {
-        let task = self
-            .tasks()
-            .begin("compaction", Some(table), self.unix_millis());
+        let task =
+            self.context
+                .tasks
+                .begin("compaction", Some(table), self.context.clock.unix_millis());
         let mut ranges = self.sweepable(table);
-        if self.purge_time().is_some() {
+        if self.context.clock.purge_time().is_some() {
             self.persist_cutoffs(ranges.iter().map(|(range, _)| (table, *range)).collect())
                 .await?;
         } else {
             tracing::warn!("compacting without tombstone GC: no peer confirms this node's clock");
             ranges.clear();
         }
-        self.engine().flush(Some(table.id)).await?;
+        self.context.engine().flush(Some(table.id)).await?;
         let mut report = CompactReport {
-            bytes_before: self.table_stats(table).bytes_on_disk,
+            bytes_before: self.context.table_stats(table).bytes_on_disk,
             ..CompactReport::default()
         };
         // RocksDB reports no progress and cannot be interrupted, so the compaction counts as one last step.
@@ -142,41 +129,51 @@ impl<W: World> TombstoneGc<W> {
             report.sweep += swept.await.unwrap_or(Err(EngineError::Cancelled))?;
             task.set_fraction((done + 1) as f64 / steps as f64);
         }
-        self.engine().compact(table.id).await?;
-        report.bytes_after = self.table_stats(table).bytes_on_disk;
+        self.context.engine().compact(table.id).await?;
+        report.bytes_after = self.context.table_stats(table).bytes_on_disk;
         Ok(report)
     }
 
     /// Sweeps a range, unless the last sweep could already purge all of its tombstones.
     async fn sweep_again(
-        &self,
+        self: &Arc<Self>,
         table: &Arc<TableSchema>,
         range: TokenRange,
         purge_before_secs: u32,
         schedule: &mut SweepSchedule,
     ) -> Result<(), EngineError> {
-        let mark = self.engine().write_mark(table.id, range).await?;
-        if let Some(last_write) = schedule.begin((table.id, range), mark, || self.expiry_time()) {
-            let _task = self
-                .tasks()
-                .begin("tombstone_gc", Some(table), self.unix_millis());
+        let mark = self.context.engine().write_mark(table.id, range).await?;
+        if let Some(last_write) =
+            schedule.begin((table.id, range), mark, || self.context.clock.expiry_time())
+        {
+            let _task = self.context.tasks.begin(
+                "tombstone_gc",
+                Some(table),
+                self.context.clock.unix_millis(),
+            );
             self.sweep_range(table, range, purge_before_secs).await?;
             // A backup may have stopped the sweep.
-            if !self.current_metadata().backups.holds_tombstones() {
-                schedule.finish((table.id, range), last_write, purge_before_secs, self.now());
+            if !self.context.current_metadata().backups.holds_tombstones() {
+                schedule.finish(
+                    (table.id, range),
+                    last_write,
+                    purge_before_secs,
+                    self.context.now(),
+                );
             }
         }
         Ok(())
     }
 
     /// Sweeps the ranges that are due at each interval, until the node stops.
-    pub(crate) async fn sweep_rounds(self) {
+    pub(crate) async fn sweep_rounds(self: Arc<Self>) {
+        let context = &self.context;
         let mut schedule = SweepSchedule::default();
         loop {
-            self.world().sleep(self.config().sweep_interval).await;
-            let now = self.now();
+            context.world.sleep(context.config.sweep_interval).await;
+            let now = context.now();
             let mut due = Vec::new();
-            for table in [self.tables("", ""), system_tables()].concat() {
+            for table in [context.tables("", ""), system_tables()].concat() {
                 let gc_grace_secs = table.options.gc_grace_secs();
                 for (range, cutoff) in self.sweepable(&table) {
                     if schedule.is_due((table.id, range), cutoff, gc_grace_secs, now) {
@@ -185,7 +182,7 @@ impl<W: World> TombstoneGc<W> {
                 }
             }
             // This comes after reading the clock for the purge times, so that no jump can fall in between.
-            if self.purge_time().is_none() {
+            if context.clock.purge_time().is_none() {
                 continue;
             }
             let written = self.persist_cutoffs(

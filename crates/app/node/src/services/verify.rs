@@ -15,6 +15,8 @@ pub(crate) use loss_sharing::share_losses;
 pub(crate) use peers::answer;
 
 use crate::World;
+use crate::context::NodeContext;
+use crate::context::history::History;
 use crate::replica::LocalReplica;
 use crate::services::repair::RepairService;
 use crate::services::repair::session::RepairTrigger;
@@ -28,8 +30,10 @@ use std::time::Duration;
 /// Verifies tables across the cluster. It keeps no state between commands.
 #[derive(Clone)]
 pub struct Verifier<W: World> {
-    replica: LocalReplica<W>,
-    repairs: RepairService<W>,
+    context: Arc<NodeContext<W>>,
+    history: Arc<History<W>>,
+    replica: Arc<LocalReplica<W>>,
+    repairs: Arc<RepairService<W>>,
 }
 
 /// The options of a verification.
@@ -72,8 +76,15 @@ pub struct TableVerification {
 }
 
 impl<W: World> Verifier<W> {
-    pub(crate) fn new(replica: &LocalReplica<W>, repairs: &RepairService<W>) -> Self {
+    pub(crate) fn new(
+        context: &Arc<NodeContext<W>>,
+        history: &Arc<History<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        repairs: &Arc<RepairService<W>>,
+    ) -> Self {
         Self {
+            context: context.clone(),
+            history: history.clone(),
             replica: replica.clone(),
             repairs: repairs.clone(),
         }
@@ -88,7 +99,7 @@ impl<W: World> Verifier<W> {
         tables: &[Arc<TableSchema>],
         options: VerifyOptions,
     ) -> Result<Verification, RequestError> {
-        if self.replica.peek().level < Level::CONSISTENCY {
+        if self.context.peek().level < Level::CONSISTENCY {
             return Err(RequestError::Invalid(
                 "verification needs format level 4: upgrade every node, then run `quorate admin finalize`".to_owned(),
             ));
@@ -125,8 +136,8 @@ impl<W: World> Verifier<W> {
 
     /// Replaces the verdicts on the ranges and on the sampled writes.
     async fn survey(&self, tables: &[Arc<TableSchema>], wait: Duration, result: &mut Verification) {
-        let metadata = self.replica.current_metadata();
-        let deadline = Deadline(self.replica.now().after(wait));
+        let metadata = self.context.current_metadata();
+        let deadline = Deadline(self.context.now().after(wait));
         let undelivered = self.wait_for_delivery(&metadata, deadline).await;
         result.tables = self.judge_ranges(&metadata, tables, undelivered).await;
         self.audit(&metadata, result).await;

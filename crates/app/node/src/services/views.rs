@@ -33,7 +33,6 @@ use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_types::{ConsistencyLevel, Token};
-use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -54,63 +53,32 @@ fn every_replica(metadata: &Metadata, table: &TableSchema) -> ConsistencyLevel {
 }
 
 /// Reads, builds, cleans and repairs materialized views.
-#[derive(Clone)]
-pub(crate) struct ViewService<W: World>(Arc<ViewServiceInner<W>>);
-
-struct ViewServiceInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    replica: LocalReplica<W>,
-    writer: Writer<W>,
-    reader: Reader<W>,
+pub(crate) struct ViewService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    replica: Arc<LocalReplica<W>>,
+    writer: Arc<Writer<W>>,
+    reader: Arc<Reader<W>>,
     /// One permit for each task that deletes the stale view entries found by a read.
     cleaners: Semaphore,
 }
 
-impl<W: World> Deref for ViewService<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> ViewService<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        replica: &LocalReplica<W>,
-        writer: &Writer<W>,
-        reader: &Reader<W>,
-    ) -> Self {
-        Self(Arc::new(ViewServiceInner {
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        writer: &Arc<Writer<W>>,
+        reader: &Arc<Reader<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             writer: writer.clone(),
             reader: reader.clone(),
             cleaners: Semaphore::new(CLEANERS_MAX),
-        }))
-    }
-
-    fn inner(&self) -> &ViewServiceInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
-    }
-
-    fn reader(&self) -> &Reader<W> {
-        &self.0.reader
+        })
     }
 }
 

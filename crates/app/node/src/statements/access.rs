@@ -16,7 +16,6 @@ use quorate_query::{Plan, Prepared, RolePlan};
 use quorate_request::{Login, Options, Outcome, Response};
 use quorate_types::RequestError;
 use std::net::{IpAddr, Ipv4Addr};
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,42 +25,23 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const GENERATED_CHARS: usize = 20;
 
 /// Authenticates clients, authorizes statements and changes roles.
-#[derive(Clone)]
-pub(crate) struct AccessControl<W: World>(Arc<AccessControlInner<W>>);
-
-struct AccessControlInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
+pub(crate) struct AccessControl<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
     passwords: Passwords,
-}
-
-impl<W: World> Deref for AccessControl<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
 }
 
 impl<W: World> AccessControl<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
         passwords: Passwords,
-    ) -> Self {
-        Self(Arc::new(AccessControlInner {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             passwords,
-        }))
-    }
-
-    fn inner(&self) -> &AccessControlInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
+        })
     }
 
     /// Checks that the request's role may execute a statement, and reserves the statement's audit record.
@@ -73,7 +53,7 @@ impl<W: World> AccessControl<W> {
         cached: &CachedStatement,
         audit: &mut RequestAudit,
     ) -> Result<(), RequestError> {
-        let Some(log) = self.world().audit_log() else {
+        let Some(log) = self.context.world.audit_log() else {
             return self.authorize_login(metadata, options.login.as_ref(), &cached.prepared);
         };
         let statement = AuditedStatement {
@@ -101,7 +81,7 @@ impl<W: World> AccessControl<W> {
         {
             return Ok(());
         }
-        let Some(log) = self.world().audit_log() else {
+        let Some(log) = self.context.world.audit_log() else {
             return self.authorize_login(metadata, options.login.as_ref(), prepared);
         };
         let statement = AuditedStatement {
@@ -139,7 +119,7 @@ impl<W: World> AccessControl<W> {
     ) -> Result<(), RequestError> {
         match login {
             Some(login) if metadata.has_role_of(login) => prepared.authorize(metadata, &login.role),
-            None if !self.config().authentication => Ok(()),
+            None if !self.context.config.authentication => Ok(()),
             Some(login) => Err(RequestError::Unauthorized(format!(
                 "The role {} that you logged in as has been dropped",
                 login.role
@@ -162,11 +142,11 @@ impl<W: World> AccessControl<W> {
         password: String,
         from: IpAddr,
     ) -> Result<Login, RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let role = metadata.roles.get(&name);
         let hash = role.and_then(|role| role.salted_hash.as_ref());
         let attempt = Attempt { name: &name, from };
-        let passwords = &self.inner().passwords;
+        let passwords = &self.passwords;
         let login = if passwords.is_of(attempt, &password, hash).await? {
             // Use the metadata that the hash came from. The next request sees any later change.
             metadata
@@ -178,14 +158,14 @@ impl<W: World> AccessControl<W> {
             ))
         };
         let login = login.map_err(RequestError::Authentication);
-        if let Some(log) = self.world().audit_log() {
+        if let Some(log) = self.context.world.audit_log() {
             // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
             let name = role.map(|role| role.name.as_str());
             log.note_login(
                 name,
                 from,
                 login.as_ref().err(),
-                self.unix_millis() / 60_000,
+                self.context.clock.unix_millis() / 60_000,
             );
         }
         login
@@ -200,15 +180,15 @@ impl<W: World> AccessControl<W> {
     ) -> Result<Response, RequestError> {
         let generated = plan
             .generates_password()
-            .then(|| generated_password(self.world()));
+            .then(|| generated_password(&self.context.world));
         let hash = match plan.password().or(generated.as_deref()) {
             Some(password) => Some(self.hash(options, password.to_owned()).await?),
             None => None,
         };
         let transformation = plan.transformation(hash);
-        let before = self.current_metadata();
+        let before = self.context.current_metadata();
         let (change, _) = self
-            .metadata_service()
+            .metadata_service
             .commit(authored(options, transformation))
             .await?;
         let outcome = match &generated {
@@ -224,21 +204,21 @@ impl<W: World> AccessControl<W> {
     }
 
     async fn hash(&self, options: &Options, password: String) -> Result<SaltedHash, RequestError> {
-        let salt = random_bytes(self.world());
+        let salt = random_bytes(&self.context.world);
         let attempt = Attempt {
             name: options.login.as_ref().map_or("", |login| &login.role),
             from: options.client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         };
-        self.inner().passwords.hash(attempt, password, salt).await
+        self.passwords.hash(attempt, password, salt).await
     }
 
     /// Creates the configured superuser if the cluster has no roles.
-    pub(crate) async fn create_initial_superuser(self) {
-        let Some(initial) = self.config().initial_superuser.clone() else {
+    pub(crate) async fn create_initial_superuser(self: Arc<Self>) {
+        let Some(initial) = self.context.config.initial_superuser.clone() else {
             return;
         };
         let mut last_logged = None;
-        while self.current_metadata().roles.is_empty() {
+        while self.context.current_metadata().roles.is_empty() {
             let made = self.commit_superuser(&initial.name, &initial.password);
             match made.await {
                 Ok(()) => {
@@ -247,10 +227,10 @@ impl<W: World> AccessControl<W> {
                 }
                 Err(error) => {
                     let what = format!("cannot create the initial superuser yet: {error}");
-                    self.log_wait(&mut last_logged, what);
+                    self.context.log_wait(&mut last_logged, what);
                 }
             }
-            self.world().sleep(RETRY_PAUSE).await;
+            self.context.world.sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -259,7 +239,7 @@ impl<W: World> AccessControl<W> {
             name: name.to_owned(),
             salted_hash: self.hash(&Options::default(), password.to_owned()).await?,
         };
-        let committed: Result<_, CommitError> = self.metadata_service().commit(first).await;
+        let committed: Result<_, CommitError> = self.metadata_service.commit(first).await;
         committed?;
         Ok(())
     }

@@ -33,7 +33,7 @@ impl Functions {
         deadline: Deadline,
         work: impl FnOnce(Arc<dyn Sandbox>) -> Result<T, RequestError> + Send + 'static,
     ) -> Result<T, RequestError> {
-        let sandbox = sandbox(context.world())?;
+        let sandbox = sandbox(&context.world)?;
         let busy = || {
             let message = "the request timed out while waiting to run a user-defined function: the node is busy with other function calls";
             RequestError::Overloaded(message.to_owned())
@@ -42,7 +42,7 @@ impl Functions {
             return Err(busy());
         }
         let permit = pin!(Arc::clone(&self.0).acquire_owned());
-        let late = pin!(context.world().sleep(deadline.0.since(context.now())));
+        let late = pin!(context.world.sleep(deadline.0.since(context.now())));
         let Either::Left((Ok(permit), _)) = select(permit, late).await else {
             return Err(busy());
         };

@@ -30,6 +30,7 @@ mod snapshot_check;
 mod truncate;
 
 use crate::context::NodeContext;
+use crate::context::history::History;
 use crate::coordinator::read_path::Reader;
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
@@ -56,16 +57,14 @@ use quorate_data::counter::operation::named_at;
 use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, Outcome,
-    PreparedStatement, Reservation, Response, ResultColumns, Statement, check_marker_digest,
+    Batch, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
+    Reservation, Response, ResultColumns, Statement, check_marker_digest,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
 };
 use report::{RequestSummary, Subject};
-use std::future::Future;
 use std::net::IpAddr;
-use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -98,33 +97,23 @@ impl Request<'_> {
 }
 
 /// Executes client requests.
-#[derive(Clone)]
-pub(crate) struct Executor<W: World>(Arc<ExecutorInner<W>>);
-
-struct ExecutorInner<W: World> {
-    context: NodeContext<W>,
-    metadata_service: MetadataService<W>,
-    readiness_probe: ReadinessProbe<W>,
-    writer: Writer<W>,
-    reader: Reader<W>,
-    lwt: LwtService<W>,
-    counter_service: CounterService<W>,
-    views: ViewService<W>,
-    movements: MovementService<W>,
-    access: AccessControl<W>,
-    tracer: Tracer<W>,
-    system_tables: SystemTables<W>,
+pub(crate) struct Executor<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    readiness_probe: Arc<ReadinessProbe<W>>,
+    writer: Arc<Writer<W>>,
+    reader: Arc<Reader<W>>,
+    lwt: Arc<LwtService<W>>,
+    counter_service: Arc<CounterService<W>>,
+    views: Arc<ViewService<W>>,
+    movements: Arc<MovementService<W>>,
+    access: Arc<AccessControl<W>>,
+    tracer: Arc<Tracer<W>>,
+    system_tables: Arc<SystemTables<W>>,
     prepared: Arc<PreparedStatements>,
     functions: Functions,
-    monitor: RequestMonitor<W>,
-}
-
-impl<W: World> Deref for Executor<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+    monitor: Arc<RequestMonitor<W>>,
+    history: Arc<History<W>>,
 }
 
 impl<W: World> Executor<W> {
@@ -133,22 +122,23 @@ impl<W: World> Executor<W> {
         reason = "one argument for each service that it calls"
     )]
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        metadata_service: &MetadataService<W>,
-        readiness_probe: &ReadinessProbe<W>,
-        writer: &Writer<W>,
-        reader: &Reader<W>,
-        lwt: &LwtService<W>,
-        counter_service: &CounterService<W>,
-        views: &ViewService<W>,
-        movements: &MovementService<W>,
-        access: &AccessControl<W>,
-        tracer: &Tracer<W>,
-        system_tables: &SystemTables<W>,
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        readiness_probe: &Arc<ReadinessProbe<W>>,
+        writer: &Arc<Writer<W>>,
+        reader: &Arc<Reader<W>>,
+        lwt: &Arc<LwtService<W>>,
+        counter_service: &Arc<CounterService<W>>,
+        views: &Arc<ViewService<W>>,
+        movements: &Arc<MovementService<W>>,
+        access: &Arc<AccessControl<W>>,
+        tracer: &Arc<Tracer<W>>,
+        system_tables: &Arc<SystemTables<W>>,
         prepared: Arc<PreparedStatements>,
-        monitor: &RequestMonitor<W>,
-    ) -> Self {
-        Self(Arc::new(ExecutorInner {
+        monitor: &Arc<RequestMonitor<W>>,
+        history: &Arc<History<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             readiness_probe: readiness_probe.clone(),
@@ -164,63 +154,16 @@ impl<W: World> Executor<W> {
             prepared,
             functions: Functions::new(at_once_max()),
             monitor: monitor.clone(),
-        }))
+            history: history.clone(),
+        })
     }
 
-    fn inner(&self) -> &ExecutorInner<W> {
-        &self.0
-    }
-
-    fn metadata_service(&self) -> &MetadataService<W> {
-        &self.0.metadata_service
-    }
-
-    fn readiness_probe(&self) -> &ReadinessProbe<W> {
-        &self.0.readiness_probe
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
-    }
-
-    fn reader(&self) -> &Reader<W> {
-        &self.0.reader
-    }
-
-    fn lwt(&self) -> &LwtService<W> {
-        &self.0.lwt
-    }
-
-    fn counter_service(&self) -> &CounterService<W> {
-        &self.0.counter_service
-    }
-
-    fn views(&self) -> &ViewService<W> {
-        &self.0.views
-    }
-
-    fn movements(&self) -> &MovementService<W> {
-        &self.0.movements
-    }
-
-    fn access(&self) -> &AccessControl<W> {
-        &self.0.access
-    }
-
-    fn tracer(&self) -> &Tracer<W> {
-        &self.0.tracer
-    }
-
-    fn system_tables(&self) -> &SystemTables<W> {
-        &self.0.system_tables
-    }
-
-    pub(crate) fn monitor(&self) -> &RequestMonitor<W> {
-        &self.0.monitor
+    pub(crate) fn monitor(&self) -> &Arc<RequestMonitor<W>> {
+        &self.monitor
     }
 
     async fn execute_planned(
-        &self,
+        self: &Arc<Self>,
         execute: &mut Execute,
         summary: &mut RequestSummary<'_>,
     ) -> Result<Response, RequestError> {
@@ -235,7 +178,7 @@ impl<W: World> Executor<W> {
         let cached = &*summary.statement.insert(cached);
         let plan = &cached.prepared.plan;
         request.wants_receipt |= matches!(plan, Plan::ExplainConsistency(_));
-        self.access().authorize(
+        self.access.authorize(
             &request.metadata,
             &execute.options,
             cached,
@@ -262,7 +205,7 @@ impl<W: World> Executor<W> {
     }
 
     async fn run_batch(
-        &self,
+        self: &Arc<Self>,
         batch: &mut Batch,
         summary: &mut RequestSummary<'_>,
     ) -> Result<Response, RequestError> {
@@ -279,7 +222,7 @@ impl<W: World> Executor<W> {
                 request.sample_weight = summary.sample_weight;
                 summary.statement = Some(Arc::clone(&cached));
             }
-            self.access().authorize(
+            self.access.authorize(
                 &request.metadata,
                 &batch.options,
                 &cached,
@@ -328,8 +271,12 @@ impl<W: World> Executor<W> {
     }
 }
 
-impl<W: World> Frontend for Executor<W> {
-    async fn execute_reported(&self, mut execute: Execute) -> Result<Response, Failure> {
+/// The methods behind the node's `Frontend` implementation.
+impl<W: World> Executor<W> {
+    pub(crate) async fn execute_reported(
+        self: &Arc<Self>,
+        mut execute: Execute,
+    ) -> Result<Response, Failure> {
         let mut summary = self.summarize(&execute.options, false);
         let mut answer = self.execute_planned(&mut execute, &mut summary).await;
         let (options, subject) = (&execute.options, Subject::Statement(&execute.statement));
@@ -339,27 +286,31 @@ impl<W: World> Frontend for Executor<W> {
         answer.map_err(|error| self.failed(&mut summary, options, subject, error))
     }
 
-    async fn prepare(
+    pub(crate) fn prepare(
         &self,
         text: String,
         options: Options,
     ) -> Result<PreparedStatement, RequestError> {
+        let context = &self.context;
         let level = options
             .consistency
-            .unwrap_or(self.config().default_consistency);
-        let started = self.now();
+            .unwrap_or(context.config.default_consistency);
+        let started = context.now();
         let answer = self.prepare_planned(text, options);
         let answered = Answered {
             table: None,
             operation: Operation::Prepare,
             level,
-            took: self.now().since(started),
+            took: context.now().since(started),
         };
-        self.metrics().answered(answered, answer.as_ref().err());
+        context.metrics.answered(answered, answer.as_ref().err());
         answer
     }
 
-    async fn batch_reported(&self, mut batch: Batch) -> Result<Response, Failure> {
+    pub(crate) async fn batch_reported(
+        self: &Arc<Self>,
+        mut batch: Batch,
+    ) -> Result<Response, Failure> {
         let mut summary = self.summarize(&batch.options, true);
         let mut answer = self.run_batch(&mut batch, &mut summary).await;
         let (options, subject) = (&batch.options, Subject::Batch(batch.statements.len()));
@@ -369,7 +320,7 @@ impl<W: World> Frontend for Executor<W> {
         answer.map_err(|error| self.failed(&mut summary, options, subject, error))
     }
 
-    async fn load_rows(&self, load: Load) -> Result<Loaded, RequestError> {
+    pub(crate) async fn load_rows(&self, load: Load) -> Result<Loaded, RequestError> {
         let mut summary = self.summarize(&load.options, false);
         let answer = self.run_load(&load, &mut summary).await;
         self.finish(
@@ -380,22 +331,14 @@ impl<W: World> Frontend for Executor<W> {
         answer
     }
 
-    fn waits_for(&self) -> Option<Arc<String>> {
-        NodeContext::waits_for(self).load_full()
-    }
-
-    fn answers_operators(&self) -> bool {
+    pub(crate) fn answers_operators(&self) -> bool {
         // Until a new cluster has its first role, a correct password would be reported as wrong.
-        self.waits_for().is_none()
-            || self.admits_operators()
-                && !(self.config().authentication && self.peek().roles.is_empty())
+        self.context.waits_for.load().is_none()
+            || self.context.admits_operators()
+                && !(self.context.config.authentication && self.context.peek().roles.is_empty())
     }
 
-    fn requires_authentication(&self) -> bool {
-        self.config().authentication
-    }
-
-    async fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
         name: String,
         password: String,
@@ -406,28 +349,20 @@ impl<W: World> Frontend for Executor<W> {
         if !self.answers_operators() {
             self.check_serving()?;
         }
-        self.access().log_in(name, password, from).await
+        self.access.log_in(name, password, from).await
     }
 
-    fn track_connection(&self, connection: Weak<dyn Connected>) {
-        self.system_tables().clients().note(connection);
+    pub(crate) fn track_connection(&self, connection: Weak<dyn Connected>) {
+        self.system_tables.clients().note(connection);
     }
 
-    fn metadata(&self) -> Arc<Metadata> {
-        self.current_metadata()
-    }
-
-    fn is_up(&self, host: HostId) -> bool {
-        self.is_peer_up(host)
-    }
-
-    fn is_ready(&self, host: HostId) -> bool {
-        if host == self.me() {
-            return self.is_serving()
-                && !self.readiness_probe().is_draining()
-                && !self.is_fenced(host);
+    pub(crate) fn is_ready(&self, host: HostId) -> bool {
+        if host == self.context.me() {
+            return self.context.is_serving()
+                && !self.readiness_probe.is_draining()
+                && !self.context.health.is_fenced(host);
         }
-        let gossip = self.gossip();
+        let gossip = self.context.gossip();
         let endpoint = gossip.endpoint(host);
         gossip.is_up(host)
             && endpoint.is_some_and(|endpoint| {
@@ -436,15 +371,7 @@ impl<W: World> Frontend for Executor<W> {
                     && !is_set(ApplicationState::Draining)
                     && !Condition::Fenced.is_in(endpoint)
             })
-            && !self.is_forked_from(host)
-    }
-
-    fn host_id(&self) -> HostId {
-        self.me()
-    }
-
-    fn changed(&self, seen: u64) -> impl Future<Output = u64> + Send {
-        self.change_after(seen)
+            && !self.context.forks.is_forked_from(host)
     }
 }
 
@@ -467,10 +394,10 @@ impl<W: World> Executor<W> {
                 "The page size cannot be 0".to_owned(),
             ));
         }
-        let wall = self.unix_micros();
+        let wall = self.context.clock.unix_micros();
         let timestamp = match options.timestamp {
             Some(given) => given,
-            None => self.clock().next(wall),
+            None => self.context.clock.next_timestamp_at(wall),
         };
         let ahead = |most: Duration| {
             let most = i64::try_from(most.as_micros()).unwrap_or(i64::MAX);
@@ -482,15 +409,15 @@ impl<W: World> Executor<W> {
                 None => latest.max(timestamp),
             }
         };
-        let refused = self.config().timestamp_ahead_max;
+        let refused = self.context.config.timestamp_ahead_max;
         let timestamps = TimestampLimits {
             usual_max: ahead(TIMESTAMP_AHEAD_USUAL),
             max: refused.map_or(WriteTimestamp::MAX, ahead),
         };
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let session = match &options.session_token {
             Some(token) => self
-                .reader()
+                .reader
                 .open_session(token, &metadata, summary.started)?,
             None => Session::default(),
         };
@@ -534,9 +461,7 @@ impl<W: World> Executor<W> {
                 request: id,
             } => Box::pin(self.settle_request(request, table, instance, *id)).await,
             Plan::Schema(schema) => Box::pin(self.change_schema(request, schema)).await,
-            Plan::Roles(roles) => {
-                Box::pin(self.access().change_roles(request.options, roles)).await
-            }
+            Plan::Roles(roles) => Box::pin(self.access.change_roles(request.options, roles)).await,
             Plan::MetadataQuery(question) => {
                 let login = request.options.login.as_ref();
                 let rows = question.execute(&request.metadata, login.map(|login| &*login.role))?;

@@ -39,7 +39,7 @@ pub(crate) fn write<W: World>(
     options: &Options,
     request: &FinishedRequest<'_>,
 ) {
-    let world = context.world();
+    let world = &context.world;
     let (Some(log), Some(parent)) = (world.span_log(), options.traceparent.as_deref()) else {
         return;
     };
@@ -71,7 +71,7 @@ pub(crate) fn write<W: World>(
         started: now.saturating_sub(request.duration),
         resource: vec![
             ("service.name", "quorate".to_owned()),
-            ("service.namespace", context.config().cluster_name.clone()),
+            ("service.namespace", context.config.cluster_name.clone()),
             ("service.instance.id", context.me().to_string()),
         ],
         request: Span {

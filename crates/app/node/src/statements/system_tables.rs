@@ -24,7 +24,6 @@ use quorate_system::{
 };
 use quorate_types::{Endpoint, HostId, RequestError};
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -42,52 +41,33 @@ const GOSSIP_FACTS: [(ApplicationState, &str); 6] = [
 ];
 
 /// Computes the system tables from this node's state.
-#[derive(Clone)]
-pub(crate) struct SystemTables<W: World>(Arc<SystemTablesInner<W>>);
-
-struct SystemTablesInner<W: World> {
-    context: NodeContext<W>,
-    tracer: Tracer<W>,
+pub(crate) struct SystemTables<W: World> {
+    context: Arc<NodeContext<W>>,
+    tracer: Arc<Tracer<W>>,
     clients: Clients,
     prepared: Arc<PreparedStatements>,
-    reporter: LocalReporter<W>,
-}
-
-impl<W: World> Deref for SystemTables<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+    reporter: Arc<LocalReporter<W>>,
 }
 
 impl<W: World> SystemTables<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        tracer: &Tracer<W>,
+        context: &Arc<NodeContext<W>>,
+        tracer: &Arc<Tracer<W>>,
         prepared: Arc<PreparedStatements>,
-        reporter: &LocalReporter<W>,
-    ) -> Self {
-        Self(Arc::new(SystemTablesInner {
+        reporter: &Arc<LocalReporter<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             tracer: tracer.clone(),
             clients: Clients::default(),
             prepared,
             reporter: reporter.clone(),
-        }))
-    }
-
-    fn inner(&self) -> &SystemTablesInner<W> {
-        &self.0
-    }
-
-    fn tracer(&self) -> &Tracer<W> {
-        &self.0.tracer
+        })
     }
 
     /// Returns the open client connections.
     pub(crate) fn clients(&self) -> &Clients {
-        &self.0.clients
+        &self.clients
     }
 
     /// Returns the current contents of a system table, or `None` if the table is not one.
@@ -115,7 +95,7 @@ impl<W: World> SystemTables<W> {
         login: Option<&Login>,
     ) -> Result<Option<MemoryTable>, RequestError> {
         let sections = quorate_system::report_sections(table);
-        let report = self.inner().reporter.for_viewer(sections, login).await?;
+        let report = self.reporter.for_viewer(sections, login).await?;
         Ok(self.contents(table, metadata, login, Vec::new(), Some(&report)))
     }
 
@@ -127,14 +107,14 @@ impl<W: World> SystemTables<W> {
         sizes: Vec<SizeEstimate>,
         report: Option<&Report>,
     ) -> Option<MemoryTable> {
-        let identity = self.identity();
+        let identity = self.context.identity();
         let broadcast = identity.internode.shown_address(identity.native.as_ref());
         let native = identity
             .native
             .as_ref()
             .and_then(Endpoint::socket_address)
             .unwrap_or(broadcast);
-        let gossip = self.gossip_states();
+        let gossip = self.context.cluster.gossip_states();
         let generation = gossip
             .first()
             .map_or(0, |(_, state, _)| generation_of(state));
@@ -145,7 +125,7 @@ impl<W: World> SystemTables<W> {
             metadata,
             for_superuser: login.is_some_and(|login| metadata.is_superuser(&login.role)),
             local: LocalNode {
-                host_id: self.me(),
+                host_id: self.context.me(),
                 generation,
                 native,
                 broadcast,
@@ -153,18 +133,18 @@ impl<W: World> SystemTables<W> {
             },
             nodes: self.node_views(metadata),
             prepared: only_if(name == "prepared_statements", || self.prepared_views()),
-            clients: only_if(name == "clients", || self.inner().clients.views()),
-            settings: only_if(name == "settings", || self.shown_settings()),
+            clients: only_if(name == "clients", || self.clients.views()),
+            settings: only_if(name == "settings", || self.context.live.shown_settings()),
             sizes,
             report,
-            prepared_count: only_if(name == "cql_metrics", || self.inner().prepared.all().len()),
+            prepared_count: only_if(name == "cql_metrics", || self.prepared.all().len()),
             traffic: only_if(name == "internode_outbound", || self.traffic()),
             indexes: only_if(
                 matches!(name, "indexes" | "IndexInfo" | "sai_column_indexes"),
                 || self.indexes(metadata),
             ),
             traces: only_if(keyspace == traces::KEYSPACE, || {
-                self.tracer().traces().visible(table, metadata, login)
+                self.tracer.traces().visible(table, metadata, login)
             }),
             superseded: only_if(name == "superseded_writes", || {
                 self.superseded_writes(metadata, login)
@@ -179,13 +159,13 @@ impl<W: World> SystemTables<W> {
 
     fn node_views(&self, metadata: &Metadata) -> Vec<NodeView> {
         let current = quorate_system::schema_version(metadata);
-        let gossip = self.gossip();
+        let gossip = self.context.gossip();
         let nodes = metadata.present_nodes().map(|node| {
             let endpoint = gossip.endpoint(node.host_id);
             let epoch = endpoint.and_then(EndpointState::epoch).unwrap_or_default();
             // A node that is behind only needs to show a different version. A node that is down catches up
             // before it serves, so drivers need not wait for it.
-            let is_current = node.host_id == self.me()
+            let is_current = node.host_id == self.context.me()
                 || !gossip.is_up(node.host_id)
                 || epoch >= metadata.schema_epoch;
             NodeView {
@@ -204,7 +184,7 @@ impl<W: World> SystemTables<W> {
         metadata: &Metadata,
         login: Option<&Login>,
     ) -> Vec<SupersededWrite> {
-        let mut writes = self.superseded_log().recent();
+        let mut writes = self.context.superseded_log.recent();
         if let Some(login) = login {
             writes.retain(|write| {
                 let table = metadata.table_by_id(write.table);
@@ -216,7 +196,7 @@ impl<W: World> SystemTables<W> {
 
     fn traffic(&self) -> BTreeMap<HostId, PeerTrafficView> {
         let mut peers = BTreeMap::<HostId, PeerTrafficView>::new();
-        for (host, connection) in self.world().peer_connections() {
+        for (host, connection) in self.context.world.peer_connections() {
             let peer = peers.entry(host).or_default();
             peer.connections += 1;
             peer.pending_count += connection.pending_count;
@@ -229,7 +209,7 @@ impl<W: World> SystemTables<W> {
     }
 
     fn prepared_views(&self) -> Vec<PreparedView> {
-        let cached = self.inner().prepared.all().into_iter();
+        let cached = self.prepared.all().into_iter();
         cached
             .filter(|cached| !has_secret(&cached.prepared.plan))
             .map(|cached| PreparedView {
@@ -251,7 +231,7 @@ impl<W: World> SystemTables<W> {
     /// Returns the indexes of a table, with their build progress on this node.
     pub(crate) fn indexes_of(&self, table: &TableSchema) -> Vec<IndexView> {
         let views = table.indexes.iter().filter_map(|index| {
-            let state = self.engine().index_state(table.id, index.id);
+            let state = self.context.engine().index_state(table.id, index.id);
             Some(IndexView {
                 keyspace: table.keyspace.clone(),
                 name: index.name.clone(),
@@ -267,8 +247,8 @@ impl<W: World> SystemTables<W> {
 
     /// Estimates how many partitions of a table this node replicates.
     pub(crate) async fn estimate_partitions(&self, table: &TableSchema) -> u64 {
-        let ranges = replicated_ranges(&self.current_metadata(), table, self.me());
-        sample(self, table, ranges).await.partitions
+        let ranges = replicated_ranges(&self.context.current_metadata(), table, self.context.me());
+        sample(&self.context, table, ranges).await.partitions
     }
 }
 

@@ -23,7 +23,6 @@ use quorate_types::sync::lock;
 use quorate_types::{Deadline, HostId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
@@ -79,37 +78,22 @@ pub(crate) struct TracedRequest {
 }
 
 /// Stores the traces of requests and collects them from other nodes.
-#[derive(Clone)]
-pub(crate) struct Tracer<W: World>(Arc<TracerInner<W>>);
-
-struct TracerInner<W: World> {
-    context: NodeContext<W>,
+pub(crate) struct Tracer<W: World> {
+    context: Arc<NodeContext<W>>,
     traces: Traces,
 }
 
-impl<W: World> Deref for Tracer<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
 impl<W: World> Tracer<W> {
-    pub(crate) fn new(context: &NodeContext<W>) -> Self {
-        Self(Arc::new(TracerInner {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             traces: Traces::default(),
-        }))
-    }
-
-    fn inner(&self) -> &TracerInner<W> {
-        &self.0
+        })
     }
 
     /// Returns the traces stored on this node.
     pub(crate) fn traces(&self) -> &Traces {
-        &self.0.traces
+        &self.traces
     }
 
     /// Stores a trace and returns its id.
@@ -126,12 +110,14 @@ impl<W: World> Tracer<W> {
                 .parameters
                 .insert(owner::PARAMETER.to_owned(), Owner::of(login).0);
         }
-        let (me, metadata) = (self.identity(), self.current_metadata());
+        let (me, metadata) = (self.context.identity(), self.context.current_metadata());
         let coordinator = me.internode.shown_address(me.native.as_ref());
         let started_millis = self
+            .context
+            .clock
             .unix_millis()
             .saturating_sub(traced.duration.as_millis() as u64);
-        let id = self.time_uuid();
+        let id = self.context.clock.time_uuid();
         // Drivers wait for at least one event, even if no replica was involved.
         let received = "Request received".to_owned();
         let mut events = vec![(Duration::ZERO, coordinator, received, "coordinator")];
@@ -177,7 +163,7 @@ impl<W: World> Tracer<W> {
                     elapsed,
                     thread,
                 });
-        self.inner().traces.keep(TraceView {
+        self.traces.keep(TraceView {
             id,
             client: traced.client,
             coordinator,
@@ -202,12 +188,12 @@ impl<W: World> Tracer<W> {
         let peers = metadata
             .present_nodes()
             .map(|node| node.host_id)
-            .filter(|host| *host != self.me() && self.is_peer_up(*host));
+            .filter(|host| *host != self.context.me() && self.context.is_peer_up(*host));
         let asked: Vec<(HostId, &ReadCommand)> = peers
             .flat_map(|host| commands.iter().map(move |command| (host, command)))
             .filter(|(host, command)| may_keep(*host, &command.target))
             .collect();
-        let deadline = Deadline(self.now().after(self.config().read_timeout));
+        let deadline = Deadline(self.context.now().after(self.context.config.read_timeout));
         let owner = Owner::required(table, metadata, login);
         let replies = asked.into_iter().map(|(host, command)| {
             self.read_visible(host, without_limits(command), owner.as_ref(), deadline)
@@ -256,6 +242,7 @@ impl<W: World> Tracer<W> {
         deadline: Deadline,
     ) -> Option<Vec<PartitionData>> {
         match self
+            .context
             .ask_peer(host, PeerRequest::Read(command.encode()), deadline)
             .await
         {
@@ -308,7 +295,7 @@ fn cost_of(trailer: ReplyTrailer) -> String {
     counts.into_iter().chain(time).collect()
 }
 
-/// Returns whether a node may hold the requested traces. `NodeContext::time_uuid` ends each id in the last
+/// Returns whether a node may hold the requested traces. `Clock::time_uuid` ends each id in the last
 /// bytes of the host id.
 fn may_keep(host: HostId, target: &ReadTarget) -> bool {
     match target {

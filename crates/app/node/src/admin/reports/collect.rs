@@ -33,7 +33,7 @@ pub(super) struct NodeReply {
 impl<W: World> ReportService<W> {
     /// Fails if the peers may not understand the requests of this service.
     pub(super) fn check_level(&self) -> Result<(), RequestError> {
-        if self.local().peek().level >= Level::REPORTS {
+        if self.context.peek().level >= Level::REPORTS {
             return Ok(());
         }
         Err(RequestError::Invalid(format!(
@@ -44,7 +44,7 @@ impl<W: World> ReportService<W> {
 
     /// Returns the node with this name or, without a name, all nodes that the format level allows this one to ask.
     pub(super) fn hosts(&self, name: Option<&str>) -> Result<Vec<HostId>, RequestError> {
-        let (metadata, me) = (self.local().current_metadata(), self.local().me());
+        let (metadata, me) = (self.context.current_metadata(), self.context.me());
         let name = match name {
             None if self.check_level().is_ok() => {
                 return Ok(metadata.present_nodes().map(|node| node.host_id).collect());
@@ -54,7 +54,7 @@ impl<W: World> ReportService<W> {
         };
         let named = metadata.present_nodes().filter(|node| {
             node.internode.host == name
-                || self.local().shown_address(node.host_id) == name
+                || self.reporter.shown_address(node.host_id) == name
                 || node.host_id.to_string() == name
         });
         let hosts: Vec<_> = named.map(|node| node.host_id).collect();
@@ -72,17 +72,17 @@ impl<W: World> ReportService<W> {
 
     /// Returns whether a node's build has reached [`NEW_SECTIONS`].
     pub(super) fn has_new_sections(&self, host: HostId) -> bool {
-        let metadata = self.local().peek();
+        let metadata = self.context.peek();
         let build = metadata
             .nodes
             .get(&host)
             .map(|node| Level::of_build(&node.build));
-        host == self.local().me() || metadata.level >= NEW_SECTIONS || build >= Some(NEW_SECTIONS)
+        host == self.context.me() || metadata.level >= NEW_SECTIONS || build >= Some(NEW_SECTIONS)
     }
 
     /// Collects the one section of a query from `hosts`.
     pub(super) async fn collect_section(
-        &self,
+        self: &Arc<Self>,
         query: ReportQuery,
         mut hosts: Vec<HostId>,
     ) -> Result<Arc<Report>, RequestError> {
@@ -92,7 +92,7 @@ impl<W: World> ReportService<W> {
         match section {
             // These have only a common part. So has the summary, but a peer must reply to count towards its margins.
             Some(Section::Ring | Section::Schema) => hosts.clear(),
-            Some(Section::Cluster) => hosts.retain(|host| *host != self.local().me()),
+            Some(Section::Cluster) => hosts.retain(|host| *host != self.context.me()),
             Some(Section::Logs | Section::Metrics) => timeout = LONG_TIMEOUT,
             Some(Section::Events | Section::TableHistory) => {
                 (hosts, outdated) = hosts
@@ -102,19 +102,19 @@ impl<W: World> ReportService<W> {
             _ => {}
         }
         // A reply has room for fewer entries in a larger cluster, and all nodes have nearly the same newest events.
-        let me = self.local().me();
+        let me = self.context.me();
         let has_own_events = section == Some(Section::Events) && hosts.contains(&me);
         hosts.retain(|host| !has_own_events || *host != me);
         let request = PartRequest {
             query: query.clone(),
             nodes: hosts.len(),
-            now_millis: self.local().unix_millis(),
+            now_millis: self.context.clock.unix_millis(),
             copy_of: None,
         };
         let call = PeerCall::Collect(request.clone());
         let (replies, jobs) = join(
             self.call_all(&hosts, &call, timeout),
-            self.local().running_jobs(&query),
+            self.reporter.running_jobs(&query),
         )
         .await;
         let mut absent: Vec<_> = replies
@@ -127,20 +127,20 @@ impl<W: World> ReportService<W> {
             _ => Vec::new(),
         };
         absent.extend(
-            self.local()
+            self.reporter
                 .silent_nodes()
                 .into_iter()
                 .filter(|host| !hosts.contains(host)),
         );
         let service = self.clone();
         let merge = move || {
-            let mut report = service.local().common_part(&query, &jobs, &absent);
-            let has_peers = service.local().peek().present_nodes().count() > 1;
+            let mut report = service.reporter.common_part(&query, &jobs, &absent);
+            let has_peers = service.context.peek().present_nodes().count() > 1;
             report.local_only = has_peers && query.node.is_none() && service.check_level().is_err();
             report
                 .missing
                 .extend(outdated.into_iter().map(|host| MissingNode {
-                    node: service.local().shown_address(host),
+                    node: service.reporter.shown_address(host),
                     reason: "its release does not have this section".to_owned(),
                 }));
             if has_own_events {
@@ -159,12 +159,12 @@ impl<W: World> ReportService<W> {
             report.keep_top(query.limit as usize);
             Arc::new(report)
         };
-        self.0.merge_queue.run(merge).await
+        self.merge_queue.run(merge).await
     }
 
     /// Calls several nodes at once. A silent one gets less time, so that it does not delay every report by all of it.
     pub(super) async fn call_all(
-        &self,
+        self: &Arc<Self>,
         hosts: &[HostId],
         call: &PeerCall,
         timeout: Duration,
@@ -184,15 +184,21 @@ impl<W: World> ReportService<W> {
         join_all(calls).await
     }
 
-    pub(super) async fn call(&self, host: HostId, request: Bytes, timeout: Duration) -> NodeReply {
-        let local = self.local();
-        let (sent, sent_millis) = (local.now(), local.wall_millis());
-        let json = if host == local.me() {
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        host: HostId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> NodeReply {
+        let local = &self.reporter;
+        let (sent, sent_millis) = (self.context.now(), self.context.clock.wall_millis());
+        let json = if host == self.context.me() {
             self.answer(request, LONG_TIMEOUT)
                 .await
                 .map_err(|failure| failure.message)
         } else if local.is_running(host) {
-            match local
+            match self
+                .context
                 .ask_peer(
                     host,
                     PeerRequest::Report(request),
@@ -214,17 +220,17 @@ impl<W: World> ReportService<W> {
             host,
             json,
             sent_millis,
-            round_trip: local.now().since(sent),
+            round_trip: self.context.now().since(sent),
         }
     }
 
     pub(super) fn merge_replies(&self, report: &mut Report, replies: Vec<NodeReply>) {
         for reply in replies {
             let host = reply.host;
-            match reply.into_part(self.local().me()) {
+            match reply.into_part(self.context.me()) {
                 Ok(part) => report.append(part),
                 Err(reason) => report.missing.push(MissingNode {
-                    node: self.local().shown_address(host),
+                    node: self.reporter.shown_address(host),
                     reason,
                 }),
             }

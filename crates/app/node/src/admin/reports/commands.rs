@@ -10,6 +10,7 @@ use quorate_cluster::{MovementChange, Transformation};
 use quorate_diagnostics::settings::SettingReport;
 use quorate_diagnostics::{PeerCall, Report};
 use quorate_types::{Epoch, HostId, RequestError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An upper bound on the length of a task's id.
@@ -20,10 +21,10 @@ impl<W: World> ReportService<W> {
     ///
     /// # Errors
     /// If no cancellable task has this id, if its node does not reply, or if the change cannot be committed.
-    pub async fn cancel_task(&self, id: &str) -> Result<(), RequestError> {
+    pub async fn cancel_task(self: &Arc<Self>, id: &str) -> Result<(), RequestError> {
         if let Some(movement) = epoch_after(MOVEMENT_PREFIX, id) {
             if self
-                .local()
+                .context
                 .peek()
                 .movement
                 .as_ref()
@@ -31,18 +32,16 @@ impl<W: World> ReportService<W> {
             {
                 return Err(not_cancellable(id));
             }
-            self.0
-                .metadata_service
+            self.metadata_service
                 .commit(Transformation::Movement(MovementChange::Abort { movement }))
                 .await?;
             return Ok(());
         }
         if let Some(job) = epoch_after(JOB_PREFIX, id) {
-            if !self.local().peek().backups.jobs.contains_key(&job) {
+            if !self.context.peek().backups.jobs.contains_key(&job) {
                 return Err(not_cancellable(id));
             }
             return self
-                .0
                 .backups
                 .cancel_job(job)
                 .await
@@ -52,24 +51,24 @@ impl<W: World> ReportService<W> {
                 });
         }
         let host = self.host_of_task(id).ok_or_else(|| not_cancellable(id))?;
-        if host == self.local().me() {
+        if host == self.context.me() {
             return self.cancel_own_task(id);
         }
         self.check_level()?;
         let request = PeerCall::CancelTask(id.to_owned()).to_json();
         let reply = self.call(host, request.into(), LONG_TIMEOUT).await;
-        self.0.cache.clear();
+        self.cache.clear();
         reply.json.map(drop).map_err(|reason| {
             RequestError::Invalid(format!(
                 "cannot cancel the task on {}: {reason}",
-                self.local().shown_address(host)
+                self.reporter.shown_address(host)
             ))
         })
     }
 
     fn host_of_task(&self, id: &str) -> Option<HostId> {
         let (_, suffix) = id.rsplit_once('-').filter(|_| id.len() <= ID_BYTES_MAX)?;
-        let metadata = self.local().current_metadata();
+        let metadata = self.context.current_metadata();
         metadata
             .present_nodes()
             .map(|node| node.host_id)
@@ -77,11 +76,11 @@ impl<W: World> ReportService<W> {
     }
 
     pub(super) fn cancel_own_task(&self, id: &str) -> Result<(), RequestError> {
-        if !self.local().tasks().cancel(id) {
+        if !self.context.tasks.cancel(id) {
             return Err(not_cancellable(id));
         }
         tracing::info!(task = id, "an operator cancelled a task");
-        self.0.cache.clear();
+        self.cache.clear();
         Ok(())
     }
 
@@ -95,8 +94,7 @@ impl<W: World> ReportService<W> {
         value: Option<&str>,
         author: Option<&str>,
     ) -> Result<SettingReport, RequestError> {
-        self.0
-            .metadata_service
+        self.metadata_service
             .change_setting(name, value, author)
             .await
     }
@@ -107,7 +105,7 @@ impl<W: World> ReportService<W> {
     /// # Errors
     /// If the filter or the duration is invalid, or if `all_nodes` is set before an upgrade has been finalized.
     pub async fn set_log_filter(
-        &self,
+        self: &Arc<Self>,
         filter: Option<&str>,
         duration: Duration,
         all_nodes: bool,
@@ -116,7 +114,7 @@ impl<W: World> ReportService<W> {
         if all_nodes {
             self.check_level()?;
             peers = self.hosts(None)?;
-            peers.retain(|host| *host != self.local().me());
+            peers.retain(|host| *host != self.context.me());
         }
         let mut report = self.set_own_log_filter(filter, duration)?;
         let call = PeerCall::SetLogFilter {
@@ -125,7 +123,7 @@ impl<W: World> ReportService<W> {
         };
         let replies = self.call_all(&peers, &call, LONG_TIMEOUT).await;
         self.merge_replies(&mut report, replies);
-        self.0.cache.clear();
+        self.cache.clear();
         Ok(report)
     }
 
@@ -134,16 +132,16 @@ impl<W: World> ReportService<W> {
         filter: Option<&str>,
         duration: Duration,
     ) -> Result<Report, RequestError> {
-        let control = self.local().world().log_control();
+        let control = self.context.world.log_control();
         let control = control.ok_or_else(|| {
             RequestError::Invalid("this node's log filter cannot be changed".to_owned())
         })?;
         control
             .set_filter(filter, duration)
             .map_err(RequestError::Invalid)?;
-        self.0.cache.clear();
-        let mut report = self.local().empty_report();
-        self.local().add_log_filter(&mut report);
+        self.cache.clear();
+        let mut report = self.reporter.empty_report();
+        self.reporter.add_log_filter(&mut report);
         Ok(report)
     }
 }

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use quorate_diagnostics::history::{COPY_INTERVAL, keepers};
 use quorate_diagnostics::{History, PartRequest, PeerCall, Report, ReportQuery, Section};
 use quorate_types::HostId;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The period of one request, which also covers some missed rounds.
@@ -15,37 +16,37 @@ const WINDOW_SECS: u32 = 30;
 
 impl<W: World> ReportService<W> {
     fn members(&self) -> Vec<HostId> {
-        self.local()
+        self.context
             .peek()
             .present_nodes()
             .map(|node| node.host_id)
             .collect()
     }
 
-    pub(super) async fn copy_rounds(self) {
+    pub(super) async fn copy_rounds(self: Arc<Self>) {
         loop {
-            self.local().world().sleep(COPY_INTERVAL).await;
+            self.context.world.sleep(COPY_INTERVAL).await;
             if self.check_level().is_ok() {
                 self.extend_copies().await;
             }
         }
     }
 
-    pub(super) async fn extend_copies(&self) {
-        let local = self.local();
+    pub(super) async fn extend_copies(self: &Arc<Self>) {
+        let local = &self.reporter;
         let members = self.members();
         let mut copied = members.clone();
-        copied.retain(|host| keepers(&members, *host).contains(&local.me()));
+        copied.retain(|host| keepers(&members, *host).contains(&self.context.me()));
         local.history_copies().retain(&copied);
         for host in copied {
-            let now = local.now();
+            let now = self.context.now();
             let request = PartRequest {
                 query: ReportQuery {
                     window_secs: WINDOW_SECS,
                     ..ReportQuery::of(&[Section::History])
                 },
                 nodes: 1,
-                now_millis: local.unix_millis(),
+                now_millis: self.context.clock.unix_millis(),
                 copy_of: None,
             };
             let now_millis = request.now_millis;
@@ -59,7 +60,7 @@ impl<W: World> ReportService<W> {
 
     /// Returns the copied histories of `absent` nodes, as far as a node that keeps one replies.
     pub(super) async fn fetch_copies(
-        &self,
+        self: &Arc<Self>,
         absent: &[HostId],
         request: &PartRequest,
     ) -> Vec<History> {
@@ -71,7 +72,7 @@ impl<W: World> ReportService<W> {
     }
 
     async fn fetch_copy(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         absent: &[HostId],
         request: &PartRequest,
@@ -93,7 +94,7 @@ impl<W: World> ReportService<W> {
     }
 
     async fn ask_history(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         request: PartRequest,
         timeout: Duration,

@@ -6,6 +6,7 @@ use crate::context::events::EventStore;
 use futures_util::future::select;
 use quorate_diagnostics::events::{STARTED, STOPPED};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The shortest time between two writes, which share a thread with those of the metadata log.
@@ -17,42 +18,42 @@ const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<W: World> ReportService<W> {
     pub(super) fn events(&self) -> &EventStore {
-        self.0.metadata_service.events()
+        self.metadata_service.events()
     }
 
     pub(super) fn record_start(&self) {
-        let local = self.local();
-        let build = &local.identity().build;
-        let message = if self.events().load(local.world()) {
+        let local = &self.reporter;
+        let build = &self.context.identity().build;
+        let message = if self.events().load(&self.context.world) {
             format!("started version {build}, after a crash or a forced stop")
         } else {
             format!("started version {build}")
         };
         self.events()
-            .record(local.node_event(local.me(), STARTED, message));
+            .record(local.node_event(self.context.me(), STARTED, message));
     }
 
     /// Records that the node begins an orderly shutdown.
     pub async fn record_stop(&self) {
-        let local = self.local();
+        let local = &self.reporter;
         self.events().record(local.node_event(
-            local.me(),
+            self.context.me(),
             STOPPED,
             "began to shut down".to_owned(),
         ));
-        let write = pin!(self.events().persist(local.world()));
+        let write = pin!(self.events().persist(&self.context.world));
         // If the write fails, the next start is merely described as following a forced stop.
-        select(write, pin!(local.world().sleep(LAST_WRITE_TIMEOUT))).await;
+        select(write, pin!(self.context.world.sleep(LAST_WRITE_TIMEOUT))).await;
     }
 
-    pub(super) async fn watch_rounds(self) {
+    pub(super) async fn watch_rounds(self: Arc<Self>) {
         loop {
-            self.local().watch_round(self.events()).await;
+            self.reporter.watch_round(self.events()).await;
         }
     }
 
-    pub(super) async fn persist_events(self) {
-        let world = self.local().world();
+    pub(super) async fn persist_events(self: Arc<Self>) {
+        let world = &self.context.world;
         loop {
             self.events().changed().await;
             while let Err(error) = self.events().persist(world).await {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_diagnostics::{ClientReport, PartRequest, PeerCall, Report, Section};
 use quorate_request::ClientView;
 use quorate_types::{FailureReason, RequestError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest text that is shown of a name that a client chose.
@@ -15,7 +16,7 @@ const NAME_BYTES_MAX: usize = 256;
 impl<W: World> ReportService<W> {
     /// Executes a [`PeerCall`], and returns a report as JSON.
     pub(crate) async fn answer(
-        &self,
+        self: &Arc<Self>,
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, PeerFailure> {
@@ -25,14 +26,14 @@ impl<W: World> ReportService<W> {
             Some(Section::Tables | Section::LargePartitions | Section::Metrics)
         ));
         let queue = if walks_tables {
-            &self.0.table_queue
+            &self.table_queue
         } else {
-            &self.0.node_queue
+            &self.node_queue
         };
         let service = self.clone();
         let work = move || service.execute(call).map(|report| report.to_json());
         match queue
-            .run_until(self.local().world().sleep(timeout), work)
+            .run_until(self.context.world.sleep(timeout), work)
             .await
         {
             Ok(Ok(json)) => Ok(json.into()),
@@ -54,7 +55,7 @@ impl<W: World> ReportService<W> {
     }
 
     fn own_part(&self, request: &PartRequest) -> Report {
-        let mut report = self.local().own_part(request);
+        let mut report = self.reporter.own_part(request);
         for stats in report
             .nodes
             .iter_mut()
@@ -63,7 +64,7 @@ impl<W: World> ReportService<W> {
             stats.connections = self.connections();
         }
         if request.query.sections.contains(&Section::Clients) {
-            let views = self.0.system_tables.clients().views().into_iter();
+            let views = self.system_tables.clients().views().into_iter();
             report.clients = views
                 .map(|view| client_report(&report.node, view))
                 .collect();
@@ -76,7 +77,7 @@ impl<W: World> ReportService<W> {
     }
 
     pub(super) fn connections(&self) -> u64 {
-        self.0.system_tables.clients().count() as u64
+        self.system_tables.clients().count() as u64
     }
 }
 

@@ -31,7 +31,7 @@ async fn try_report(
 
 /// Returns a report of node 1 that does not come from its cache.
 async fn fresh_report(cluster: &TestCluster, names: &str) -> Report {
-    cluster.node(1).reports().0.cache.clear();
+    cluster.node(1).reports().cache.clear();
     try_report(cluster, names, &[]).await.unwrap()
 }
 
@@ -166,7 +166,7 @@ fn history_of_a_node_that_is_down_comes_from_its_copy() {
         cluster.execute(3, INSERT, One).await.unwrap();
         for _ in 0..4 {
             cluster.sleep(SAMPLE_INTERVAL).await;
-            cluster.node(3).reports().local().take_sample(0);
+            cluster.node(3).reports().reporter.take_sample(0);
         }
         let has_writes = |history: &quorate_diagnostics::History| {
             history.series[0]
@@ -224,7 +224,7 @@ fn old_requests_leave_the_recent_period_and_stay_in_the_history() {
         cluster.execute(1, INSERT, One).await.unwrap();
         for recent in [1, 0, 0] {
             cluster.sleep(SAMPLE_INTERVAL).await;
-            cluster.node(1).reports().local().take_sample(0);
+            cluster.node(1).reports().reporter.take_sample(0);
             let report = fresh_report(cluster, "nodes,tables").await;
             let stats = report.nodes[0].stats.as_ref().unwrap();
             assert_eq!(
@@ -256,7 +256,7 @@ fn node_of_a_large_cluster_sends_only_its_busiest_tables() {
             nodes: 10_000,
             ..PartRequest::default()
         };
-        let part = cluster.node(1).reports().local().own_part(&request);
+        let part = cluster.node(1).reports().reporter.own_part(&request);
         assert_eq!((part.tables.len(), part.tables[0].table.as_str()), (1, "t"));
         assert_eq!(part.truncated, ["tables"]);
     });
@@ -395,7 +395,7 @@ fn repair_is_listed_and_cancelled_from_another_node() {
         let table = cluster.create_table(3, 3_600);
         cluster.finalize();
         let (first, second) = (cluster.node(1), cluster.node(2));
-        let _automatic = second.context().tasks().begin("tombstone_gc", None, 0);
+        let _automatic = second.context().tasks.begin("tombstone_gc", None, 0);
         let (ranges, repair) = second.repair_with_views(&[table]);
         {
             let mut repair = pin!(repair);
@@ -432,7 +432,7 @@ fn movement_without_progress_is_reported_as_stalled() {
         cluster.publish(&cluster.changed("ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"));
         let node = cluster.node(1);
         for _ in 0..2 {
-            node.reports().local().take_sample(0);
+            node.reports().reporter.take_sample(0);
             cluster.sleep(SAMPLE_INTERVAL).await;
         }
         let task = fresh_report(cluster, "tasks").await.tasks.remove(0);

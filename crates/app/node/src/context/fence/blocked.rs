@@ -119,11 +119,11 @@ impl<W: World> NodeContext<W> {
                     .endpoint(host)
                     .is_some_and(|state| words_of(state).any(|word| word == SERVES_ONE));
         }
-        let state = lock(&self.fence().state);
+        let state = lock(&self.fence.state);
         state.blocked.has_lacked_sources
             && !state.blocked.has_deleted_rows
             && state.table.is_none()
-            && !self.config().log_syncs_before_ack
+            && !self.config.log_syncs_before_ack
             && !gossip.is_superseded()
             && self.peek().level >= PARTIAL_FENCES
     }
@@ -148,7 +148,7 @@ impl<W: World> NodeContext<W> {
         corrupt_rows: bool,
     ) -> Result<(), RequestError> {
         for host in lost {
-            if self.has_left(*host) {
+            if self.cluster.has_left(*host) {
                 return Err(RequestError::Invalid(format!(
                     "node {host} is not in the cluster"
                 )));
@@ -159,12 +159,12 @@ impl<W: World> NodeContext<W> {
                 )));
             }
         }
-        self.peer_histories().give_up(lost);
+        self.forks.peer_histories().give_up(lost);
         let mut tables = self.engine().corrupt_tables();
         let can_rebuild = tables
             .iter()
             .any(|table| self.has_other_replicas(*table, lost));
-        let mut state = lock(&self.fence().state);
+        let mut state = lock(&self.fence.state);
         if state.cause.is_some() {
             tables.extend(state.unrepaired.iter().flatten().map(|(table, _)| *table));
         } else if tables.is_empty() {

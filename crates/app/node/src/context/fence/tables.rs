@@ -5,6 +5,7 @@
 use super::blocked::{ROWS_DELETED, SERVES_ONE};
 use super::{Cause, Fence, PARTIAL_FENCES, State};
 use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
 use crate::{Condition, World};
 use quorate_data::{Mutation, ReadCommand};
 use quorate_engine::Engine;
@@ -105,18 +106,36 @@ impl Fence {
                 .table()
                 .is_some_and(|table| table_of(request) == Some(table))
     }
+
+    /// Updates the result of [`NodeContext::is_rebuilding`] from gossip.
+    pub(crate) fn refresh_table_fences(&self, cluster: &ClusterView) {
+        let gossip = cluster.gossip();
+        let mut state = lock(&self.state);
+        state.peer_tables = gossip
+            .peers()
+            .filter(|(host, ..)| !cluster.has_left(*host))
+            .filter_map(|(host, peer, _)| {
+                Some((
+                    host,
+                    words_of(peer).find_map(|word| parse_table(word, REBUILDING))?,
+                ))
+            })
+            .collect();
+        let has_any = state.table.is_some() || !state.peer_tables.is_empty();
+        self.has_table_fences.store(has_any, Ordering::Release);
+    }
 }
 
 impl<W: World> NodeContext<W> {
     /// Returns whether a node has fenced this table to rebuild it.
     #[inline]
     pub(crate) fn is_rebuilding(&self, host: HostId, table: TableId) -> bool {
-        self.fence().has_table_fences() && self.fenced_table_of(host) == Some(table)
+        self.fence.has_table_fences() && self.fenced_table_of(host) == Some(table)
     }
 
     #[cold]
     fn fenced_table_of(&self, host: HostId) -> Option<TableId> {
-        let state = lock(&self.fence().state);
+        let state = lock(&self.fence.state);
         if host == self.me() {
             state.table
         } else {
@@ -161,7 +180,7 @@ impl<W: World> NodeContext<W> {
                 .collect()
         };
         words.extend(
-            self.fence()
+            self.fence
                 .table()
                 .map(|table| format!("{REBUILDING}{table}")),
         );
@@ -170,25 +189,5 @@ impl<W: World> NodeContext<W> {
                 .then(|| SERVES_ONE.to_owned()),
         );
         words
-    }
-
-    /// Updates the result of [`Self::is_rebuilding`] from gossip.
-    pub(crate) fn refresh_table_fences(&self) {
-        let gossip = self.gossip();
-        let mut state = lock(&self.fence().state);
-        state.peer_tables = gossip
-            .peers()
-            .filter(|(host, ..)| !self.has_left(*host))
-            .filter_map(|(host, peer, _)| {
-                Some((
-                    host,
-                    words_of(peer).find_map(|word| parse_table(word, REBUILDING))?,
-                ))
-            })
-            .collect();
-        let has_any = state.table.is_some() || !state.peer_tables.is_empty();
-        self.fence()
-            .has_table_fences
-            .store(has_any, Ordering::Release);
     }
 }

@@ -5,16 +5,15 @@
 //!         └───────────────────┴───────────────┴─────▶ recorded loss
 //! ```
 //!
-//! Only LWTs and counter updates begin as a [`PendingChange`]. Writes in progress are in `in_progress.rs`.
+//! Only LWTs and counter updates begin as a [`PendingChange`]. Writes in progress are in `context/in_progress.rs`.
 //!
 //! # Invariants
 //!
 //! * **DW5** A write enters its next stage before it leaves the previous one, and a barrier inspects the stages in
 //!   order. The barrier therefore finds the write in at least one of them.
 
-use super::LagState;
+use super::{Lag, LagState};
 use crate::World;
-use crate::context::NodeContext;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_data::Mutation;
@@ -69,7 +68,7 @@ impl Drop for PendingChange {
 
 /// A change of the stored hints for one replica, which lasts until this value is dropped.
 pub(crate) struct HintChange<'a, W: World> {
-    context: &'a NodeContext<W>,
+    lag: &'a Lag<W>,
     replica: HostId,
     deleted: u64,
 }
@@ -84,25 +83,25 @@ impl<W: World> HintChange<'_, W> {
 
 impl<W: World> Drop for HintChange<'_, W> {
     fn drop(&mut self) {
-        if let Some(ledger) = self.context.lag_state().0.hints.get_mut(&self.replica) {
+        if let Some(ledger) = self.lag.state().0.hints.get_mut(&self.replica) {
             ledger.end_change(self.deleted);
         }
     }
 }
 
-impl<W: World> NodeContext<W> {
+impl<W: World> Lag<W> {
     /// Begins a change of a partition. Barriers that arrive from now on wait for it.
     #[inline]
     pub(crate) fn pending_change(&self, table: TableId, token: Token) -> PendingChange {
         PendingChange {
-            group: Some(self.lag().changes.current.load_full()),
+            group: Some(self.changes.current.load_full()),
             partition: (table, token),
         }
     }
 
     /// Returns the groups of all pending changes. Later changes join a new group.
     pub(crate) fn changes_in_progress(&self) -> Vec<Weak<ChangeGroup>> {
-        let changes = &self.lag().changes;
+        let changes = &self.changes;
         let mut earlier = lock(&changes.earlier);
         if Arc::strong_count(&changes.current.load()) > 1 {
             let next = Arc::new(ChangeGroup::clone(&changes.current.load()));
@@ -117,24 +116,25 @@ impl<W: World> NodeContext<W> {
         let partition = Mutation::peek(mutation)
             .ok()
             .map(|(table, _, token)| (table, token));
-        self.lag_state().0.losses.record(Some(replica), partition);
+        self.state().0.losses.record(Some(replica), partition);
     }
 
     /// Begins to store `added` hints for a replica, or to delete some.
     pub(crate) fn change_hints(&self, replica: HostId, added: u64) -> HintChange<'_, W> {
-        if let Some(ledger) = self.lag_state().0.hints.get_mut(&replica) {
+        if let Some(ledger) = self.state().0.hints.get_mut(&replica) {
             ledger.begin_change(added);
         }
         HintChange {
-            context: self,
+            lag: self,
             replica,
             deleted: 0,
         }
     }
 
     /// Returns the number of hints for a replica, or `None` while it is changing. Records a loss if any are missing.
-    pub(crate) fn audit_hints(&self, state: &mut LagState, replica: HostId) -> Option<u64> {
+    pub(super) fn audit_hints(&self, state: &mut LagState, replica: HostId) -> Option<u64> {
         let summary = self
+            .world
             .engine()
             .hint_summary()
             .into_iter()

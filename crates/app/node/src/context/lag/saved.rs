@@ -1,7 +1,9 @@
 //! Saves gaps and losses at a clean stop, so that a rolling restart needs no repair.
 
+use super::Lag;
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::in_progress::Requests;
+use crate::context::runs::Runs;
 use crate::context::world::BlobError;
 use bytes::Bytes;
 use quorate_cluster::Level;
@@ -15,30 +17,32 @@ const BLOB: &str = "lag";
 /// The blob with the clock readings that the node had at its last clean stop.
 const CLOCKS_BLOB: &str = "run-clocks";
 
-impl<W: World> NodeContext<W> {
+impl<W: World> Lag<W> {
     /// Restores and erases the saved state. This must precede all reads and writes.
-    pub(crate) async fn open_lag_state(&self) -> Result<(), BlobError> {
-        let stored = self.world().load_blob(BLOB).map(Option::unwrap_or_default);
+    pub(crate) async fn open(&self, runs: &Runs) -> Result<(), BlobError> {
+        let stored = self.world.load_blob(BLOB).map(Option::unwrap_or_default);
         if !stored.as_ref().is_ok_and(Bytes::is_empty) {
-            self.world().persist_blob(BLOB, Bytes::new()).await?;
+            self.world.persist_blob(BLOB, Bytes::new()).await?;
         }
-        self.restore_lag_state(stored.ok().and_then(|bytes| SavedState::decode(&bytes)));
+        self.restore(stored.ok().and_then(|bytes| SavedState::decode(&bytes)));
         // If the file is unreadable, the peers supply the readings.
-        if let Ok(Some(bytes)) = self.world().load_blob(CLOCKS_BLOB) {
-            self.runs()
-                .import(Wire::decode(&bytes).unwrap_or_default(), self.now());
+        if let Ok(Some(bytes)) = self.world.load_blob(CLOCKS_BLOB) {
+            runs.import(
+                Wire::decode(&bytes).unwrap_or_default(),
+                self.world.monotonic(),
+            );
         }
         Ok(())
     }
 
-    fn restore_lag_state(&self, saved: Option<SavedState>) {
-        self.update_lag_state(&self.current_metadata());
-        let (mut state, now) = self.lag_state();
-        let Some(saved) = saved.filter(|saved| saved.epoch == self.epoch()) else {
+    fn restore(&self, saved: Option<SavedState>) {
+        self.on_metadata(&self.cluster.current_metadata());
+        let (mut state, now) = self.state();
+        let Some(saved) = saved.filter(|saved| saved.epoch == self.cluster.epoch()) else {
             if !ProtocolBug::RestartUnnoticed.is_injected() {
                 state
                     .tracker
-                    .on_data_loss(self.fence().incarnation, GapCause::UncleanRestart, now);
+                    .on_data_loss(self.fence.incarnation, GapCause::UncleanRestart, now);
                 state.losses.record(None, None);
             }
             return;
@@ -53,37 +57,37 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Saves the state, after the engine has been closed. The node then takes no further part in barriers.
-    pub(crate) async fn save_lag_state(&self) {
-        if let Some(saved) = self.final_lag_state()
-            && let Err(error) = self.world().persist_blob(BLOB, saved.encode()).await
+    pub(crate) async fn save(&self, requests: &Requests) {
+        if let Some(saved) = self.final_state(requests)
+            && let Err(error) = self.world.persist_blob(BLOB, saved.encode()).await
         {
             tracing::warn!(%error, "failed to store the replica lag state; after the restart, bounded reads use more replicas until a repair");
         }
     }
 
     /// Saves the clocks that session tokens name, once this node issues no more tokens.
-    pub(crate) async fn save_run_clocks(&self) {
-        if self.peek().level >= Level::RUN_CLOCKS {
-            let now = self.now();
-            self.runs().observe(self.me(), self.run(), now, now);
-            let clocks = self.runs().export(now).encode();
-            if let Err(error) = self.world().persist_blob(CLOCKS_BLOB, clocks).await {
+    pub(crate) async fn save_run_clocks(&self, runs: &Runs) {
+        if self.cluster.peek().level >= Level::RUN_CLOCKS {
+            let now = self.world.monotonic();
+            runs.observe(self.cluster.me(), self.run(), now, now);
+            let clocks = runs.export(now).encode();
+            if let Err(error) = self.world.persist_blob(CLOCKS_BLOB, clocks).await {
                 tracing::warn!(%error, "failed to store the clocks of session tokens; after the restart, older sessions may need more replicas");
             }
         }
     }
 
-    fn final_lag_state(&self) -> Option<SavedState> {
-        let metadata = self.current_metadata();
+    fn final_state(&self, requests: &Requests) -> Option<SavedState> {
+        let metadata = self.cluster.current_metadata();
         let members = || metadata.present_nodes().map(|node| node.host_id);
         // No hint can be stored any more, so a write that is still to be sent or acknowledged may be lost.
-        let is_writing = self.in_flight().load(Ordering::Acquire) > 0
+        let is_writing = requests.in_flight.load(Ordering::Acquire) > 0
             || metadata
                 .views()
                 .any(|(_, view)| view.built_through != Some(Token::MAX))
             || !self.changes_in_progress().is_empty()
-            || members().any(|host| !self.writes_pending_for(host).is_empty());
-        let (mut state, _) = self.lag_state();
+            || members().any(|host| !requests.writes_pending_for(host).is_empty());
+        let (mut state, _) = self.state();
         state.is_saved = true;
         for host in members() {
             if is_writing || self.audit_hints(&mut state, host).is_none() {
@@ -95,6 +99,7 @@ impl<W: World> NodeContext<W> {
             gaps: state.tracker.tables_with_gap(),
             losses: state.losses.unacknowledged(),
             hints: self
+                .world
                 .engine()
                 .hint_summary()
                 .iter()

@@ -50,9 +50,10 @@ fn cluster_timeout_overrides_the_local_one_up_to_half_the_purge_delay() {
             (None, 1_000, SettingSource::Local),
         ] {
             set(cluster, "read_timeout_ms", text);
-            assert_eq!(node.context().live().get(Setting::ReadTimeout), millis);
+            assert_eq!(node.context().live.get(Setting::ReadTimeout), millis);
             let report = node
                 .context()
+                .live
                 .setting_report(Setting::ReadTimeout, &node.current_metadata());
             assert_eq!((report.value, report.source), (millis.to_string(), source));
         }
@@ -101,7 +102,7 @@ fn recovery_outlasts_a_write_timeout_that_has_been_reset() {
         set(cluster, "write_timeout_ms", None);
         let node = cluster.node(2);
         let started = node.now();
-        node.context().outlast_live_write_timeout().await;
+        node.context().live.outlast_live_write_timeout().await;
         assert_eq!(
             node.now().since(started) + node.config().write_timeout,
             Duration::from_secs(20),

@@ -18,9 +18,10 @@ impl<W: World> BatchReplayer<W> {
     /// Empties the batch log after each readable batch has been finished or stored on another node.
     pub(super) async fn rebuild(&self) -> Result<(), BatchLogError> {
         // After a failure the log stays closed, so that its batches are old enough to replay at the next attempt.
-        self.writer().replica().set_batch_log_closed(true);
+        self.writer.replica.set_batch_log_closed(true);
         // Wait for the batches that are still queued for the commit log.
-        self.engine()
+        self.context
+            .engine()
             .write_mark(batches_table_id(), TokenRange::FULL)
             .await?;
         let mut bisection = Bisection::with_attempts(TokenRange::FULL, READS_MAX);
@@ -34,8 +35,8 @@ impl<W: World> BatchReplayer<W> {
                 drained => drained?,
             }
         }
-        self.engine().discard(batches_table_id()).await?;
-        self.writer().replica().set_batch_log_closed(false);
+        self.context.engine().discard(batches_table_id()).await?;
+        self.writer.replica.set_batch_log_closed(false);
         let unreadable: f64 = bisection
             .into_suspects()
             .iter()
@@ -52,7 +53,7 @@ impl<W: World> BatchReplayer<W> {
     async fn drain(&self, range: TokenRange) -> Result<(), BatchLogError> {
         let mut scan = Some(ReadCommand {
             target: ReadTarget::Range(range),
-            ..every_batch(self.now_in_seconds())
+            ..every_batch(self.context.clock.now_in_seconds())
         });
         while let Some(page) = self.next_page(&mut scan).await? {
             for (key, row) in page {
@@ -66,17 +67,18 @@ impl<W: World> BatchReplayer<W> {
 
     /// Stores a batch in the log of the first other node that accepts it, preferably in this datacenter.
     async fn hand_over(&self, record: &EncodedMutation) -> Result<(), BatchLogError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let mut nodes: Vec<_> = metadata.nodes.values().collect();
-        nodes.sort_by_key(|node| *node.datacenter != *self.identity().datacenter);
+        nodes.sort_by_key(|node| *node.datacenter != *self.context.identity().datacenter);
         for node in nodes {
             let host = node.host_id;
-            let is_usable =
-                node.state == NodeState::Normal && self.is_peer_up(host) && !self.is_impaired(host);
-            let deadline = Deadline(self.now().after(self.config().write_timeout));
-            if host != self.me()
+            let is_usable = node.state == NodeState::Normal
+                && self.context.is_peer_up(host)
+                && !self.context.health.is_impaired(host);
+            let deadline = Deadline(self.context.now().after(self.context.config.write_timeout));
+            if host != self.context.me()
                 && is_usable
-                && self.writer().send_batch(host, record, deadline).await
+                && self.writer.send_batch(host, record, deadline).await
             {
                 return Ok(());
             }

@@ -55,7 +55,7 @@ fn no_hints() -> Faults {
 
 /// Returns the number of batches in a node's log.
 async fn kept_by(node: &Node<TestWorld>) -> usize {
-    let now = node.context().now_in_seconds();
+    let now = node.context().clock.now_in_seconds();
     let reply = node.engine().read(every_batch(now)).await.unwrap();
     let rows = |partition| live_rows(partition, now).unwrap().rows.len();
     reply.partitions.iter().map(rows).sum()
@@ -74,7 +74,7 @@ async fn abandon(cluster: &TestCluster, key: u8) {
     let mut mutation = Mutation::new(table.id, table.epoch, Bytes::from(vec![0, 0, 0, key]));
     let deletion = Tombstone {
         deleted_at: 10,
-        local_deletion_secs: node.context().now_in_seconds().0,
+        local_deletion_secs: node.context().clock.now_in_seconds().0,
     };
     let row = Row {
         deletion: Some(deletion),
@@ -82,7 +82,7 @@ async fn abandon(cluster: &TestCluster, key: u8) {
     };
     mutation.insert(header_suffix(), &row);
     let (id, encoded) = (Bytes::from(vec![key]), [mutation.encode()]);
-    let record = batch_record(&id, node.context().unix_millis(), 10, encoded.iter());
+    let record = batch_record(&id, node.context().clock.unix_millis(), 10, encoded.iter());
     node.engine().apply(record.into()).await.unwrap();
 }
 

@@ -24,7 +24,7 @@ async fn miss(cluster: &TestCluster, key: u32) {
 /// Stores a corrupt hint for node 3, which can never accept it.
 async fn store_corrupt_hint(node: &Node<TestWorld>) {
     let hint = Hint {
-        created_millis: node.context().unix_millis(),
+        created_millis: node.context().clock.unix_millis(),
         gc_grace_secs: WEEK,
         mutation: Bytes::from_static(b"no mutation"),
     };
@@ -249,12 +249,7 @@ fn abandoned_hint_write_is_removed_from_the_in_flight_count() {
         let timeout = cluster.sleep(MINUTE);
         drop(futures_util::future::select(kept, timeout).await);
         assert_eq!(
-            holder
-                .hint_store()
-                .inner()
-                .hints
-                .in_flight
-                .load(Ordering::Relaxed),
+            holder.hint_store().hints.in_flight.load(Ordering::Relaxed),
             0
         );
     });

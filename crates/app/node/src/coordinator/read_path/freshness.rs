@@ -94,7 +94,7 @@ impl Freshness {
             && let Some(objective) = page.objective
         {
             result.has_missed =
-                reader.with_budget(objective.table, |budget| budget.spend(reader.now()));
+                reader.with_budget(objective.table, |budget| budget.spend(reader.context.now()));
         }
         result.has_missed
     }
@@ -154,8 +154,8 @@ impl<W: World> Reader<W> {
         started: Monotonic,
     ) -> Result<Session, RequestError> {
         Session::open(
-            &self.inner().context,
-            &self.inner().session_expiry,
+            &self.context,
+            &self.session_expiry,
             token,
             metadata,
             started,
@@ -186,18 +186,18 @@ impl<W: World> Reader<W> {
             // The statement selects no partition.
             None => return,
         };
-        self.metrics().bounded_read(request.table.id, result);
+        self.context.metrics.bounded_read(request.table.id, result);
         if is_answered && let Some(objective) = page.objective {
             self.with_budget(objective.table, |budget| {
-                budget.earn(self.now(), objective.slo_ppm);
+                budget.earn(self.context.now(), objective.slo_ppm);
             });
         }
     }
 
     fn with_budget<T>(&self, table: TableId, act: impl FnOnce(&mut ErrorBudget) -> T) -> T {
-        let mut budgets = lock(&self.inner().error_budgets);
+        let mut budgets = lock(&self.error_budgets);
         if !budgets.contains_key(&table) {
-            let metadata = self.peek();
+            let metadata = self.context.peek();
             budgets.retain(|table, _| metadata.table_by_id(*table).is_some());
         }
         act(budgets.entry(table).or_default())
@@ -211,12 +211,12 @@ impl<W: World> Reader<W> {
     ) -> Result<ReadAnswer, RequestError> {
         let (table, partition) = (command.table, command.target.tokens().end());
         let reported = request.with_receipt();
-        let (reply, receipt) = self.inner().serial_reader.read(&reported, command).await?;
+        let (reply, receipt) = self.serial_reader.read(&reported, command).await?;
         // Without a receipt, the session records that any replica may hold the result.
         let empty = Receipt::new(request.metadata.epoch, request.level);
         let session = &request.freshness.page().session;
         session.decided(
-            &self.inner().context,
+            &self.context,
             table,
             partition,
             receipt.as_deref().unwrap_or(&empty),
@@ -232,7 +232,7 @@ impl<W: World> Reader<W> {
             let partition =
                 matches!(target, ReadTarget::Partition(_)).then(|| target.tokens().end());
             page.session
-                .read(&self.inner().context, &request.metadata, partition, read);
+                .read(&self.context, &request.metadata, partition, read);
         }
         if let Some((evidence, _)) = read.proven_staleness() {
             let mut result = lock(&page.result);
@@ -247,9 +247,10 @@ impl<W: World> Reader<W> {
         replicas: &ReplicaSet,
         range: TokenRange,
     ) -> Result<Requirement, RequestError> {
-        let (page, table, me) = (request.freshness.page(), request.table.id, self.me());
+        let context = &self.context;
+        let (page, table, me) = (request.freshness.page(), request.table.id, context.me());
         if let Some(bound) = page.bound {
-            self.want_bound(table, bound);
+            context.lag.want_bound(table, bound);
         }
         let mut requirement = Requirement {
             replicas: replicas.clone(),
@@ -261,14 +262,15 @@ impl<W: World> Reader<W> {
             statuses: SmallVec::new(),
         };
         if replicas.contains(me) {
-            requirement
-                .statuses
-                .push((me, self.status_of(me, self.replica_lag(table, range))));
+            requirement.statuses.push((
+                me,
+                self.status_of(me, context.lag.replica_lag(table, range)),
+            ));
             if replicas.is_natural(me)
                 && requirement.is_met_by(&[me])
-                && !self.silence().contains(me)
-                && !self.read_last().contains(&me)
-                && !self.fence().covers(table)
+                && !context.silence.contains(me)
+                && !context.health.read_last().contains(&me)
+                && !context.fence.covers(table)
             {
                 // This node will be the first choice, so the other estimates are not needed.
                 return Ok(requirement);
@@ -280,8 +282,8 @@ impl<W: World> Reader<W> {
             .filter(|host| *host != me)
         {
             let estimate = ReplicaStatus {
-                lag: self.peer_lag(host, table),
-                run: self.runs().begun_before(host, request.started),
+                lag: context.lag.peer_lag(host, table),
+                run: context.runs.begun_before(host, request.started),
                 ..ReplicaStatus::default()
             };
             requirement.statuses.push((host, estimate));
@@ -297,8 +299,8 @@ impl<W: World> Reader<W> {
             run: Some(Tag::of_number(reported.run)),
             // After a crash, a replica has no lag until it has been repaired.
             may_have_lost_writes: reported.lag.is_none()
-                && (!self.syncs_before_ack(host)
-                    || host == self.me() && self.fence().may_be_outdated()),
+                && (!self.context.health.syncs_before_ack(host)
+                    || host == self.context.me() && self.context.fence.may_be_outdated()),
         }
     }
 }

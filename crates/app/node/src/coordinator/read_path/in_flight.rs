@@ -28,7 +28,7 @@ use std::time::Duration;
 /// A read in progress. The caller that waits for it owns it, and the replica connections advance it through
 /// callbacks.
 pub(super) struct InFlightRead<W: World> {
-    reader: Reader<W>,
+    reader: Arc<Reader<W>>,
     started: Monotonic,
     deadline: Deadline,
     freshness: Freshness,
@@ -89,7 +89,7 @@ impl Progress {
 impl<W: World> InFlightRead<W> {
     /// Starts a read. Also returns the local read, if the plan includes one.
     pub(super) fn begin(
-        reader: &Reader<W>,
+        reader: &Arc<Reader<W>>,
         request: &ReadRequest,
         machine: Read,
         effects: Vec<Effect>,
@@ -113,7 +113,7 @@ impl<W: World> InFlightRead<W> {
             }),
         });
         let weak: Weak<Self> = Arc::downgrade(&running);
-        reader.add_in_progress(weak);
+        reader.context.add_in_progress(weak);
         let local = running.execute_effects(running.lock(), effects);
         (running, local)
     }
@@ -130,7 +130,7 @@ impl<W: World> InFlightRead<W> {
         local: Option<LocalRead>,
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
-        let slow = timeout.map(|timeout| self.reader.world().sleep(timeout));
+        let slow = timeout.map(|timeout| self.reader.context.world.sleep(timeout));
         let local = local.map(|local| local.execute(&self.reader));
         let mut local = pin!(OptionFuture::from(local).fuse());
         let mut slow = pin!(OptionFuture::from(slow).fuse());
@@ -166,7 +166,7 @@ impl<W: World> InFlightRead<W> {
     /// Handles the first local read of a bounded or session read. The status in its plan was taken before the rows,
     /// and is valid unless the replica has been fenced since.
     fn on_planned_local_read(self: &Arc<Self>, input: Input) {
-        let (reader, me, progress) = (&self.reader, self.reader.me(), self.lock());
+        let (reader, me, progress) = (&self.reader, self.reader.context.me(), self.lock());
         let run = progress
             .machine
             .requirement()
@@ -175,11 +175,14 @@ impl<W: World> InFlightRead<W> {
         let late_lag = ProtocolBug::LagAfterRows.is_injected().then(|| {
             (
                 me,
-                reader.replica_lag(command.table, command.target.tokens()),
+                reader
+                    .context
+                    .lag
+                    .replica_lag(command.table, command.target.tokens()),
             )
         });
         drop(progress);
-        if run == Some(Tag::of_number(reader.run())) {
+        if run == Some(Tag::of_number(reader.context.lag.run())) {
             self.on_reply(input, late_lag);
         } else {
             self.on_input(Input::Failed(me, FailureReason::NodeDown));
@@ -188,10 +191,10 @@ impl<W: World> InFlightRead<W> {
 
     /// Notifies the state machine when the target latency of an adaptive read has passed.
     fn start_target_timer(self: &Arc<Self>, target: Duration) {
-        let (world, due) = (self.reader.world(), self.started.after(target));
+        let (world, due) = (&self.reader.context.world, self.started.after(target));
         if due < self.deadline.0 {
             let (timer, running) = (
-                world.sleep(due.since(self.reader.now())),
+                world.sleep(due.since(self.reader.context.now())),
                 Arc::downgrade(self),
             );
             world.spawn(async move {
@@ -223,7 +226,7 @@ impl<W: World> InFlightRead<W> {
             self.reader.record_fresh_read(request, &self.lock().machine);
         }
         let describe = || {
-            let answered_after = self.reader.now().since(request.started);
+            let answered_after = self.reader.context.now().since(request.started);
             receipt::describe(
                 request,
                 replicas,
@@ -240,7 +243,7 @@ impl<W: World> InFlightRead<W> {
                 receipt.guarantees = if progress.uses_fenced {
                     Guarantees::eventual()
                 } else {
-                    receipt::guarantees(&self.reader, request, replicas, &progress.machine)
+                    receipt::guarantees(&self.reader.context, request, replicas, &progress.machine)
                 };
                 Ok((reply, Some(receipt)))
             }
@@ -263,7 +266,10 @@ impl<W: World> InFlightRead<W> {
     /// Reports the steps and replicas of a delayed read, for the slow-query log.
     #[cold]
     fn record_times(&self, request: &ReadRequest, planned_after: Duration) {
-        let (recorder, ended) = (&request.recorder, self.reader.now().since(request.started));
+        let (recorder, ended) = (
+            &request.recorder,
+            self.reader.context.now().since(request.started),
+        );
         let progress = self.lock();
         let (mut replicas, verdict) = (
             progress.machine.replica_receipts(),
@@ -298,7 +304,7 @@ impl<W: World> InFlightRead<W> {
 
     /// Passes an input to the state machine, together with the lag that its sender reported.
     fn on_reply(self: &Arc<Self>, input: Input, lag: Option<(HostId, ReplicaLag)>) {
-        let now = self.reader.now();
+        let now = self.reader.context.now();
         if now >= self.delayed_from {
             self.is_delayed.store(true, Ordering::Relaxed);
         }
@@ -319,7 +325,7 @@ impl<W: World> InFlightRead<W> {
         }
         if let Some(local) = self.execute_effects(progress, effects) {
             let running = Arc::clone(self);
-            self.reader.world().spawn(async move {
+            self.reader.context.world.spawn(async move {
                 if running.freshness.is_required() {
                     running.read_local_with_lag(local).await;
                 } else {
@@ -331,9 +337,9 @@ impl<W: World> InFlightRead<W> {
 
     /// Reads the local replica, and passes its rows and its lag to the state machine.
     async fn read_local_with_lag(self: &Arc<Self>, local: LocalRead) {
-        let (reader, host) = (&self.reader, self.reader.me());
+        let (reader, host) = (&self.reader, self.reader.context.me());
         let digested = local.is_digest.then(|| local.command.clone());
-        let read = reader.replica().read_with_lag(local.command).await;
+        let read = reader.replica.read_with_lag(local.command).await;
         let lag = read.as_ref().ok().map(|(_, lag)| (host, *lag));
         let input = LocalRead::input(host, read.map(|(reply, _)| reply), digested.as_ref());
         self.on_reply(input, lag);
@@ -346,7 +352,7 @@ impl<W: World> InFlightRead<W> {
         mut progress: MutexGuard<'_, Progress>,
         effects: Vec<Effect>,
     ) -> Option<LocalRead> {
-        let me = self.reader.me();
+        let me = self.reader.context.me();
         let mut local = None;
         let mut asked = SmallVec::<[(HostId, PeerRequest); 3]>::new();
         let mut repairs = Vec::new();
@@ -365,13 +371,14 @@ impl<W: World> InFlightRead<W> {
                 Effect::Answer(outcome) => {
                     if outcome.is_ok() {
                         let machine = &progress.machine;
-                        let metrics = self.reader.metrics();
+                        let metrics = &self.reader.context.metrics;
                         metrics.read(machine.coverage(), machine.verdict());
-                        sampling::record_read(&self.reader, self.started, machine);
+                        sampling::record_read(&self.reader.context, self.started, machine);
                     }
                     if let Some(host) = progress.speculated {
                         self.reader
-                            .metrics()
+                            .context
+                            .metrics
                             .speculated(outcome.is_ok() && progress.has_reply_of(host));
                     }
                     progress.answer = Some(outcome.map_err(AttemptError::Failed));
@@ -394,8 +401,13 @@ impl<W: World> InFlightRead<W> {
         }
         for (host, mutations) in repairs {
             let running = Arc::clone(self);
-            self.reader.world().spawn(async move {
-                if running.reader.has_condition(host, Condition::DiskStalled) {
+            self.reader.context.world.spawn(async move {
+                if running
+                    .reader
+                    .context
+                    .health
+                    .has_condition(host, Condition::DiskStalled)
+                {
                     // The repair would wait until the timeout, whereas the other replicas may be able to answer.
                     return running.on_input(Input::Failed(host, FailureReason::Timeout));
                 }
@@ -410,23 +422,26 @@ impl<W: World> InFlightRead<W> {
     }
 
     fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
-        let (asked, running) = (self.reader.now(), Arc::downgrade(self));
+        let (asked, running) = (self.reader.context.now(), Arc::downgrade(self));
         let owner: RequestOwner = running.clone();
         let reader = self.reader.clone();
-        reader.latencies().sent(asked, host);
+        reader.context.latencies().sent(asked, host);
         let on_reply = move |answered: Result<PeerReply, PeerFailure>, trailer: ReplyTrailer| {
-            let (now, running) = (reader.now(), running.upgrade());
+            let (now, running) = (reader.context.now(), running.upgrade());
             let took = now.since(asked);
             match &answered {
-                Ok(_) if running.is_some() => reader.latencies().record(now, host, took),
+                Ok(_) if running.is_some() => reader.context.latencies().record(now, host, took),
                 // A quick failure must not make the replica look fast.
                 Err(failure) if failure.reason != FailureReason::Timeout => {
-                    reader.latencies().record_unused(now, host, None);
+                    reader.context.latencies().record_unused(now, host, None);
                 }
-                _ => reader.latencies().record_unused(now, host, Some(took)),
+                _ => reader
+                    .context
+                    .latencies()
+                    .record_unused(now, host, Some(took)),
             }
             if answered.is_ok() {
-                reader.metrics().record_peer_latency(host, took);
+                reader.context.metrics.record_peer_latency(host, took);
             }
             // The read has finished without this replica.
             let Some(running) = running else {
@@ -463,6 +478,7 @@ impl<W: World> InFlightRead<W> {
             running.on_reply(input, lag);
         };
         self.reader
+            .context
             .ask_peer_then(host, request, self.deadline, Some(owner), on_reply);
     }
 
@@ -473,7 +489,7 @@ impl<W: World> InFlightRead<W> {
         let read_at = self.lock().machine.command().now;
         let send = |mutation| {
             reader
-                .replica()
+                .replica
                 .send_repair(host, mutation, read_at, self.deadline)
         };
         let sends = mutations.into_iter().map(send);
@@ -499,8 +515,8 @@ impl LocalRead {
     /// Not an `async fn`, whose future would hold another copy of the command.
     fn execute<W: World>(self, reader: &Reader<W>) -> impl Future<Output = Input> {
         let digested = self.is_digest.then(|| Box::new(self.command.clone()));
-        let read = reader.replica().read_locally(self.command);
-        read.map(move |read| Self::input(reader.me(), read, digested.as_deref()))
+        let read = reader.replica.read_locally(self.command);
+        read.map(move |read| Self::input(reader.context.me(), read, digested.as_deref()))
     }
 
     /// Converts the result of the read. `digested` is its command, if only a digest is wanted.
@@ -530,8 +546,8 @@ impl<W: World> InProgress for InFlightRead<W> {
     fn check_deadline(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
         if self.deadline.0 <= now {
             self.on_input(Input::DeadlinePassed);
-        } else if !self.reader.silence().is_empty() {
-            self.on_input(Input::Silent(self.reader.silence().hosts()));
+        } else if !self.reader.context.silence.is_empty() {
+            self.on_input(Input::Silent(self.reader.context.silence.hosts()));
         }
         false
     }

@@ -16,14 +16,14 @@ use quorate_types::sync::{IgnorePoison, lock};
 use quorate_types::{FailureReason, HostId, RequestError, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The number of subranges whose rows are read concurrently.
 const AT_ONCE: usize = 16;
 
 /// A vector search in progress.
 struct Search<'a, W: World> {
-    reader: &'a Reader<W>,
+    reader: &'a Arc<Reader<W>>,
     request: &'a ReadRequest,
     keyspace: &'a Keyspace,
     command: &'a ReadCommand,
@@ -38,7 +38,7 @@ struct Search<'a, W: World> {
 impl<W: World> Reader<W> {
     /// Returns the nearest rows at the request's consistency level, nearest first.
     pub(super) async fn read_nearest(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         keyspace: &Keyspace,
         command: ReadCommand,
@@ -52,7 +52,7 @@ impl<W: World> Reader<W> {
                 request.level,
                 keyspace,
                 replicas,
-                self.liveness_for(command.table),
+                self.context.liveness_for(command.table),
                 None,
             )?;
             block_for = block_for.max(plan.contacts.len() as u32);
@@ -182,7 +182,7 @@ impl<W: World> Search<'_, W> {
             }
             let mut hosts = fresh.clone();
             for (_, replicas) in &self.pieces {
-                let is_up = self.reader.liveness_for(self.request.table.id);
+                let is_up = self.reader.context.liveness_for(self.request.table.id);
                 let is_there = |host| is_up(host) && !failures.contains_key(&host);
                 match self.reader.plan_read(
                     self.request,
@@ -205,7 +205,7 @@ impl<W: World> Search<'_, W> {
             let asked = join_all(hosts.iter().map(|host| async move {
                 let call = pin!(self.ask(*host, command.clone()));
                 let can_bypass = || !fresh.contains(host) && self.can_bypass(*host);
-                let outcome = self.reader.silence().unless(call, can_bypass).await;
+                let outcome = self.reader.context.silence.unless(call, can_bypass).await;
                 outcome.unwrap_or_else(|| {
                     Err(PeerFailure::new(
                         FailureReason::Timeout,
@@ -213,8 +213,8 @@ impl<W: World> Search<'_, W> {
                     ))
                 })
             }));
-            let left = self.request.deadline.remaining(self.reader.now());
-            let time_is_up = pin!(self.reader.world().sleep(left));
+            let left = self.request.deadline.remaining(self.reader.context.now());
+            let time_is_up = pin!(self.reader.context.world.sleep(left));
             let Either::Left((outcomes, _)) = select(pin!(asked), time_is_up).await else {
                 return Err(self.timeout().into());
             };
@@ -240,11 +240,11 @@ impl<W: World> Search<'_, W> {
 
     /// Returns whether a node is silent, and every range has enough replicas that are not.
     fn can_bypass(&self, host: HostId) -> bool {
-        let silence = self.reader.silence();
-        let is_up = self.reader.liveness_for(self.request.table.id);
+        let silence = &self.reader.context.silence;
+        let is_up = self.reader.context.liveness_for(self.request.table.id);
         let is_usable = |host| is_up(host) && !silence.contains(host);
         let strategy = &self.keyspace.replication;
-        let here = &self.reader.identity().datacenter;
+        let here = &self.reader.context.identity().datacenter;
         silence.contains(host)
             && self.pieces.iter().all(|(_, replicas)| {
                 ReadPlan::new(
@@ -262,13 +262,13 @@ impl<W: World> Search<'_, W> {
     /// Collects the candidate keys of one node, which may take several pages if it scans.
     async fn ask(&self, host: HostId, mut command: ReadCommand) -> Result<(), PeerFailure> {
         loop {
-            let (request, asked) = (self.request, self.reader.now());
+            let (request, asked) = (self.request, self.reader.context.now());
             let reply = self
                 .reader
-                .replica()
+                .replica
                 .read_from(host, &command, request.deadline)
                 .await;
-            let (recorder, now) = (&request.recorder, self.reader.now());
+            let (recorder, now) = (&request.recorder, self.reader.context.now());
             if now >= recorder.delayed_from(request.started) {
                 recorder.end_step("vector search", now.since(request.started));
                 recorder.waited_for(
@@ -311,7 +311,7 @@ impl<W: World> Search<'_, W> {
         mut command: ReadCommand,
     ) -> Result<(), ReadAttemptError> {
         loop {
-            if self.request.deadline.has_passed(self.reader.now()) {
+            if self.request.deadline.has_passed(self.reader.context.now()) {
                 return Err(self.timeout().into());
             }
             let read =

@@ -48,7 +48,7 @@ pub(super) fn guarantees<W: World>(
     let of = |included: &[HostId]| {
         // A replica that may have been restored from an old copy cannot stand for the others.
         let is_doubtful =
-            included == [node.me()] && replicas.natural.len() > 1 && node.fence().may_be_outdated();
+            included == [node.me()] && replicas.natural.len() > 1 && node.fence.may_be_outdated();
         Guarantees::of_read(
             &request.metadata,
             request.table.id,

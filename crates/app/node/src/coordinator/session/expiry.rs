@@ -49,8 +49,8 @@ impl Expiry {
         };
         if delivery.refresh_at <= now {
             let times = delivery.ids.iter().map(|table| {
-                context.want_bound(*table, LAG_WANTED);
-                context.delivered_everywhere(*table)
+                context.lag.want_bound(*table, LAG_WANTED);
+                context.lag.delivered_everywhere(*table)
             });
             delivery.complete_until = times.min().flatten();
             delivery.refresh_at = now.after(CACHE_LIFETIME);

@@ -44,7 +44,7 @@ pub(super) enum WriteKind {
 /// A write in progress. The callbacks of its replicas own and advance it. It continues until each replica has
 /// the write or a hint, whether or not a client waits.
 pub(crate) struct InFlightWrite<W: World> {
-    writer: Writer<W>,
+    writer: Arc<Writer<W>>,
     hint: PendingHint,
     kind: WriteKind,
     /// The epoch of the plan.
@@ -78,14 +78,14 @@ struct Progress {
 impl<W: World> InFlightWrite<W> {
     // W5 Send the same bytes to every live replica.
     pub(super) fn begin(
-        writer: &Writer<W>,
+        writer: &Arc<Writer<W>>,
         request: &WriteRequest,
         planned: PlannedWrite,
     ) -> Arc<Self> {
         request.recorder.may_take_effect(); // OC1
         let sample = match planned.kind {
             WriteKind::Late => None,
-            _ => sampling::select_write::<W>(writer, request.started, &planned.mutation),
+            _ => sampling::select_write::<W>(&writer.context, request.started, &planned.mutation),
         };
         let (machine, effects) = Write::new(planned.plan, request.write_type);
         let running = Arc::new(Self {
@@ -110,7 +110,7 @@ impl<W: World> InFlightWrite<W> {
         });
         // Barriers look for pending writes in this table, so the write must be in it before it is sent.
         let noted: Weak<Self> = Arc::downgrade(&running);
-        writer.add_in_progress(noted);
+        writer.context.add_in_progress(noted);
         running.execute_effects(running.lock(), effects, Some(planned.mutation));
         running
     }
@@ -123,7 +123,7 @@ impl<W: World> InFlightWrite<W> {
 
     // W4 Count acknowledgements, enforce the timeout and decide on hints.
     fn on_input(self: &Arc<Self>, input: Input) {
-        let now = self.writer.now();
+        let now = self.writer.context.now();
         if now >= self.delayed_from {
             self.is_delayed.store(true, Ordering::Relaxed);
         }
@@ -140,11 +140,12 @@ impl<W: World> InFlightWrite<W> {
         mut effects: Vec<Effect>,
         mut own: Option<EncodedMutation>,
     ) {
+        let context = &self.writer.context;
         let ends = |effect: &mut Effect| matches!(effect, Effect::Answer(_) | Effect::PlanAgain(_));
         for effect in effects.extract_if(.., ends) {
             let machine = &progress.machine;
             if effect == Effect::Answer(Ok(())) && !matches!(self.kind, WriteKind::Late) {
-                self.writer.metrics().wrote(machine.coverage());
+                context.metrics.wrote(machine.coverage());
             }
             progress.answer = Some(match effect {
                 Effect::Answer(outcome) => outcome.map_err(AttemptError::Failed),
@@ -161,7 +162,7 @@ impl<W: World> InFlightWrite<W> {
             self.keep_replies(&mut progress);
         }
         if is_over && let Some(ticket) = progress.sample.take() {
-            sampling::record_write::<W>(&self.writer, ticket, &progress.machine);
+            sampling::record_write::<W>(context, ticket, &progress.machine);
         }
         // Wake the waiting task whenever its condition may hold. If the condition does not hold, the task waits again.
         let is_news =
@@ -174,7 +175,7 @@ impl<W: World> InFlightWrite<W> {
         }
         for effect in effects {
             match effect {
-                Effect::Send(host) => self.send(host, own.take_if(|_| host == self.writer.me())),
+                Effect::Send(host) => self.send(host, own.take_if(|_| host == context.me())),
                 Effect::Hint(host) => self.write_hint(host),
                 Effect::Answer(_) | Effect::PlanAgain(_) => {}
             }
@@ -204,7 +205,7 @@ impl<W: World> InFlightWrite<W> {
             replicas.retain(|one| !(has_succeeded && one.asked && one.answer.is_none()));
             request
                 .recorder
-                .end_write(&replicas, self.writer.now().since(self.started));
+                .end_write(&replicas, self.writer.context.now().since(self.started));
         }
     }
 
@@ -228,7 +229,7 @@ impl<W: World> InFlightWrite<W> {
                 return self.on_input(Input::Acknowledged(host));
             }
             let (running, reply) = (Arc::clone(self), reply.clone());
-            return writer.world().spawn(async move {
+            return writer.context.world.spawn(async move {
                 if reply.await == Some(ProposeReply::Accept) {
                     running.on_input(Input::Acknowledged(host));
                 } else {
@@ -242,13 +243,13 @@ impl<W: World> InFlightWrite<W> {
                 let running = Arc::clone(self);
                 let on_complete = move |applied| running.on_reply(host, applied);
                 writer
-                    .replica()
+                    .replica
                     .apply_client_write_then(own, self.wants_receipt, on_complete);
             }
             (WriteKind::Decided(_), Some(own)) if !writer.lacks_view_entries(&own) => {
                 let running = Arc::clone(self);
                 writer
-                    .replica()
+                    .replica
                     .apply_here_then(own, DiskAdmission::Everything, move |applied| {
                         let outcome = match applied {
                             // The change was decided before its table was truncated, so nothing of it
@@ -262,7 +263,7 @@ impl<W: World> InFlightWrite<W> {
             (WriteKind::Counted, Some(own)) => {
                 let plan = (own.table, own.epoch);
                 let range = || TokenRange::only(own.token());
-                let admitted = writer.replica().admit_planned(Access::Write, plan, range);
+                let admitted = writer.replica.admit_planned(Access::Write, plan, range);
                 self.on_input(admitted.map_or(Input::Stale(host), |_| Input::Acknowledged(host)));
             }
             (WriteKind::New | WriteKind::Counted, None) => self.mutate(host),
@@ -280,7 +281,7 @@ impl<W: World> InFlightWrite<W> {
             (hint.created_millis, self.epoch),
             self.deadline,
         );
-        self.writer.world().spawn(async move {
+        self.writer.context.world.spawn(async move {
             let mut outcome = sent.await;
             if let (WriteKind::Decided(_), Err(failure)) = (&running.kind, &mut outcome) {
                 // A decided change is not planned again. The other replicas may suffice, and the hint is
@@ -310,14 +311,16 @@ impl<W: World> InFlightWrite<W> {
             PeerRequest::Mutate(mutation)
         };
         self.writer
+            .context
             .ask_peer_then(host, request, self.deadline, None, on_reply);
     }
 
     fn write_hint(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
-        let kept = self.writer.hint_store().write_hint(host, self.hint.clone());
+        let kept = self.writer.hint_store.write_hint(host, self.hint.clone());
         self.writer
-            .world()
+            .context
+            .world
             .spawn(async move { running.on_input(kept.await) });
     }
 
@@ -335,7 +338,7 @@ impl<W: World> InFlightWrite<W> {
 
     /// Waits until the local replica has applied the write or failed.
     pub(crate) async fn done_locally(&self) {
-        let me = self.writer.me();
+        let me = self.writer.context.me();
         self.until(|progress| progress.machine.is_done_with(me).then_some(()))
             .await;
     }

@@ -35,9 +35,13 @@ impl<W: World> Writer<W> {
         })?;
         if request.session.is_active() {
             let (table, token) = details.partition;
-            request
-                .session
-                .wrote::<W>(self, &request.metadata, table, token, &running.holders());
+            request.session.wrote::<W>(
+                &self.context,
+                &request.metadata,
+                table,
+                token,
+                &running.holders(),
+            );
         }
         if !request.wants_receipt {
             return Ok(superseded_receipt(request, superseded));
@@ -59,7 +63,7 @@ impl<W: World> Writer<W> {
         host: HostId,
         answer: &str,
     ) {
-        let elapsed = self.now().since(request.started);
+        let elapsed = self.context.now().since(request.started);
         if request.recorder.is_delayed(elapsed) {
             request.recorder.end_step(step, elapsed);
             request.recorder.waited_for(host, answer, elapsed);
@@ -104,7 +108,7 @@ impl<W: World> Writer<W> {
                 request.metadata.epoch,
                 request.level,
                 &replicas,
-                self.liveness_for(partition.0),
+                self.context.liveness_for(partition.0),
             )
         }
     }
@@ -157,7 +161,7 @@ impl<W: World> Writer<W> {
             // CW2: without an acknowledgement, only a stored hint makes a write succeed.
             receipt.guarantees.add(Guarantee::Hinted);
         }
-        receipt.flags.unsynced = any_unsynced::<W>(self, &holders);
+        receipt.flags.unsynced = any_unsynced::<W>(&self.context, &holders);
     }
 }
 

@@ -11,7 +11,7 @@ use quorate_types::HostId;
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -54,15 +54,17 @@ impl PeerProgress {
         gossiper: &Gossiper<W>,
         hosts: &[HostId],
     ) -> ProgressExchange {
-        let fence = gossiper.fence();
+        let fence = &gossiper.context.fence;
         let is_checked = hosts.iter().all(|host| fence.has_checked(*host));
         let sender = (is_checked && !fence.is_raised()).then(|| Progress {
             incarnation: fence.incarnation,
             generation: gossiper
-                .generation_of(gossiper.me())
+                .context
+                .cluster
+                .generation_of(gossiper.context.me())
                 .unwrap_or(Generation::NONE),
-            log_position: gossiper.engine().log_position(),
-            epoch: gossiper.epoch(),
+            log_position: gossiper.context.engine().log_position(),
+            epoch: gossiper.context.epoch(),
         });
         let reports = lock(&self.reports);
         let recipients = hosts.iter().map(|host| (*host, reports.get(host).copied()));
@@ -70,8 +72,8 @@ impl PeerProgress {
             sender,
             recipients: recipients.collect(),
             conflict: gossiper.conflict_with(hosts),
-            is_confirmed: gossiper.peek().history.head() != 0
-                && gossiper.awaited_members().is_empty(),
+            is_confirmed: gossiper.context.peek().history.head() != 0
+                && gossiper.context.forks.awaited_members().is_empty(),
         }
     }
 
@@ -79,27 +81,28 @@ impl PeerProgress {
     /// the sender as up.
     pub(crate) fn receive<W: World>(
         &self,
-        gossiper: &Gossiper<W>,
+        gossiper: &Arc<Gossiper<W>>,
         from: HostId,
         exchange: Option<&ProgressExchange>,
     ) {
         let Some(exchange) = exchange else {
             // An older release remembers nothing.
-            return gossiper.fence().mark_checked(from);
+            return gossiper.context.fence.mark_checked(from);
         };
         let mut recipients = exchange.recipients.iter();
-        let Some((_, remembered)) = recipients.find(|(host, _)| *host == gossiper.me()) else {
+        let Some((_, remembered)) = recipients.find(|(host, _)| *host == gossiper.context.me())
+        else {
             return;
         };
-        if remembered.is_some_and(|report| gossiper.fence().reveals_loss(report)) {
+        if remembered.is_some_and(|report| gossiper.context.fence.reveals_loss(report)) {
             gossiper.raise_fence(Cause::LostWrites(format!(
                 "the data directory is out of date: node {} has recorded later progress",
-                gossiper.named(from)
+                gossiper.context.cluster.named(from)
             )));
         }
-        gossiper.fence().mark_checked(from);
+        gossiper.context.fence.mark_checked(from);
         // A delayed message from an earlier run must not replace a newer report.
-        let generation = gossiper.generation_of(from);
+        let generation = gossiper.context.cluster.generation_of(from);
         let Some(report) = exchange
             .sender
             .filter(|report| Some(report.generation) == generation)
@@ -117,13 +120,13 @@ impl PeerProgress {
     }
 
     /// Stores the reports whenever they have changed, until the node stops.
-    pub(crate) async fn persist_periodically<W: World>(gossiper: Gossiper<W>) {
+    pub(crate) async fn persist_periodically<W: World>(gossiper: Arc<Gossiper<W>>) {
         let progress = gossiper.peer_progress();
         let mut stored = Vec::new();
         loop {
             let (new_run, interval) = (
                 progress.new_run.notified(),
-                gossiper.world().sleep(PERSIST_INTERVAL),
+                gossiper.context.world.sleep(PERSIST_INTERVAL),
             );
             select(pin!(new_run), pin!(interval)).await;
             let current = progress.encode(&gossiper);
@@ -139,7 +142,11 @@ impl PeerProgress {
     }
 
     async fn persist<W: World>(gossiper: &Gossiper<W>, encoded: Vec<u8>) -> bool {
-        let written = gossiper.world().persist_blob(BLOB, encoded.into()).await;
+        let written = gossiper
+            .context
+            .world
+            .persist_blob(BLOB, encoded.into())
+            .await;
         if let Err(error) = &written {
             tracing::warn!(
                 error = error.to_string(),
@@ -153,7 +160,7 @@ impl PeerProgress {
         let reports = lock(&self.reports);
         let members = reports
             .iter()
-            .filter(|(host, _)| !gossiper.has_left(**host));
+            .filter(|(host, _)| !gossiper.context.cluster.has_left(**host));
         let entries = members
             .flat_map(|(host, report)| host.0.into_bytes().into_iter().chain(report.encode()));
         entries.collect()

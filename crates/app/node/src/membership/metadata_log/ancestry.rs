@@ -15,11 +15,12 @@ use quorate_cluster::Ancestry;
 use quorate_internode::{MessageHeader, PeerRequest};
 use quorate_types::HostId;
 use std::pin::pin;
+use std::sync::Arc;
 
 impl<W: World> MetadataService<W> {
     /// Fails unless **FK1** allows a request. Catches up first if the peer is ahead.
     pub(crate) async fn check_ancestry(
-        &self,
+        self: &Arc<Self>,
         from: HostId,
         header: MessageHeader,
         request: &PeerRequest,
@@ -36,8 +37,8 @@ impl<W: World> MetadataService<W> {
             // Waiting for the epoch of the plan is not enough: that of a hint can exist in both histories.
             _ => header.history != 0,
         };
-        let timeout = ROUND_TIMEOUT.max(self.config().request_timeout() / 2);
-        let ends = self.now().after(timeout);
+        let timeout = ROUND_TIMEOUT.max(self.context.config.request_timeout() / 2);
+        let ends = self.context.now().after(timeout);
         loop {
             let moved = pin!(self.log().moved.notified());
             // An upcoming state is already durable, so there is no need to wait for the engine.
@@ -45,13 +46,13 @@ impl<W: World> MetadataService<W> {
                 .log()
                 .upcoming
                 .load_full()
-                .unwrap_or_else(|| self.current_metadata());
+                .unwrap_or_else(|| self.context.current_metadata());
             match latest.ancestry(mark_of(header)) {
                 Ancestry::Forked => return Err(PeerFailure::forked()),
                 Ancestry::Ahead if must_catch_up => self.observe_epoch(from, header.epoch),
                 Ancestry::Ahead | Ancestry::Included => return Ok(()),
             }
-            let timer = pin!(self.world().sleep(ends.since(self.now())));
+            let timer = pin!(self.context.world.sleep(ends.since(self.context.now())));
             if let Either::Right(_) = select(moved, timer).await {
                 return Err(self.lacks_epoch(header.epoch));
             }
@@ -60,12 +61,12 @@ impl<W: World> MetadataService<W> {
 
     /// Fails while **FK3** forbids a new entry.
     pub(super) fn check_confirmed(&self) -> Result<(), CommitError> {
-        let awaited = self.awaited_members();
+        let awaited = self.context.forks.awaited_members();
         if awaited.is_empty() {
             return Ok(());
         }
-        Err(self.describe_fork().map_or_else(
-            || CommitError::Unconfirmed(self.list_nodes(&awaited)),
+        Err(self.context.forks.describe().map_or_else(
+            || CommitError::Unconfirmed(self.context.cluster.list_nodes(&awaited)),
             CommitError::Forked,
         ))
     }

@@ -35,7 +35,7 @@ impl<W: World> MetadataService<W> {
             "metadata changed"
         );
         // A new node applies the whole log, and would date all of it to its own start.
-        if !next.nodes.contains_key(&self.me()) {
+        if !next.nodes.contains_key(&self.context.me()) {
             return;
         }
         let (kind, message) = match request {
@@ -51,7 +51,7 @@ impl<W: World> MetadataService<W> {
         };
         if let Some(kind) = kind {
             self.events().record(Event {
-                time_millis: self.unix_millis(),
+                time_millis: self.context.clock.unix_millis(),
                 kind: kind.to_owned(),
                 subject: "cluster".to_owned(),
                 message,

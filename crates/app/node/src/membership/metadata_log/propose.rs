@@ -31,23 +31,24 @@ const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 impl<W: World> MetadataService<W> {
     /// Fetches missing entries from every live metadata replica, so that a change is validated against the
     /// latest state.
-    pub(crate) async fn catch_up(&self) {
-        let replicas = self.current_metadata().metadata_replicas.clone();
+    pub(crate) async fn catch_up(self: &Arc<Self>) {
+        let replicas = self.context.current_metadata().metadata_replicas.clone();
         let others = replicas
             .into_iter()
-            .filter(|host| *host != self.me() && self.is_peer_up(*host));
+            .filter(|host| *host != self.context.me() && self.context.is_peer_up(*host));
         join_all(others.map(|host| self.catch_up_with(host))).await;
     }
 
     /// Like [`Self::catch_up`], but leaves out silent replicas if the others are a majority.
-    async fn catch_up_with_responsive(&self) {
-        let mut replicas = self.current_metadata().metadata_replicas.clone();
+    async fn catch_up_with_responsive(self: &Arc<Self>) {
+        let mut replicas = self.context.current_metadata().metadata_replicas.clone();
         let majority = replicas.len() / 2 + 1;
-        replicas.retain(|host| self.is_peer_up(*host) && !self.silence().contains(*host));
+        replicas
+            .retain(|host| self.context.is_peer_up(*host) && !self.context.silence.contains(*host));
         if replicas.len() < majority {
             return self.catch_up().await;
         }
-        replicas.remove(&self.me());
+        replicas.remove(&self.context.me());
         join_all(replicas.into_iter().map(|host| self.catch_up_with(host))).await;
     }
 
@@ -57,21 +58,23 @@ impl<W: World> MetadataService<W> {
     /// # Errors
     /// [`CommitError`].
     pub(crate) async fn commit(
-        &self,
+        self: &Arc<Self>,
         transformation: Transformation,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
         let service = self.clone();
         let outcome = self
+            .context
             .on_own_task(async move { service.propose_once_confirmed(transformation).await })
             .await;
         outcome.unwrap_or_else(|| Err(CommitError::Disk(LogWriteError::ShuttingDown)))
     }
 
     async fn propose_once_confirmed(
-        &self,
+        self: &Arc<Self>,
         transformation: Transformation,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
-        let deadline = Deadline(self.now().after(self.config().metadata_timeout));
+        let context = &self.context;
+        let deadline = Deadline(context.now().after(context.config.metadata_timeout));
         loop {
             let outcome = self
                 .propose_until_decided(transformation.clone(), deadline)
@@ -79,24 +82,24 @@ impl<W: World> MetadataService<W> {
             if !matches!(outcome, Err(CommitError::Unconfirmed(_))) {
                 return outcome;
             }
-            if deadline.remaining(self.now()) < ROUND_TIMEOUT {
+            if deadline.remaining(context.now()) < ROUND_TIMEOUT {
                 // Without a majority the wait never ends, so the operator needs the advice of that error.
-                self.check_can_decide(&self.current_metadata().metadata_replicas)?;
+                self.check_can_decide(&context.current_metadata().metadata_replicas)?;
                 return outcome;
             }
-            self.world().sleep(CONFIRMATION_POLL_INTERVAL).await;
+            context.world.sleep(CONFIRMATION_POLL_INTERVAL).await;
         }
     }
 
     async fn propose_until_decided(
-        &self,
+        self: &Arc<Self>,
         transformation: Transformation,
         deadline: Deadline,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
-        let id = self.world().random();
+        let id = self.context.world.random();
         let cluster = match &transformation {
             Transformation::Nodes(NodeChange::Initialize { cluster_id, .. }) => *cluster_id,
-            _ => self.current_metadata().cluster_id,
+            _ => self.context.current_metadata().cluster_id,
         };
         let mut proposal = Entry {
             cluster,
@@ -125,9 +128,9 @@ impl<W: World> MetadataService<W> {
                 if !pauses_writes {
                     self.wait_until_known(epoch, deadline).await;
                 }
-                return Ok((change, self.current_metadata()));
+                return Ok((change, self.context.current_metadata()));
             }
-            let metadata = self.current_metadata();
+            let metadata = self.context.current_metadata();
             proposal.parent = metadata.history.head();
             let entry = proposal.encode();
             let (next, change) = match self.log().cache.apply(&metadata, &entry) {
@@ -142,20 +145,20 @@ impl<W: World> MetadataService<W> {
             if next.metadata_replicas != metadata.metadata_replicas {
                 self.check_can_decide(&next.metadata_replicas)?;
             }
-            let round_ends = Deadline(self.now().after(round_timeout).min(deadline.0));
+            let round_ends = Deadline(self.context.now().after(round_timeout).min(deadline.0));
             let outcome = self
                 .propose(&metadata, entry, &mut seen, round_ends)
                 .await?;
-            if round_ends.has_passed(self.now()) {
+            if round_ends.has_passed(self.context.now()) {
                 round_timeout = self.longer_round_timeout(round_timeout);
             }
-            if deadline.has_passed(self.now()) && self.applied_entry(id).await.is_none() {
+            if deadline.has_passed(self.context.now()) && self.applied_entry(id).await.is_none() {
                 return Err(outcome.into_error());
             }
             if !matches!(outcome, Proposed::Decided) {
                 // Back off exponentially, so that the leading proposer finishes however slow the disks are.
-                let pause = self.world().random() % pause_max.as_micros() as u64;
-                self.world().sleep(Duration::from_micros(pause)).await;
+                let pause = self.context.world.random() % pause_max.as_micros() as u64;
+                self.context.world.sleep(Duration::from_micros(pause)).await;
                 pause_max = (pause_max * 2).min(ROUND_TIMEOUT);
             }
         }
@@ -164,7 +167,7 @@ impl<W: World> MetadataService<W> {
     /// Fails unless a majority of `replicas` is up. Handing the log to them would otherwise block the next
     /// entry.
     pub(super) fn check_can_decide(&self, replicas: &BTreeSet<HostId>) -> Result<(), CommitError> {
-        let is_up = self.liveness_check();
+        let is_up = self.context.liveness_check();
         let up = replicas.iter().filter(|host| is_up(**host)).count();
         let needed = replicas.len() / 2 + 1;
         if up >= needed {
@@ -178,8 +181,9 @@ impl<W: World> MetadataService<W> {
 
     /// Waits until no other change of this node is being proposed.
     async fn lock_proposer(&self, deadline: Deadline) -> Result<MutexGuard<'_, ()>, CommitError> {
-        let guard = Box::pin(self.inner().log.proposer_lock.lock());
-        let timer = Box::pin(self.world().sleep(deadline.remaining(self.now())));
+        let context = &self.context;
+        let guard = Box::pin(self.log.proposer_lock.lock());
+        let timer = Box::pin(context.world.sleep(deadline.remaining(context.now())));
         match select(guard, timer).await {
             Either::Left((guard, _)) => Ok(guard),
             Either::Right(_) => Err(CommitError::Overtaken),
@@ -187,19 +191,12 @@ impl<W: World> MetadataService<W> {
     }
 
     async fn applied_entry(&self, id: u64) -> Option<(Epoch, Change)> {
-        self.inner()
-            .log
-            .state
-            .lock()
-            .await
-            .applied
-            .get(&id)
-            .cloned()
+        self.log.state.lock().await.applied.get(&id).cloned()
     }
 
     /// Runs one Paxos round for the slot after `metadata`.
     async fn propose(
-        &self,
+        self: &Arc<Self>,
         metadata: &Metadata,
         entry: Bytes,
         seen: &mut Ballot,
@@ -207,12 +204,12 @@ impl<W: World> MetadataService<W> {
     ) -> Result<Proposed, CommitError> {
         let slot = metadata.epoch.next();
         let acceptors = if metadata.epoch == Epoch::NONE {
-            BTreeSet::from([self.me()])
+            BTreeSet::from([self.context.me()])
         } else {
             metadata.metadata_replicas.clone()
         };
-        let micros = u64::try_from(self.unix_micros()).unwrap_or(0);
-        let ballot = Ballot::after(*seen, micros, self.me());
+        let micros = u64::try_from(self.context.clock.unix_micros()).unwrap_or(0);
+        let ballot = Ballot::after(*seen, micros, self.context.me());
         let needed = acceptors.len() as u32 / 2 + 1;
         let mut proposer = Proposer::new(slot, ballot, acceptors, entry);
         let (sender, replies) = mpsc::unbounded_channel();
@@ -277,18 +274,21 @@ impl<W: World> MetadataService<W> {
     }
 
     fn broadcast_decision(&self, slot: Epoch, value: &Bytes) {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         for node in metadata
             .present_nodes()
-            .filter(|node| node.host_id != self.me())
+            .filter(|node| node.host_id != self.context.me())
         {
-            if let Some(to) = self.destination_of(node.host_id) {
+            if let Some(to) = self.context.cluster.destination_of(node.host_id) {
                 let request = Request::Learn {
                     slot,
                     value: value.clone(),
                 };
-                self.world()
-                    .send(&to, self.message_header(), PeerRequest::Metadata(request));
+                self.context.world.send(
+                    &to,
+                    self.context.message_header(),
+                    PeerRequest::Metadata(request),
+                );
             }
         }
     }
@@ -296,14 +296,14 @@ impl<W: World> MetadataService<W> {
     /// Waits until every live node has the epoch, so that a client sees the change on any node. A slow node
     /// delays this by at most one round timeout.
     async fn wait_until_known(&self, epoch: Epoch, deadline: Deadline) {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let waits = metadata.present_nodes().map(|node| {
-            let timeout = if self.silence().contains(node.host_id) {
+            let timeout = if self.context.silence.contains(node.host_id) {
                 SILENT_NODE_TIMEOUT
             } else {
                 ROUND_TIMEOUT
             };
-            let ends = Deadline(self.now().after(timeout).min(deadline.0));
+            let ends = Deadline(self.context.now().after(timeout).min(deadline.0));
             self.peers_at_epoch(epoch, std::iter::once(node.host_id), ends)
         });
         join_all(waits).await;
@@ -316,29 +316,21 @@ impl<W: World> MetadataService<W> {
         hosts: impl Iterator<Item = HostId>,
         deadline: Deadline,
     ) -> Vec<HostId> {
-        let up = hosts.filter(|host| self.is_peer_up(*host));
+        let up = hosts.filter(|host| self.context.is_peer_up(*host));
         let notified = up.map(async |host| {
             let is_known =
-                host == self.me() || self.wait_for_peer_epoch(host, epoch, deadline).await;
+                host == self.context.me() || self.wait_for_peer_epoch(host, epoch, deadline).await;
             is_known.then_some(host)
         });
         join_all(notified).await.into_iter().flatten().collect()
     }
 
     async fn wait_for_peer_epoch(&self, host: HostId, epoch: Epoch, deadline: Deadline) -> bool {
-        while !deadline.has_passed(self.now()) {
-            let state = self
-                .inner()
-                .log
-                .state
-                .lock()
-                .await
-                .log
-                .entry(epoch)
-                .cloned();
+        while !deadline.has_passed(self.context.now()) {
+            let state = self.log.state.lock().await.log.entry(epoch).cloned();
             let Some(value) = state else { return false };
             let request = PeerRequest::Metadata(Request::Learn { slot: epoch, value });
-            match self.ask_peer(host, request, deadline).await {
+            match self.context.ask_peer(host, request, deadline).await {
                 Ok(PeerReply::Metadata(Reply::Behind { next })) => {
                     self.send_missing(host, next, deadline).await;
                 }
@@ -354,10 +346,15 @@ impl<W: World> MetadataService<W> {
     async fn send_missing(&self, host: HostId, next: Epoch, deadline: Deadline) {
         let mut slot = next;
         loop {
-            let value = self.inner().log.state.lock().await.log.entry(slot).cloned();
+            let value = self.log.state.lock().await.log.entry(slot).cloned();
             let Some(value) = value else { return };
             let request = PeerRequest::Metadata(Request::Learn { slot, value });
-            if self.ask_peer(host, request, deadline).await.is_err() {
+            if self
+                .context
+                .ask_peer(host, request, deadline)
+                .await
+                .is_err()
+            {
                 return;
             }
             slot = slot.next();
@@ -386,7 +383,7 @@ impl Proposed {
 
 /// The messages of one round.
 struct Round<W: World> {
-    service: MetadataService<W>,
+    service: Arc<MetadataService<W>>,
     slot: Epoch,
     sender: mpsc::UnboundedSender<(HostId, Option<Reply>)>,
     replies: mpsc::UnboundedReceiver<(HostId, Option<Reply>)>,
@@ -403,7 +400,7 @@ impl<W: World> Round<W> {
             let slot = self.slot;
             let sender = self.sender.clone();
             self.outstanding += 1;
-            self.service.world().spawn(async move {
+            self.service.context.world.spawn(async move {
                 let reply = service.ask_acceptor(host, slot, request, deadline).await;
                 // The round may be over.
                 let _ = sender.send((host, reply));
@@ -416,8 +413,8 @@ impl<W: World> Round<W> {
         if self.outstanding == 0 {
             return None;
         }
-        let remaining = self.deadline.remaining(self.service.now());
-        let timer = Box::pin(self.service.world().sleep(remaining));
+        let remaining = self.deadline.remaining(self.service.context.now());
+        let timer = Box::pin(self.service.context.world.sleep(remaining));
         let next = Box::pin(self.replies.recv());
         match select(next, timer).await {
             Either::Left((reply, _)) => {
@@ -432,25 +429,26 @@ impl<W: World> Round<W> {
 impl<W: World> MetadataService<W> {
     /// Sends a request to an acceptor. If it lacks earlier entries, sends those and repeats the request.
     pub(super) async fn ask_acceptor(
-        &self,
+        self: &Arc<Self>,
         host: HostId,
         slot: Epoch,
         request: Request,
         deadline: Deadline,
     ) -> Option<Reply> {
-        if host == self.me() {
-            if self.fence().withholds_votes() {
+        if host == self.context.me() {
+            if self.context.fence.withholds_votes() {
                 return None;
             }
             return self.answer_log(request).await.ok();
         }
         // FN2: this node's own vote must not form a majority with a peer that could contradict it.
-        if !self.fence().has_checked(host) {
+        if !self.context.fence.has_checked(host) {
             return None;
         }
         for _ in 0..2 {
             let asked = PeerRequest::Metadata(request.clone());
-            let Ok(PeerReply::Metadata(reply)) = self.ask_peer(host, asked, deadline).await else {
+            let Ok(PeerReply::Metadata(reply)) = self.context.ask_peer(host, asked, deadline).await
+            else {
                 return None;
             };
             match reply {

@@ -6,6 +6,7 @@ use crate::World;
 use quorate_gossip::EndpointState;
 use quorate_types::{Epoch, HostId, RequestError};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The minimum distance by which the recovered epoch is ahead.
@@ -22,47 +23,48 @@ impl<W: World> MetadataService<W> {
     /// If a majority of the metadata replicas is up, if one of the lost nodes is up, or if another node has
     /// newer metadata.
     pub(crate) async fn recover_metadata(
-        &self,
+        self: &Arc<Self>,
         lost: &BTreeSet<HostId>,
     ) -> Result<(), RequestError> {
+        let context = &self.context;
         let invalid = |message: String| Err(RequestError::Invalid(message));
-        let metadata = self.current_metadata();
-        if let Some(host) = lost.iter().find(|host| self.is_peer_up(**host)) {
+        let metadata = context.current_metadata();
+        if let Some(host) = lost.iter().find(|host| context.is_peer_up(**host)) {
             return invalid(format!("node {host} is up, so it cannot be declared lost"));
         }
         let up = metadata
             .metadata_replicas
             .iter()
-            .filter(|host| self.is_peer_up(**host));
+            .filter(|host| context.is_peer_up(**host));
         if up.count() > metadata.metadata_replicas.len() / 2 {
             return invalid("a majority of the metadata replicas is up, so recovery is not needed; use `quorate admin remove` to remove dead nodes".to_owned());
         }
         // A node that is down but not lost may have newer metadata, or be in another network partition.
         let mut present = metadata.present_nodes();
         let unknown =
-            present.find(|node| !lost.contains(&node.host_id) && !self.is_peer_up(node.host_id));
+            present.find(|node| !lost.contains(&node.host_id) && !context.is_peer_up(node.host_id));
         if let Some(node) = unknown {
             return invalid(format!(
                 "node {} is down: start it, or add it to the list of lost nodes",
-                self.named(node.host_id)
+                context.cluster.named(node.host_id)
             ));
         }
         let epoch_of = |state: &EndpointState| {
             let epoch = state.value(quorate_gossip::ApplicationState::Epoch)?;
             epoch.parse().ok().map(Epoch)
         };
-        let published = self.gossip_states().into_iter();
-        let mut published = published.filter(|(host, ..)| self.is_peer_up(*host));
+        let published = context.cluster.gossip_states().into_iter();
+        let mut published = published.filter(|(host, ..)| context.is_peer_up(*host));
         let newer = published.find(|(_, state, _)| epoch_of(state) > Some(metadata.epoch));
         if let Some((host, ..)) = newer {
             return invalid(format!(
                 "node {} has newer metadata: run the command on that node, or retry in a moment",
-                self.named(host)
+                context.cluster.named(host)
             ));
         }
         // The clock gives a later recovery a larger epoch, whatever became of earlier ones.
-        let least = (metadata.epoch.0 + EPOCH_JUMP_MIN).max(self.unix_millis());
-        let epoch = Epoch(least + self.world().random() % EPOCH_JUMP_JITTER);
+        let least = (metadata.epoch.0 + EPOCH_JUMP_MIN).max(context.clock.unix_millis());
+        let epoch = Epoch(least + context.world.random() % EPOCH_JUMP_JITTER);
         let recovered = metadata.recovered(lost, epoch);
         let deciders = recovered.metadata_replicas.clone();
         self.check_can_decide(&deciders)?;
@@ -73,17 +75,17 @@ impl<W: World> MetadataService<W> {
         );
         self.install_state(&recovered.encode(), Some(metadata.epoch))
             .await?;
-        self.peer_histories().confirm();
-        let ends = self.now().after(self.config().metadata_timeout);
-        while self.now() < ends {
-            let published = self.gossip_states().into_iter();
+        context.forks.peer_histories().confirm();
+        let ends = context.now().after(context.config.metadata_timeout);
+        while context.now() < ends {
+            let published = context.cluster.gossip_states().into_iter();
             let followed = published.filter(|(host, state, _)| {
                 deciders.contains(host) && epoch_of(state) >= Some(epoch)
             });
             if followed.count() > deciders.len() / 2 {
                 return Ok(());
             }
-            self.world().sleep(POLL_INTERVAL).await;
+            context.world.sleep(POLL_INTERVAL).await;
         }
         let message = "the metadata was recovered on this node, but a majority of the new metadata replicas \
              has not confirmed it yet; check `quorate admin describecluster`";

@@ -13,6 +13,7 @@ use quorate_gossip::EndpointState;
 use quorate_internode::PeerRequest;
 use quorate_paxos::{PrepareReply, Reply, Request};
 use quorate_types::{Ballot, Deadline, Epoch, FailureReason, HostId};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The state that one attempt to restore the votes passes on to the next.
@@ -48,22 +49,27 @@ impl<W: World> MetadataService<W> {
     /// # Errors
     /// The reason why it has to be tried again.
     pub(crate) async fn recover_metadata_votes(
-        &self,
+        self: &Arc<Self>,
         state: &mut VoteRecovery,
     ) -> Result<(), VoteRecoveryError> {
-        let known = self.current_metadata();
+        let context = &self.context;
+        let known = context.current_metadata();
         let reachable = known.metadata_replicas.iter().copied();
-        let reachable = reachable.filter(|host| *host != self.me() && self.gossip().is_up(*host));
+        let reachable =
+            reachable.filter(|host| *host != context.me() && context.gossip().is_up(*host));
         join_all(reachable.map(|host| self.catch_up_with(host))).await;
 
-        let metadata = self.current_metadata();
+        let metadata = context.current_metadata();
         let replicas = &metadata.metadata_replicas;
         let others: Vec<HostId> = replicas
             .iter()
             .copied()
-            .filter(|host| *host != self.me())
+            .filter(|host| *host != context.me())
             .collect();
-        let mut sources: Vec<Source> = others.iter().map(|host| source_of(self, *host)).collect();
+        let mut sources: Vec<Source> = others
+            .iter()
+            .map(|host| source_of(context, *host))
+            .collect();
         let require = |sources: &[Source]| {
             let missing = others
                 .iter()
@@ -72,19 +78,19 @@ impl<W: World> MetadataService<W> {
             if sources_suffice(replicas.len(), replicas.len() / 2 + 1, sources) {
                 Ok(())
             } else {
-                Err(self.waiting_for_sources(missing.map(|(host, _)| *host)))
+                Err(context.waiting_for_sources(missing.map(|(host, _)| *host)))
             }
         };
         // A prepare preempts other proposers, so none is sent while it cannot succeed.
         require(&sources)?;
 
         let slot = metadata.epoch.next();
-        let micros = u64::try_from(self.unix_micros()).unwrap_or(0);
+        let micros = u64::try_from(context.clock.unix_micros()).unwrap_or(0);
         let prepare = Request::Prepare {
             slot,
-            ballot: Ballot::after(state.highest_ballot, micros, self.me()),
+            ballot: Ballot::after(state.highest_ballot, micros, context.me()),
         };
-        let deadline = Deadline(self.now().after(state.round_timeout));
+        let deadline = Deadline(context.now().after(state.round_timeout));
         let replies = others
             .iter()
             .map(|host| self.ask_acceptor(*host, slot, prepare.clone(), deadline));
@@ -93,16 +99,20 @@ impl<W: World> MetadataService<W> {
             .iter()
             .zip(&replies)
             .filter(|(_, reply)| reply.is_none());
-        if deadline.has_passed(self.now()) && unanswered.any(|(host, _)| self.gossip().is_up(*host))
+        if deadline.has_passed(context.now())
+            && unanswered.any(|(host, _)| context.gossip().is_up(*host))
         {
             state.round_timeout = self.longer_round_timeout(state.round_timeout);
         }
         let mut highest = None;
         for ((host, source), reply) in others.iter().zip(&mut sources).zip(replies) {
-            let epoch = self.gossip().endpoint(*host).and_then(EndpointState::epoch);
-            let is_ahead = self.gossip().is_up(*host)
+            let epoch = context
+                .gossip()
+                .endpoint(*host)
+                .and_then(EndpointState::epoch);
+            let is_ahead = context.gossip().is_up(*host)
                 && epoch > Some(metadata.epoch)
-                && !self.is_forked_from(*host);
+                && !context.forks.is_forked_from(*host);
             *source = match reply {
                 Some(Reply::Prepared {
                     reply: PrepareReply::Promise { accepted },
@@ -143,10 +153,11 @@ impl<W: World> MetadataService<W> {
 
     /// Returns whether a peer is reachable but does not vote, as after `--renew-metadata`.
     async fn is_silent(&self, host: HostId, slot: Epoch) -> bool {
+        let context = &self.context;
         let ballot = Ballot::NONE;
         let probe = PeerRequest::Metadata(Request::Prepare { slot, ballot });
-        let reply = self
-            .ask_peer(host, probe, Deadline(self.now().after(ROUND_TIMEOUT)))
+        let reply = context
+            .ask_peer(host, probe, Deadline(context.now().after(ROUND_TIMEOUT)))
             .await;
         reply.is_err_and(|failure| failure.reason == FailureReason::Unknown)
     }

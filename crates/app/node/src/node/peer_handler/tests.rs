@@ -3,6 +3,7 @@
 use super::*;
 use crate::NodeConfig;
 use crate::testing::{host, with_config, with_nodes};
+use quorate_internode::Handler;
 
 /// A coordinator keeps a client waiting, whose timeout may be much shorter than the node's.
 #[test]

@@ -31,24 +31,24 @@ const RANGES_PAUSE: Duration = Duration::from_secs(1);
 impl<W: World> Startup<W> {
     /// Fetches the metadata from a seed, or creates the cluster if this node is the seed that must do so.
     pub(super) async fn find_cluster(&self) -> Result<(), StartError> {
-        let me = &self.identity().internode;
-        let seeds = &self.config().seeds;
+        let me = &self.context.identity().internode;
+        let seeds = &self.context.config.seeds;
         // Compare the configured names, which are the same on all nodes, and not the addresses that they
         // resolve to here.
         let founder = seeds.iter().min().ok_or(StartError::NoSeeds)?;
         let mut last_logged = None;
         loop {
-            let own_names = self.inner().own_names.load_full();
+            let own_names = self.own_names.load_full();
             let is_me = |seed: &Endpoint| seed == me || own_names.contains(seed);
             let founds = is_me(founder);
             let others: Vec<&Endpoint> = seeds.iter().filter(|seed| !is_me(seed)).collect();
             let answers = join_all(others.iter().map(|seed| self.ask_seed(seed))).await;
             if let Some(bytes) = answers.iter().find_map(|answer| answer.as_ref()?.as_ref()) {
-                match self.metadata_service().install_snapshot(bytes).await {
+                match self.metadata_service.install_snapshot(bytes).await {
                     Err(error @ CommitError::Refused(_)) => return Err(start_error(error)),
                     Err(error) => {
                         tracing::warn!(%error, "failed to install the cluster's metadata from a seed; will retry");
-                        self.world().sleep(RETRY_PAUSE).await;
+                        self.context.world.sleep(RETRY_PAUSE).await;
                         continue;
                     }
                     Ok(()) => return Ok(()),
@@ -60,19 +60,20 @@ impl<W: World> Startup<W> {
                 .filter(|(_, answer)| answer.is_none())
                 .map(|(seed, _)| *seed)
                 .collect();
-            if self.config().found_cluster || (founds && silent.is_empty()) {
+            if self.context.config.found_cluster || (founds && silent.is_empty()) {
                 return self.found().await;
             }
-            self.log_wait(&mut last_logged, wait_for_cluster(founds, founder, &silent));
-            self.world().sleep(RETRY_PAUSE).await;
+            self.context
+                .log_wait(&mut last_logged, wait_for_cluster(founds, founder, &silent));
+            self.context.world.sleep(RETRY_PAUSE).await;
         }
     }
 
     /// Returns a seed's metadata, `Some(None)` if the seed is in no cluster, or `None` if it does not reply.
     async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
-        let call = self.world().call(
-            self.destination_at(seed.clone()),
-            self.message_header(),
+        let call = self.context.world.call(
+            self.context.cluster.destination_at(seed.clone()),
+            self.context.message_header(),
             SEED_TIMEOUT,
             PeerRequest::MetadataSnapshot,
         );
@@ -86,22 +87,22 @@ impl<W: World> Startup<W> {
     }
 
     async fn found(&self) -> Result<(), StartError> {
-        if self.config().authentication && self.config().initial_superuser.is_none() {
+        if self.context.config.authentication && self.context.config.initial_superuser.is_none() {
             return Err(StartError::NoSuperuser);
         }
-        let (high, low) = (self.world().random(), self.world().random());
+        let (high, low) = (self.context.world.random(), self.context.world.random());
         let cluster_id = ClusterId(Uuid::from_u64_pair(high, low));
-        tracing::info!(cluster = self.config().cluster_name, %cluster_id, "creating a new cluster");
+        tracing::info!(cluster = self.context.config.cluster_name, %cluster_id, "creating a new cluster");
         let founding = Transformation::Nodes(NodeChange::Initialize {
             cluster_id,
-            cluster_name: self.config().cluster_name.clone(),
-            first: self.as_cluster_node(),
-            num_tokens: self.config().num_tokens,
+            cluster_name: self.context.config.cluster_name.clone(),
+            first: self.context.cluster.as_cluster_node(),
+            num_tokens: self.context.config.num_tokens,
         });
-        match self.metadata_service().commit(founding).await {
+        match self.metadata_service.commit(founding).await {
             Ok(_) => Ok(()),
             // The creation that a previous run of this node had started was completed instead.
-            Err(CommitError::Refused(_)) if self.epoch() != Epoch::NONE => Ok(()),
+            Err(CommitError::Refused(_)) if self.context.epoch() != Epoch::NONE => Ok(()),
             Err(error) => Err(start_error(error)),
         }
     }
@@ -109,52 +110,53 @@ impl<W: World> Startup<W> {
     /// Waits until a member has contacted this node at its advertised address.
     async fn wait_to_be_called(&self) {
         // Do not log a short wait.
-        let mut last_logged = Some(self.now());
-        while !self.gossiper().was_contacted().load(Ordering::Relaxed) {
-            self.gossiper().gossip_round();
-            self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
-            let me = &self.identity().internode;
+        let mut last_logged = Some(self.context.now());
+        while !self.gossiper.was_contacted().load(Ordering::Relaxed) {
+            self.gossiper.gossip_round();
+            self.context.world.sleep(STARTUP_GOSSIP_INTERVAL).await;
+            let me = &self.context.identity().internode;
             let what = format!(
                 "waiting to join: no node of the cluster has connected to this node at {me}; if this persists, \
                  check advertise_address, the firewall rules for that port and, with TLS, this node's \
                  certificate"
             );
-            self.log_wait(&mut last_logged, what);
+            self.context.log_wait(&mut last_logged, what);
         }
     }
 
     pub(super) async fn join(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
-        tracing::info!(cluster = self.config().cluster_name, "joining the cluster");
+        let context = &self.context;
+        tracing::info!(cluster = context.config.cluster_name, "joining the cluster");
         self.wait_to_be_called().await;
-        self.admit_operators();
-        heartbeats.begun = self.now();
+        context.admit_operators();
+        heartbeats.begun = context.now();
         let mut last_logged = None;
         loop {
             self.refresh_from_seeds().await;
-            if self.current_metadata().nodes.contains_key(&self.me()) {
+            if context.current_metadata().nodes.contains_key(&context.me()) {
                 // A previous run joined, possibly with another address, but did not learn the outcome.
-                self.jobs().spawn(
+                context.jobs().spawn(
                     "address registration",
-                    self.gossiper(),
+                    &self.gossiper,
                     Gossiper::announce_addresses,
                 );
                 return Ok(());
             }
-            let node = self.as_cluster_node();
+            let node = context.cluster.as_cluster_node();
             let same_name_node = self
                 .same_name_node()
-                .filter(|_| self.config().replaces.is_none());
+                .filter(|_| context.config.replaces.is_none());
             if let Some(same_name_node) = same_name_node
                 && let Some(what) = self
                     .wait_for_same_name_node(same_name_node, heartbeats)
                     .await
             {
-                self.log_wait(&mut last_logged, what);
-                self.world().sleep(RANGES_PAUSE).await;
+                context.log_wait(&mut last_logged, what);
+                context.world.sleep(RANGES_PAUSE).await;
                 continue;
             }
-            let joining = match self
-                .config()
+            let joining = match context
+                .config
                 .replaces
                 .or(same_name_node.map(|(host, _)| host))
             {
@@ -168,27 +170,28 @@ impl<W: World> Startup<W> {
                     let what = format!(
                         "node {dead} is leaving the cluster and cannot be replaced while that is in progress"
                     );
-                    self.log_wait(&mut last_logged, what);
-                    self.world().sleep(RANGES_PAUSE).await;
+                    context.log_wait(&mut last_logged, what);
+                    context.world.sleep(RANGES_PAUSE).await;
                     continue;
                 }
                 Some(dead)
-                    if self.is_peer_up(dead) || self.now().since(heartbeats.begun) < SILENCE =>
+                    if context.is_peer_up(dead)
+                        || context.now().since(heartbeats.begun) < SILENCE =>
                 {
                     let what =
                         format!("waiting about 30 seconds to confirm that node {dead} is down");
-                    self.log_wait(&mut last_logged, what);
-                    self.world().sleep(RANGES_PAUSE).await;
+                    context.log_wait(&mut last_logged, what);
+                    context.world.sleep(RANGES_PAUSE).await;
                     continue;
                 }
                 Some(dead) => NodeChange::Replace { node, dead },
                 None => NodeChange::Join {
                     node,
-                    num_tokens: self.config().num_tokens,
+                    num_tokens: context.config.num_tokens,
                 },
             };
             match self
-                .metadata_service()
+                .metadata_service
                 .commit(Transformation::Nodes(joining))
                 .await
             {
@@ -200,9 +203,9 @@ impl<W: World> Startup<W> {
                     | CommitError::Disk(_)),
                 ) => {
                     tracing::warn!(%error, "failed to join the cluster; will retry");
-                    self.world().sleep(RETRY_PAUSE).await;
+                    context.world.sleep(RETRY_PAUSE).await;
                 }
-                Err(_) if self.current_metadata().nodes.contains_key(&self.me()) => {}
+                Err(_) if context.current_metadata().nodes.contains_key(&context.me()) => {}
                 Err(error) => return Err(start_error(error)),
             }
         }
@@ -213,11 +216,12 @@ impl<W: World> Startup<W> {
         &self,
         heartbeats: &mut HeartbeatWatch,
     ) -> Result<(), StartError> {
+        let context = &self.context;
         let mut last_logged = None;
         loop {
-            let moved = pin!(self.metadata_service().log().moved.notified());
-            let metadata = self.current_metadata();
-            match metadata.nodes.get(&self.me()).map(|node| node.state) {
+            let moved = pin!(self.metadata_service.log().moved.notified());
+            let metadata = context.current_metadata();
+            match metadata.nodes.get(&context.me()).map(|node| node.state) {
                 Some(NodeState::Joining) => {}
                 Some(NodeState::Left) | None => return Err(self.end_as_left().await),
                 Some(NodeState::Normal | NodeState::Leaving) => return Ok(()),
@@ -229,39 +233,39 @@ impl<W: World> Startup<W> {
                     movement.step.name(),
                     movement.waits_for.len()
                 ),
-                None if self.config().replaces.is_some() => {
+                None if context.config.replaces.is_some() => {
                     "waiting to confirm that the node to be replaced is down".to_owned()
                 }
                 None => "this node is about to start bootstrapping".to_owned(),
             };
-            self.log_wait(&mut last_logged, what);
-            let pause = pin!(self.world().sleep(RANGES_PAUSE));
+            context.log_wait(&mut last_logged, what);
+            let pause = pin!(context.world.sleep(RANGES_PAUSE));
             let has_moved = select(moved, pause).await;
             // After a restart, gossip has now had time to bring the current roles.
-            self.admit_operators();
+            context.admit_operators();
             if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
                 continue;
             }
-            let waiting = metadata.waiting.get(&self.me());
+            let waiting = metadata.waiting.get(&context.me());
             let replaced = waiting.and_then(|waiting| waiting.replaces);
             // A node that has left needs no replacement.
-            let replaced = replaced.filter(|host| !self.has_left(*host));
+            let replaced = replaced.filter(|host| !context.cluster.has_left(*host));
             if metadata
                 .present_nodes()
-                .all(|node| node.host_id == self.me() || !self.is_peer_up(node.host_id))
+                .all(|node| node.host_id == context.me() || !context.is_peer_up(node.host_id))
             {
                 // This node reaches no peer, so the silence proves nothing.
-                heartbeats.begun = self.now();
+                heartbeats.begun = context.now();
             }
             if let Some(replaced) = replaced {
                 if self.is_alive(replaced, heartbeats) {
                     // Leave permanently. Otherwise a later restart of the other node could be mistaken for
                     // its death.
                     let out = LayoutChange::TakeOut {
-                        hosts: BTreeSet::from([self.me()]),
+                        hosts: BTreeSet::from([context.me()]),
                         are_dead: false,
                     };
-                    if let Err(error) = self.movements().change_layout(&out, None).await {
+                    if let Err(error) = self.movements.change_layout(&out, None).await {
                         tracing::warn!(%error, "failed to cancel the replacement of a node that is up again; will retry");
                         continue;
                     }
@@ -269,7 +273,7 @@ impl<W: World> Startup<W> {
                         "node {replaced}, which this node was to replace, is up again"
                     )));
                 }
-                if self.now().since(heartbeats.begun) < SILENCE {
+                if context.now().since(heartbeats.begun) < SILENCE {
                     continue;
                 }
             }
@@ -278,8 +282,8 @@ impl<W: World> Startup<W> {
                 hosts: BTreeSet::new(),
                 are_dead: false,
             };
-            if let Err(error) = self.movements().change_layout(&nobody_leaves, None).await {
-                self.log_wait(
+            if let Err(error) = self.movements.change_layout(&nobody_leaves, None).await {
+                context.log_wait(
                     &mut last_logged,
                     format!("this node cannot start bootstrapping yet: {error}"),
                 );
@@ -289,9 +293,9 @@ impl<W: World> Startup<W> {
 
     /// Fetches the metadata from a seed again, because it may have changed.
     async fn refresh_from_seeds(&self) {
-        for seed in &self.config().seeds {
+        for seed in &self.context.config.seeds {
             if let Some(Some(bytes)) = self.ask_seed(seed).await {
-                if let Err(error) = self.metadata_service().install_snapshot(&bytes).await {
+                if let Err(error) = self.metadata_service.install_snapshot(&bytes).await {
                     tracing::warn!(%error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");
                 }
                 return;
@@ -301,7 +305,7 @@ impl<W: World> Startup<W> {
 
     /// Sets the seeds that are other names of this node, for use while it looks for its cluster.
     pub(crate) fn set_seed_aliases(&self, own_names: Vec<Endpoint>) {
-        self.inner().own_names.store(Arc::new(own_names));
+        self.own_names.store(Arc::new(own_names));
     }
 }
 

@@ -63,14 +63,15 @@ impl<W: World> Startup<W> {
         (host, state): (HostId, NodeState),
         heartbeats: &mut HeartbeatWatch,
     ) -> Option<String> {
-        let metadata = self.current_metadata();
+        let context = &self.context;
+        let metadata = context.current_metadata();
         let is_deaf = !metadata
             .present_nodes()
-            .any(|node| self.is_peer_up(node.host_id));
-        if self.is_alive(host, heartbeats) || self.is_peer_up(host) || is_deaf {
-            heartbeats.begun = self.now();
+            .any(|node| context.is_peer_up(node.host_id));
+        if self.is_alive(host, heartbeats) || context.is_peer_up(host) || is_deaf {
+            heartbeats.begun = context.now();
         }
-        let silence = self.now().since(heartbeats.begun.max(heartbeats.heard));
+        let silence = context.now().since(heartbeats.begun.max(heartbeats.heard));
         if let Some(left) = SAME_NAME_SILENCE.checked_sub(silence) {
             return Some(format!(
                 "this node has an empty data directory and the hostname of node {host}; it will \
@@ -89,7 +90,7 @@ impl<W: World> Startup<W> {
         Some(match self.give_up_join_of(host).await {
             Ok(()) => {
                 // The removed node may have been replacing another one, which is observed next.
-                *heartbeats = HeartbeatWatch::new(self.now());
+                *heartbeats = HeartbeatWatch::new(context.now());
                 format!("removed node {host}, which had not finished joining under this hostname")
             }
             Err(error) => format!(
@@ -100,7 +101,7 @@ impl<W: World> Startup<W> {
 
     /// Returns whether a node is leaving. It stays a member if that is aborted.
     pub(super) fn is_leaving(&self, host: HostId) -> bool {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let node = metadata.nodes.get(&host);
         node.is_some_and(|node| node.state == NodeState::Leaving)
     }
@@ -108,21 +109,22 @@ impl<W: World> Startup<W> {
     /// Returns whether a node is certainly alive: it sends new heartbeats long after those of a dead node
     /// would have stopped. A node that is restarted during the observation must not be replaced.
     pub(super) fn is_alive(&self, host: HostId, heartbeats: &mut HeartbeatWatch) -> bool {
-        let now = self.now();
-        let known = self.gossip().endpoint(host).cloned();
+        let now = self.context.now();
+        let known = self.context.gossip().endpoint(host).cloned();
         let sign = known.map(|state| (state.generation, state.heartbeat));
         heartbeats.observe(now, sign)
-            || self.is_peer_up(host) && now.since(heartbeats.begun) > FAILURE_DETECTION_DELAY
+            || self.context.is_peer_up(host)
+                && now.since(heartbeats.begun) > FAILURE_DETECTION_DELAY
     }
 
     /// Returns the member that this new node replaces because it has the same hostname, preferring one that
     /// was still joining. An IP address does not count as a name, because addresses are reassigned.
     pub(super) fn same_name_node(&self) -> Option<(HostId, NodeState)> {
-        let me = &self.identity().internode;
-        if !self.config().replace_same_name || me.socket_address().is_some() {
+        let me = &self.context.identity().internode;
+        if !self.context.config.replace_same_name || me.socket_address().is_some() {
             return None;
         }
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let same_name_nodes = metadata
             .present_nodes()
             .filter(|node| node.internode == *me);
@@ -132,7 +134,7 @@ impl<W: World> Startup<W> {
 
     /// Returns a keyspace whose live replicas may lack quorum writes that `lost` had (**NS2**).
     pub(crate) fn would_lose_rows(&self, lost: HostId) -> Option<String> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let datacenter = &metadata.nodes.get(&lost)?.datacenter;
         let mut keyspaces = metadata
             .keyspaces
@@ -144,11 +146,11 @@ impl<W: World> Startup<W> {
                 ReplicationStrategy::NetworkTopology { .. }
             );
             let is_complete = |host| {
-                self.is_peer_up(host)
+                self.context.is_peer_up(host)
                     && !keyspace
                         .tables
                         .values()
-                        .any(|table| self.is_rebuilding(host, table.id))
+                        .any(|table| self.context.is_rebuilding(host, table.id))
             };
             let tables = metadata.tables_by_policy(keyspace).into_iter();
             tables
@@ -169,16 +171,16 @@ impl<W: World> Startup<W> {
 
     /// Removes a dead node that was still joining. It owns no ranges, so it cannot be replaced.
     async fn give_up_join_of(&self, host: HostId) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         if metadata.waiting.contains_key(&host) {
             let out = LayoutChange::TakeOut {
                 hosts: BTreeSet::from([host]),
                 are_dead: false,
             };
-            return self.movements().change_layout(&out, None).await;
+            return self.movements.change_layout(&out, None).await;
         }
         if let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) {
-            self.metadata_service()
+            self.metadata_service
                 .commit(Transformation::Movement(MovementChange::Abort { movement }))
                 .await?;
         }

@@ -6,6 +6,7 @@ use crate::World;
 use crate::context::world::BlobError;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const BLOB: &str = "promises";
@@ -65,13 +66,13 @@ impl PromiseBound {
 
     pub(super) fn can_cover<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> bool {
         micros <= self.durable()
-            || micros <= cluster_micros(replica).saturating_add(Self::AHEAD_MICROS_MAX)
+            || micros <= cluster_micros(&replica.context).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
     /// Completes when the durable bound is at least `micros`. Usually it already is.
     pub(super) async fn cover<W: World>(
         &self,
-        replica: &LocalReplica<W>,
+        replica: &Arc<LocalReplica<W>>,
         micros: u64,
     ) -> Result<(), PromiseBoundError> {
         if micros.saturating_add(LEFT_MICROS_MIN) <= self.durable() {
@@ -82,8 +83,8 @@ impl PromiseBound {
         }
         if self.write_lock.try_lock().is_ok() {
             let replica = replica.clone();
-            replica.world().clone().spawn(async move {
-                let promise_bound = &replica.inner().acceptor.promise_bound;
+            replica.context.world.clone().spawn(async move {
+                let promise_bound = &replica.acceptor.promise_bound;
                 if let Err(error) = promise_bound.raise(&replica, micros + LEFT_MICROS_MIN).await {
                     let why = error.to_string();
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
@@ -103,10 +104,10 @@ impl PromiseBound {
             return Ok(());
         }
         let next = micros
-            .max(cluster_micros(replica))
+            .max(cluster_micros(&replica.context))
             .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
-        replica.world().persist_blob(BLOB, bytes).await?;
+        replica.context.world.persist_blob(BLOB, bytes).await?;
         self.durable.store(next, Ordering::Release);
         Ok(())
     }

@@ -37,7 +37,7 @@ pub(super) async fn read_state<W: World>(
         .map_err(failed)?;
     let floor_micros = replica.paxos_floor_micros(instance.table, Token::of_key(&instance.key));
     // A floor in the future comes from a wrong clock, and would give future timestamps to all LWTs.
-    if floor_micros < unix_micros(replica) {
+    if floor_micros < unix_micros(&replica.context) {
         state.promised = state.promised.max(last_of(floor_micros));
     }
     Ok(StoredState {
@@ -127,7 +127,12 @@ async fn read<W: World>(
         },
         after: None,
     };
-    let mut reply = replica.engine().read(command).await.map_err(failed)?;
+    let mut reply = replica
+        .context
+        .engine()
+        .read(command)
+        .await
+        .map_err(failed)?;
     Ok(reply
         .partitions
         .pop()

@@ -38,7 +38,7 @@ fn ballot_is_not_promised_twice() {
     with_nodes(1, async |cluster| {
         let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
-        let acceptor = &node.replica().inner().acceptor;
+        let acceptor = &node.replica().acceptor;
         let first = ballot(&node, 10);
         acceptor
             .prepare(node.replica(), asked(&instance, first))
@@ -71,7 +71,7 @@ fn restart_treats_all_ballots_up_to_the_bound_as_promised() {
         let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
         let first = ballot(&node, 10);
-        let acceptor = &node.replica().inner().acceptor;
+        let acceptor = &node.replica().acceptor;
         acceptor
             .prepare(node.replica(), asked(&instance, first))
             .await
@@ -95,7 +95,7 @@ fn promise_far_in_the_future_is_stored_in_the_partition() {
         let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
         let far = ballot(&node, 1_000_000_000_000);
-        let acceptor = &node.replica().inner().acceptor;
+        let acceptor = &node.replica().acceptor;
         acceptor
             .prepare(node.replica(), asked(&instance, far))
             .await
@@ -122,7 +122,7 @@ fn evicted_promises_are_still_honoured() {
     with_nodes(1, async |cluster| {
         let table = cluster.create_table(1, DAY).id;
         let node = cluster.node(1);
-        let acceptor = &node.replica().inner().acceptor;
+        let acceptor = &node.replica().acceptor;
         let first = ballot(&node, 0);
         let of = |key: u32| PaxosInstance {
             key: Bytes::copy_from_slice(&key.to_be_bytes()),
@@ -191,7 +191,7 @@ fn promise_does_not_retain_the_buffer_of_its_message() {
             datacenter: Some(message.slice(4..8)),
             ..instance(table)
         };
-        let acceptor = &node.replica().inner().acceptor;
+        let acceptor = &node.replica().acceptor;
         let asked = asked(&instance, ballot(&node, 0));
         drop(instance);
         acceptor.prepare(node.replica(), asked).await.unwrap();
@@ -206,7 +206,7 @@ fn outcome_horizon_is_correct_after_the_clock_is_corrected() {
     with_nodes(1, async |cluster| {
         let instance = instance(cluster.create_table(1, DAY).id);
         let node = cluster.node(1);
-        let acceptor = &node.replica().inner().acceptor;
+        let acceptor = &node.replica().acceptor;
         let first = ballot(&node, 0);
         acceptor
             .prepare(node.replica(), asked(&instance, first))

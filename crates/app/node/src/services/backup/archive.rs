@@ -21,6 +21,7 @@ use quorate_types::sync::lock;
 use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An object is uploaded when it spans this much time or this much of the log.
@@ -67,7 +68,7 @@ struct Archiver<'a, W: World> {
 
 impl<W: World> BackupService<W> {
     /// Runs until the node stops.
-    pub(crate) async fn archive_log(self) {
+    pub(crate) async fn archive_log(self: Arc<Self>) {
         let since = |metadata: &Metadata| {
             metadata
                 .backups
@@ -76,7 +77,7 @@ impl<W: World> BackupService<W> {
                 .map(|archive| archive.since)
         };
         loop {
-            let metadata = self.context().current_metadata();
+            let metadata = self.context.current_metadata();
             let changed = self.until(|now| since(now) != since(&metadata));
             if let Some(archive) = &metadata.backups.archive {
                 let archiver = Archiver {
@@ -84,12 +85,12 @@ impl<W: World> BackupService<W> {
                     archive,
                     losses: 0,
                     last_logged: None,
-                    cursor: Cursor::load(self.context().world()),
+                    cursor: Cursor::load(&self.context.world),
                     access: None,
                 };
                 select(pin!(changed), Box::pin(archiver.run())).await;
                 let gaps = self.archive_state().gaps;
-                *lock(&self.0.archive) = ArchiveState {
+                *lock(&self.archive) = ArchiveState {
                     gaps,
                     ..ArchiveState::default()
                 };
@@ -99,52 +100,52 @@ impl<W: World> BackupService<W> {
                     tracing::warn!(%error, "failed to record the end of this node's commit log archive; will retry");
                 }
             } else {
-                self.context().engine().hold_log(None);
+                self.context.engine().hold_log(None);
                 changed.await;
             }
         }
     }
 
     pub(crate) fn archive_state(&self) -> ArchiveState {
-        lock(&self.0.archive).clone()
+        lock(&self.archive).clone()
     }
 
     /// Reads the wall clock, by which the commit log dates its records. [`Archiver::check_clock`] notices a wrong one.
     pub(super) fn wall_secs(&self) -> u32 {
-        (self.context().world().unix_micros() / 1_000_000) as u32
+        (self.context.world.unix_micros() / 1_000_000) as u32
     }
 
     pub(super) fn is_owner(&self) -> bool {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         metadata
             .nodes
-            .get(&self.context().me())
+            .get(&self.context.me())
             .is_some_and(|node| node.state.owns_ranges())
     }
 
     /// Returns whether another node has begun a run since the last upload. The next upload then shows that this node
     /// is still part of the same copy of the cluster.
     fn is_on_old_timeline(&self) -> bool {
-        let timeline = self.context().current_metadata().lineage.last_run();
-        lock(&self.0.archive).timeline != timeline
+        let timeline = self.context.current_metadata().lineage.last_run();
+        lock(&self.archive).timeline != timeline
     }
 
     /// Has the log uploaded up to a time, and waits for that for at most [`FLUSH_TIMEOUT`].
     pub(super) async fn flush_archive(&self, until_secs: u32) {
-        let (context, begun) = (self.context(), self.context().now());
+        let (context, begun) = (&self.context, self.context.now());
         while until_secs > 0
             && (self.archive_state().archived_secs < Some(until_secs) || self.is_on_old_timeline())
             && context.now().since(begun) < FLUSH_TIMEOUT
         {
-            lock(&self.0.archive).wanted_secs = until_secs;
-            context.world().sleep(POLL_INTERVAL / 5).await;
+            lock(&self.archive).wanted_secs = until_secs;
+            context.world.sleep(POLL_INTERVAL / 5).await;
         }
     }
 }
 
 impl<W: World> Archiver<'_, W> {
-    fn context(&self) -> &NodeContext<W> {
-        self.service.context()
+    fn context(&self) -> &Arc<NodeContext<W>> {
+        &self.service.context
     }
 
     async fn run(mut self) {
@@ -153,14 +154,14 @@ impl<W: World> Archiver<'_, W> {
         } else {
             None
         };
-        lock(&self.service.0.archive).pending_since_secs =
+        lock(&self.service.archive).pending_since_secs =
             Some(saved.map_or(self.service.wall_secs(), |saved| saved.secs));
         loop {
             match self.begin(saved).await {
                 Ok(from) => {
                     let Err(Gap(reason)) = self.follow(from).await;
                     tracing::warn!(reason, "this node's commit log archive has a gap");
-                    lock(&self.service.0.archive).gaps += 1;
+                    lock(&self.service.archive).gaps += 1;
                     self.service.end_run();
                     saved = None;
                 }
@@ -171,21 +172,21 @@ impl<W: World> Archiver<'_, W> {
 
     /// Logs the current catalog, which a crash may have prevented, and returns the point from which to archive.
     async fn begin(&mut self, saved: Option<LogPoint>) -> Result<LogPoint, BackupError> {
-        let context = self.service.context();
+        let context = &self.service.context;
         if saved.is_none() {
             // After a restart, the records that have caused the gap might look valid.
             self.cursor.since = Epoch::NONE;
-            self.cursor.persist(context.world()).await?;
-            while context.cluster_time().is_none() {
-                context.world().sleep(POLL_INTERVAL / 5).await;
+            self.cursor.persist(&context.world).await?;
+            while context.clock.cluster_time().is_none() {
+                context.world.sleep(POLL_INTERVAL / 5).await;
             }
             self.check_clock(0)
                 .map_err(|Gap(reason)| BackupError::Unavailable(reason.to_owned()))?;
-            self.losses = context.fence().losses();
+            self.losses = context.fence.losses();
         }
         context.engine().hold_log(Some(0));
         let (position, is_owner) = {
-            let _log = self.service.0.metadata_service.log().lock().await;
+            let _log = self.service.metadata_service.log().lock().await;
             (
                 context
                     .engine()
@@ -206,7 +207,7 @@ impl<W: World> Archiver<'_, W> {
 
     /// Reads and uploads the log until there is a gap.
     async fn follow(&mut self, from: LogPoint) -> Result<Infallible, Gap> {
-        let (context, state) = (self.service.context(), &self.service.0.archive);
+        let (context, state) = (&self.service.context, &self.service.archive);
         let (mut object, mut bytes, mut read_at) = (LogBuilder::new(context.me(), from), 0, None);
         let service = self.service;
         let is_due = |object: &LogBuilder, secs: u32| {
@@ -226,7 +227,7 @@ impl<W: World> Archiver<'_, W> {
                 && !is_due(&object, self.service.wall_secs());
             // A node learns whether it has lost writes before it serves clients.
             if is_idle || self.service.is_owner() && !context.is_serving() {
-                context.world().sleep(POLL_INTERVAL).await;
+                context.world.sleep(POLL_INTERVAL).await;
                 continue;
             }
             let page = match context.engine().read_log(object.name().to.position).await {
@@ -255,7 +256,7 @@ impl<W: World> Archiver<'_, W> {
                     self.upload(&mut object).await?;
                     bytes = 0;
                 }
-                context.world().sleep(POLL_INTERVAL).await;
+                context.world.sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -280,7 +281,7 @@ impl<W: World> Archiver<'_, W> {
                     .map_err(|_| Gap("a schema in the commit log is corrupt"))?;
                 object.set_catalog(bytes, &catalog);
                 // If this node has just left the cluster, it will soon be stopped.
-                lock(&self.service.0.archive).wanted_secs = object.name().to.secs.saturating_add(1);
+                lock(&self.service.archive).wanted_secs = object.name().to.secs.saturating_add(1);
             }
             LogRecord::Mutation(bytes) => {
                 let (id, ..) = Mutation::peek(&bytes)
@@ -301,9 +302,9 @@ impl<W: World> Archiver<'_, W> {
 
     /// **AR1**
     fn check(&self, object: &LogBuilder) -> Result<(), Gap> {
-        if self.context().fence().losses() != self.losses {
+        if self.context().fence.losses() != self.losses {
             Err(Gap("this node has lost writes"))
-        } else if self.service.0.comparer.replica().take_missing_catalog() {
+        } else if self.service.comparer.replica().take_missing_catalog() {
             Err(Gap("a schema change could not be logged"))
         } else {
             self.check_clock(object.name().to.secs)
@@ -312,7 +313,7 @@ impl<W: World> Archiver<'_, W> {
 
     /// A clock that is behind would date a harmful write before the time to restore.
     fn check_clock(&self, last_secs: u32) -> Result<(), Gap> {
-        if self.context().is_clock_within(REPLAY_MARGIN_SECS) == Some(false)
+        if self.context().clock.is_within(REPLAY_MARGIN_SECS) == Some(false)
             || last_secs.saturating_sub(self.service.wall_secs()) > REPLAY_MARGIN_SECS
         {
             return Err(Gap(
@@ -329,7 +330,7 @@ impl<W: World> Archiver<'_, W> {
         while let Err(error) = self.store(&name, content.clone()).await {
             self.wait(&error).await;
         }
-        let mut state = lock(&self.service.0.archive);
+        let mut state = lock(&self.service.archive);
         state.archived_secs = Some(name.to.secs);
         state.obstacle.clear();
         Ok(())
@@ -354,7 +355,7 @@ impl<W: World> Archiver<'_, W> {
             .write_log(cluster, &LogName { origin, ..*name }, content)
             .await?;
         self.cursor.uploaded = Some(name.to);
-        lock(&self.service.0.archive).timeline = origin.map(|origin| origin.timeline);
+        lock(&self.service.archive).timeline = origin.map(|origin| origin.timeline);
         self.access = Some(access);
         self.save_cursor(name.to).await
     }
@@ -363,15 +364,15 @@ impl<W: World> Archiver<'_, W> {
     async fn save_cursor(&mut self, point: LogPoint) -> Result<(), BackupError> {
         self.cursor.since = self.archive.since;
         self.cursor.next = Some(point);
-        self.cursor.persist(self.context().world()).await?;
+        self.cursor.persist(&self.context().world).await?;
         self.context().engine().hold_log(Some(point.position));
-        lock(&self.service.0.archive).pending_since_secs = Some(point.secs);
+        lock(&self.service.archive).pending_since_secs = Some(point.secs);
         Ok(())
     }
 
     async fn wait(&mut self, error: &BackupError) {
-        let context = self.service.context();
-        lock(&self.service.0.archive).obstacle = error.to_string();
+        let context = &self.service.context;
+        lock(&self.service.archive).obstacle = error.to_string();
         if self
             .last_logged
             .is_none_or(|last| context.now().since(last) >= LOG_INTERVAL)
@@ -379,7 +380,7 @@ impl<W: World> Archiver<'_, W> {
             self.last_logged = Some(context.now());
             tracing::warn!(%error, "failed to archive the commit log; will retry");
         }
-        context.world().sleep(RETRY_PAUSE).await;
+        context.world.sleep(RETRY_PAUSE).await;
     }
 }
 

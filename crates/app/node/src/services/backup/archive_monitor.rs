@@ -45,7 +45,7 @@ struct Monitor<'a, W: World> {
 impl<W: World> BackupService<W> {
     /// Runs until the node stops.
     pub(super) async fn monitor_archive(&self) {
-        let context = self.context();
+        let context = &self.context;
         let mut monitor = Monitor {
             service: self,
             scopes: BTreeMap::new(),
@@ -58,12 +58,12 @@ impl<W: World> BackupService<W> {
         let mut check_at = context.now();
         loop {
             self.until(|now| now.backups.archive.is_some()).await;
-            context.world().sleep(POLL_INTERVAL).await;
+            context.world.sleep(POLL_INTERVAL).await;
             let metadata = context.current_metadata();
             let archive = match &metadata.backups.archive {
                 Some(archive) if self.is_leader() && context.is_serving() => archive,
                 _ => {
-                    lock(&self.0.archive).restorable_secs = None;
+                    lock(&self.archive).restorable_secs = None;
                     checked_events = None;
                     continue;
                 }
@@ -76,9 +76,7 @@ impl<W: World> BackupService<W> {
             checked_events = events;
             // The metric must grow even if there is no backup, or if no check ever succeeds.
             let now_secs = self.now_secs();
-            lock(&self.0.archive)
-                .restorable_secs
-                .get_or_insert(now_secs);
+            lock(&self.archive).restorable_secs.get_or_insert(now_secs);
             check_at = monitor.check(&metadata, archive).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "failed to check that the commit log archive can be restored; will retry");
                 context.now().after(CHECK_INTERVAL / 10)
@@ -96,7 +94,7 @@ impl<W: World> Monitor<'_, W> {
     ) -> Result<Monotonic, BackupError> {
         let service = self.service;
         let lapse = self.measure(metadata, archive).await?;
-        let now = service.context().now();
+        let now = service.context.now();
         let Some(lapse) = lapse else {
             self.lapsed_at = None;
             self.retry_at = now;
@@ -119,7 +117,7 @@ impl<W: World> Monitor<'_, W> {
         }
         if metadata.level >= Level::TIMELINES && metadata.backups.jobs.is_empty() {
             // A backup may have closed the gap during this check.
-            if service.context().current_metadata().lineage.head() != metadata.lineage.head() {
+            if service.context.current_metadata().lineage.head() != metadata.lineage.head() {
                 return Ok(now);
             }
             let (backup, task) = service.new_backup(&archive.repository, lapse.scope);
@@ -128,7 +126,7 @@ impl<W: World> Monitor<'_, W> {
             if service.commit(BackupChange::CloseGap { job }).await? != Change::None {
                 tracing::warn!(backup, reason = %lapse.limit, "started a backup, because recent times cannot be restored");
                 if matches!(lapse.limit, Limit::Gap(_)) && !lapse.precedes_archive {
-                    lock(&service.0.archive).gaps += 1;
+                    lock(&service.archive).gaps += 1;
                 }
                 self.retry_at = now.after(self.backoff);
                 self.backoff = BACKOFF_MAX.min(self.backoff * 4);
@@ -177,7 +175,7 @@ impl<W: World> Monitor<'_, W> {
             });
         }
         if let Some(secs) = times.into_iter().min() {
-            lock(&service.0.archive).restorable_secs = Some(secs);
+            lock(&service.archive).restorable_secs = Some(secs);
         }
         Ok(lapse)
     }

@@ -108,7 +108,7 @@ impl<W: World> BackupService<W> {
         encrypts: bool,
         adopts: bool,
     ) -> Result<Repository, BackupError> {
-        let cluster = self.context().current_metadata().cluster_id;
+        let cluster = self.context.current_metadata().cluster_id;
         Ok(Repository::init(self.access(name)?, cluster, encrypts, adopts).await?)
     }
 
@@ -156,7 +156,7 @@ impl<W: World> BackupService<W> {
             .await?;
         let mut ids = candidate_ids(&opened, repository, backup).await?;
         let needs_several = ids.len() > 1
-            && self.context().current_metadata().level >= Level::BACKUP_CHOICE
+            && self.context.current_metadata().level >= Level::BACKUP_CHOICE
             && !opened
                 .newest_targets(&ids)
                 .await
@@ -246,7 +246,7 @@ impl<W: World> BackupService<W> {
                     &mut found.warnings,
                 )?
                 .encode(),
-            seed: Uuid::from_bytes(random_bytes(self.context().world())),
+            seed: Uuid::from_bytes(random_bytes(&self.context.world)),
             replaces: options.replaces,
             adds_roles: options.adds_roles,
         };
@@ -388,12 +388,15 @@ impl<W: World> BackupService<W> {
             }
         }
         for (host, bytes) in needed {
-            if let Some(free) = self.context().gossiped_number(host, ApplicationState::Free)
+            if let Some(free) = self
+                .context
+                .cluster
+                .gossiped_number(host, ApplicationState::Free)
                 && free < bytes
             {
                 return Err(BackupError::invalid(format!(
                     "node {} would receive at least {bytes} bytes, but has only {free} bytes of disk space available",
-                    self.context().named(host)
+                    self.context.cluster.named(host)
                 )));
             }
         }
@@ -401,18 +404,16 @@ impl<W: World> BackupService<W> {
     }
 
     async fn latest_metadata(&self) -> Arc<Metadata> {
-        self.0.metadata_service.catch_up().await;
-        self.context().current_metadata()
+        self.metadata_service.catch_up().await;
+        self.context.current_metadata()
     }
 
     /// Returns the ID and the task of a new backup. IDs sort by their start time.
     pub(super) fn new_backup(&self, repository: &str, selection: Selection) -> (String, Task) {
+        let context = &self.context;
         let time = time(self.now_secs());
         // The epoch orders the backups that start within one second, and the random part keeps them distinct.
-        let (epoch, random) = (
-            self.context().epoch().0 as u16,
-            self.context().world().random() as u16,
-        );
+        let (epoch, random) = (context.epoch().0 as u16, context.world.random() as u16);
         let timeline = self
             .new_timeline_id()
             .map(|id| format!("-{id}"))

@@ -28,7 +28,7 @@ impl<W: World> BackupService<W> {
 
     /// Updates the alert before a job is recorded as successful.
     pub(super) async fn note_success(&self, task: &Task) {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         let may_omit = matches!(task, Task::Backup { tables, .. } if tables.iter().any(|table| {
             metadata.table_by_id(table.id).is_none_or(|live| live.truncated != table.truncated)
         }));
@@ -48,7 +48,7 @@ impl<W: World> BackupService<W> {
     }
 
     async fn update_coverage(&self, name: &str, has_news: bool) -> Result<(), BackupError> {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         // The backups of another timeline do not protect this cluster.
         if metadata.level < Level::BACKUP_CHOICE || name.contains('@') {
             return Ok(());

@@ -46,7 +46,7 @@ impl<W: World> BackupService<W> {
         })
         .await?;
         self.ask_nodes_to_archive(
-            &self.context().current_metadata(),
+            &self.context.current_metadata(),
             self.now_secs().saturating_add(2),
         )
         .await;
@@ -72,7 +72,7 @@ impl<W: World> BackupService<W> {
         &self,
         repository: &str,
     ) -> Result<Option<(u32, Vec<NodeArchive>)>, BackupError> {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         let Some(archive) = metadata.backups.archive_in(repository) else {
             return self.access(repository).map(|_| None);
         };
@@ -82,7 +82,7 @@ impl<W: World> BackupService<W> {
             .0
             .into_iter()
             .map(|(host, status)| NodeArchive {
-                node: self.context().named(host),
+                node: self.context.cluster.named(host),
                 archived_secs: status.as_ref().and_then(|status| status.archived_secs),
                 obstacle: status.map_or_else(
                     || "the node did not reply".to_owned(),
@@ -94,7 +94,7 @@ impl<W: World> BackupService<W> {
 
     fn keep_secs(&self, repository: &str) -> Option<u32> {
         Some(
-            self.context()
+            self.context
                 .current_metadata()
                 .backups
                 .archive_in(repository)?
@@ -123,11 +123,11 @@ impl<W: World> BackupService<W> {
     }
 
     pub(super) async fn flush_nodes(&self, repository: &str, until_secs: u32) {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         if metadata.backups.archive_in(repository).is_some() {
             self.ask_nodes_to_archive(&metadata, until_secs).await;
             // If a restarted node has begun its run meanwhile, the others must confirm their uploads on that timeline.
-            let later = self.context().current_metadata();
+            let later = self.context.current_metadata();
             if later.lineage.last_run() != metadata.lineage.last_run() {
                 self.ask_nodes_to_archive(&later, until_secs).await;
             }

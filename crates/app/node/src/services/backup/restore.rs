@@ -38,13 +38,13 @@ impl<W: World> Worker<W> {
         plan: &RestorePlan,
         state: &RestoreState,
     ) -> Result<(), BackupError> {
-        let (world, me) = (self.context().world(), self.context().me());
+        let (world, me) = (&self.context().world, self.context().me());
         if metadata.movement.is_some()
             || !metadata.restoring_nodes(plan, &state.tables).contains(&me)
         {
             return Ok(());
         }
-        let _guard = self.service.0.restore_lock.lock().await;
+        let _guard = self.service.restore_lock.lock().await;
         let (attempt, checkpoint) = (state.attempt, Checkpoint::load(world, state.attempt));
         let (steps_before, has_reported) = (state.step as u8, !state.waits_for.contains(&me));
         if checkpoint.steps_done < steps_before + u8::from(has_reported) {

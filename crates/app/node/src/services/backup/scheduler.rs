@@ -24,8 +24,8 @@ pub(super) fn has_work(metadata: &Metadata) -> bool {
 
 impl<W: World> BackupService<W> {
     /// Runs until the node stops. A store that hangs must not delay the expiry of snapshots.
-    pub(super) async fn run_scheduler(self) {
-        let world = self.context().world();
+    pub(super) async fn run_scheduler(self: Arc<Self>) {
+        let world = &self.context.world;
         let snapshots = async {
             loop {
                 world.sleep(SNAPSHOT_INTERVAL).await;
@@ -50,22 +50,22 @@ impl<W: World> BackupService<W> {
     }
 
     pub(super) fn note_undated_snapshots(&self, metadata: &Metadata) {
-        let mut undated = lock(&self.0.undated);
+        let mut undated = lock(&self.undated);
         let snapshots = metadata.backups.snapshots.iter();
         let epochs = snapshots.filter(|(_, snapshot)| snapshot.created_secs.is_none());
         let seen = |epoch| {
             undated
                 .get(epoch)
                 .copied()
-                .unwrap_or_else(|| self.context().now())
+                .unwrap_or_else(|| self.context.now())
         };
         *undated = epochs.map(|(epoch, _)| (*epoch, seen(epoch))).collect();
     }
 
     /// Returns the times at which this node learned of the snapshots that have no creation time yet.
     pub(super) fn provisional_dates(&self) -> BTreeMap<Epoch, u32> {
-        let (now, now_secs) = (self.context().now(), self.now_secs());
-        let undated = lock(&self.0.undated);
+        let (now, now_secs) = (self.context.now(), self.now_secs());
+        let undated = lock(&self.undated);
         let dated = undated.iter().map(|(epoch, seen)| {
             (
                 *epoch,
@@ -76,8 +76,9 @@ impl<W: World> BackupService<W> {
     }
 
     async fn maintain_snapshots(&self) -> Result<(), BackupError> {
+        let context = &self.context;
         // A wrong clock must neither expire a snapshot nor give it a date that has already expired.
-        let Some(now) = self.context().cluster_time().filter(|_| self.is_leader()) else {
+        let Some(now) = context.clock.cluster_time().filter(|_| self.is_leader()) else {
             return Ok(());
         };
         let times = self.provisional_dates();
@@ -85,11 +86,7 @@ impl<W: World> BackupService<W> {
             self.drop_skipped_snapshots().await?;
             self.commit(BackupChange::DateSnapshots { times }).await?;
         }
-        let epochs = self
-            .context()
-            .current_metadata()
-            .backups
-            .expired_snapshots(now.0);
+        let epochs = context.current_metadata().backups.expired_snapshots(now.0);
         if !epochs.is_empty() {
             self.commit(BackupChange::DropSnapshots { epochs }).await?;
         }
@@ -97,10 +94,10 @@ impl<W: World> BackupService<W> {
     }
 
     async fn drop_skipped_snapshots(&self) -> Result<(), BackupError> {
-        if self.context().config().auto_snapshot {
+        if self.context.config.auto_snapshot {
             return Ok(());
         }
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         let reports = self.ask_nodes(&metadata).await;
         let epochs = self.skipped_snapshots(&metadata, &reports);
         if !epochs.is_empty() {
@@ -110,7 +107,7 @@ impl<W: World> BackupService<W> {
     }
 
     async fn start_due_backups(&self) {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         let started = metadata.backups.repositories.iter().map(|(repository, state)| async move {
             if let Some(schedule) = &state.schedule
                 && state.is_due(self.now_secs())
@@ -128,7 +125,7 @@ impl<W: World> BackupService<W> {
         repository: &str,
         schedule: &Schedule,
     ) -> Result<(), BackupError> {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         let (backup, task) = self.new_backup(repository, schedule.selection.clone());
         // Let the previous run finish its verification and pruning, which would otherwise never run.
         let is_busy = metadata

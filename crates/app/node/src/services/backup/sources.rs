@@ -375,7 +375,7 @@ impl<W: World> Planner<'_, W> {
         if backup.is_import {
             return Ok(catalog);
         }
-        let live = self.service.context().current_metadata();
+        let live = self.service.context.current_metadata();
         let adds_roles = self.adds_roles && !draft.has_all_roles;
         let is_current = draft
             .later_catalogs
@@ -427,7 +427,7 @@ impl<W: World> Planner<'_, W> {
                 );
             }
         }
-        let metadata = self.service.context().current_metadata();
+        let metadata = self.service.context.current_metadata();
         Ok(ResolvedSource {
             source: metadata.restore_source(self.name.to_owned(), draft.sources)?,
             description,

@@ -105,15 +105,15 @@ impl<W: World> BackupService<W> {
     pub(crate) async fn local_status(&self, archive_until_secs: u32) -> BackupStatus {
         self.flush_archive(archive_until_secs).await;
         let archive = self.archive_state();
-        let stored = self.context().engine().stored_snapshots().into_iter();
-        let now = self.context().now();
+        let stored = self.context.engine().stored_snapshots().into_iter();
+        let now = self.context.now();
         BackupStatus {
             archived_secs: archive.archived_secs,
             archive_obstacle: archive.obstacle,
             snapshots: stored
                 .map(|snapshot| (snapshot.epoch, snapshot.tables))
                 .collect(),
-            jobs: lock(&self.0.running)
+            jobs: lock(&self.running)
                 .values()
                 .map(|progress| progress.report(now))
                 .collect(),
@@ -139,7 +139,7 @@ impl<W: World> BackupService<W> {
         until_secs: u32,
         timeout: Duration,
     ) -> NodeReports {
-        let (context, epoch) = (self.context(), metadata.epoch);
+        let (context, epoch) = (&self.context, metadata.epoch);
         let deadline = Deadline(context.now().after(timeout));
         let owners = metadata
             .nodes
@@ -164,7 +164,7 @@ impl<W: World> BackupService<W> {
 
     /// Returns all snapshots, oldest first. The nodes in `without` count as having left the cluster.
     pub async fn snapshots(&self, without: &[HostId]) -> Result<Vec<SnapshotStatus>, BackupError> {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         // Below format level 4 there are none, and the peers may not know the request.
         if metadata.backups.snapshots.is_empty() {
             return Ok(Vec::new());
@@ -233,7 +233,7 @@ impl<W: World> BackupService<W> {
             .iter()
             .filter(|(epoch, snapshot)| {
                 have_all_replied
-                    && self.context().config().skips_snapshot(snapshot.cause)
+                    && self.context.config.skips_snapshot(snapshot.cause)
                     && snapshot.created_secs.is_none()
                     && snapshot
                         .tables
@@ -295,7 +295,7 @@ impl<W: World> BackupService<W> {
             if !progress.obstacle.is_empty() {
                 status.obstacles.push(format!(
                     "node {}: {}",
-                    self.context().named(*host),
+                    self.context.cluster.named(*host),
                     progress.obstacle
                 ));
             }
@@ -315,9 +315,9 @@ impl<W: World> BackupService<W> {
             for host in state
                 .waits_for
                 .iter()
-                .filter(|host| !self.context().is_peer_up(**host))
+                .filter(|host| !self.context.is_peer_up(**host))
             {
-                let name = self.context().named(*host);
+                let name = self.context.cluster.named(*host);
                 status.obstacles.push(format!(
                     "waiting for node {name}, which is down; start, replace or remove it"
                 ));

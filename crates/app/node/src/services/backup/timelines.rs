@@ -51,26 +51,26 @@ fn repositories_in_use(metadata: &Metadata) -> BTreeSet<String> {
 impl<W: World> BackupService<W> {
     /// Returns a new timeline ID, or `None` below the format level of timelines.
     pub(super) fn new_timeline_id(&self) -> Option<TimelineId> {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         (metadata.level >= Level::TIMELINES)
-            .then(|| TimelineId::new(metadata.cluster_id, self.context().world().random()))
+            .then(|| TimelineId::new(metadata.cluster_id, self.context.world.random()))
     }
 
     fn current_run(&self) -> Option<Timeline> {
-        let mut state = lock(&self.0.timelines);
+        let mut state = lock(&self.timelines);
         if state.run.is_none() {
             state.run = Some(Timeline {
                 id: self.new_timeline_id()?,
                 began_secs: self.wall_secs(),
                 cause: TimelineCause::Run {
-                    host: self.context().me(),
-                    uploaded: Cursor::load(self.context().world())
+                    host: self.context.me(),
+                    uploaded: Cursor::load(&self.context.world)
                         .uploaded
                         .map(|end| (end.secs, end.position)),
-                    is_restart: self.context().fence().is_restart
+                    is_restart: self.context.fence.is_restart
                         && !state.has_earlier_run
                         && self.is_owner(),
-                    disk: self.context().world().disk_id(),
+                    disk: self.context.world.disk_id(),
                 },
             });
         }
@@ -78,7 +78,7 @@ impl<W: World> BackupService<W> {
     }
 
     pub(super) fn committed_branch(&self) -> Branch {
-        let metadata = self.context().current_metadata();
+        let metadata = self.context.current_metadata();
         Branch {
             cluster: metadata.cluster_id,
             lineage: metadata.lineage.clone(),
@@ -95,7 +95,7 @@ impl<W: World> BackupService<W> {
             branch.lineage.push(run);
         }
         // Until this cluster has finished a backup that it may have inherited, a manifest can be from the original.
-        for job in self.context().current_metadata().backups.jobs.values() {
+        for job in self.context.current_metadata().backups.jobs.values() {
             if let Task::Backup { backup, .. } = &job.task
                 && let Some(backup) = TimelineId::of_backup(backup)
                 && let Some(&restart) = branch.lineage.last_restart(Some(backup))
@@ -125,7 +125,7 @@ impl<W: World> BackupService<W> {
     /// Ends this node's run, so that the next one records its last upload.
     pub(super) fn end_run(&self) {
         let lineage = self.committed_branch().lineage;
-        let mut state = lock(&self.0.timelines);
+        let mut state = lock(&self.timelines);
         if state
             .run
             .take_if(|run| lineage.get(run.id).is_some())
@@ -146,9 +146,9 @@ impl<W: World> BackupService<W> {
         };
         let branch = self.committed_branch();
         let head = branch.lineage.head();
-        if lock(&self.0.timelines).published.get(name) != Some(&head) {
+        if lock(&self.timelines).published.get(name) != Some(&head) {
             repository.publish(&branch).await?;
-            lock(&self.0.timelines)
+            lock(&self.timelines)
                 .published
                 .insert(name.to_owned(), head);
         }
@@ -160,7 +160,7 @@ impl<W: World> BackupService<W> {
 
     /// Stores the lineage again, in case its object was lost.
     pub(super) async fn republish(&self, name: &str) -> Result<Repository, BackupError> {
-        lock(&self.0.timelines).published.remove(name);
+        lock(&self.timelines).published.remove(name);
         self.open_owned(name).await
     }
 
@@ -171,10 +171,10 @@ impl<W: World> BackupService<W> {
         loop {
             self.until(|now| now.level >= Level::TIMELINES && !repositories_in_use(now).is_empty())
                 .await;
-            while !self.context().is_serving() {
-                self.context().world().sleep(RETRY_PAUSE / 5).await;
+            while !self.context.is_serving() {
+                self.context.world.sleep(RETRY_PAUSE / 5).await;
             }
-            let metadata = self.context().current_metadata();
+            let metadata = self.context.current_metadata();
             let mut must_retry = self.begin_run().await.is_err();
             if self.is_leader() {
                 for name in repositories_in_use(&metadata) {
@@ -194,7 +194,7 @@ impl<W: World> BackupService<W> {
             };
             // A repository that keeps failing must not delay the others.
             let changed = self.until(|now| version(now) != version(&metadata));
-            select(pin!(changed), pin!(self.context().world().sleep(wait))).await;
+            select(pin!(changed), pin!(self.context.world.sleep(wait))).await;
         }
     }
 
@@ -210,7 +210,7 @@ impl<W: World> BackupService<W> {
         };
         if is_overtaken() {
             // This node may merely be behind.
-            self.0.metadata_service.catch_up().await;
+            self.metadata_service.catch_up().await;
             if is_overtaken() {
                 self.commit_mark().await?;
             }
@@ -265,7 +265,7 @@ impl<W: World> BackupService<W> {
         repository: &str,
         timeline: &str,
     ) -> Result<Vec<String>, BackupError> {
-        self.0.metadata_service.catch_up().await;
+        self.metadata_service.catch_up().await;
         self.flush_nodes(repository, self.now_secs()).await;
         Ok(self
             .open_owned(repository)

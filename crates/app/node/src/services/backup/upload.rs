@@ -118,7 +118,7 @@ impl<W: World> Worker<W> {
         finished: &mut Finished,
     ) -> Result<(), BackupError> {
         let names = writer.flush(&mut finished.parts).await?;
-        finished.own.add(self.context().world(), names).await;
+        finished.own.add(&self.context().world, names).await;
         Ok(())
     }
 
@@ -161,7 +161,7 @@ impl<W: World> Worker<W> {
             previous: None,
             finished: Finished {
                 parts: Parts::default(),
-                own: OwnParts::load(self.context().world(), task.backup),
+                own: OwnParts::load(&self.context().world, task.backup),
             },
         };
         let metadata = self.context().current_metadata();
@@ -288,7 +288,10 @@ impl<W: World> Worker<W> {
             replicas.intersects_local_quorums(task.datacenters, |host| hosts.contains(&host))
         });
         sufficient.ok_or_else(|| {
-            let down: Vec<String> = down.into_iter().map(|host| context.named(host)).collect();
+            let down: Vec<String> = down
+                .into_iter()
+                .map(|host| context.cluster.named(host))
+                .collect();
             let advice = if included
                 .iter()
                 .zip(included.iter().skip(1))
@@ -326,7 +329,7 @@ impl<W: World> Worker<W> {
             let (page, all_replicas) = match writer.alongside(read).await {
                 Err(BackupError::Unavailable(_)) if failures + 1 < PAGE_ATTEMPTS => {
                     failures += 1;
-                    context.world().sleep(RETRY_PAUSE).await;
+                    context.world.sleep(RETRY_PAUSE).await;
                     continue;
                 }
                 read => read?,
@@ -352,7 +355,7 @@ impl<W: World> Worker<W> {
             }
             let pause = context.latencies().pace(context.now(), bytes);
             if !pause.is_zero() {
-                writer.alongside(context.world().sleep(pause)).await;
+                writer.alongside(context.world.sleep(pause)).await;
             }
         }
     }
@@ -375,12 +378,12 @@ impl<W: World> Worker<W> {
             .filter(|_| is_undivided && is_current(&metadata, table));
         let replicas = replicas.ok_or(BackupError::Interrupted)?;
         let hosts = self.sources(task, table, &replicas)?;
-        if !hosts.contains(&self.context().me()) || self.context().fence().covers(table.id) {
+        if !hosts.contains(&self.context().me()) || self.context().fence.covers(table.id) {
             return Err(BackupError::Interrupted);
         }
         let all_replicas = hosts.len() == replicas.natural.len();
         let session = RepairSession {
-            comparer: &self.service.0.comparer,
+            comparer: &self.service.comparer,
             table: table.id,
             epoch: metadata.epoch,
             hosts,

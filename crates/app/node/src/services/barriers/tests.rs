@@ -35,6 +35,7 @@ fn lag(cluster: &TestCluster) -> Option<Duration> {
     cluster
         .node(3)
         .context()
+        .lag
         .replica_lag(cluster.table().id, TokenRange::only(token()))
         .lag
 }
@@ -48,6 +49,7 @@ fn gaps(cluster: &TestCluster) -> [Option<GapCause>; 3] {
         cluster
             .node(number)
             .context()
+            .lag
             .gap_in(cluster.table().id, TokenRange::FULL)
     })
 }
@@ -81,7 +83,8 @@ async fn repair(cluster: &TestCluster) {
 }
 
 async fn restart_cleanly(cluster: &TestCluster, number: u32) {
-    cluster.node(number).context().save_lag_state().await;
+    let context = cluster.node(number).context().clone();
+    context.lag.save(&context.requests).await;
     cluster.restart(number).await;
 }
 
@@ -117,16 +120,22 @@ fn new_table_has_no_gap_but_lag_needs_the_format_level() {
         let node = cluster.node(1);
         write(cluster).await;
         cluster.barriers().await;
-        assert_eq!((lag(cluster), node.context().clock_error()), (None, None));
+        assert_eq!(
+            (lag(cluster), node.context().lag.clock_error()),
+            (None, None)
+        );
         cluster.finalize();
-        node.context().want_bound(table, SECOND);
+        node.context().lag.want_bound(table, SECOND);
         cluster.barriers().await;
         cluster.barriers().await;
         assert_eq!((lag(cluster), gaps(cluster)), (CURRENT, [None; 3]));
-        assert_eq!(node.context().clock_error(), Some(Duration::ZERO));
-        assert_eq!(node.context().delivered_everywhere(table), Some(node.now()));
+        assert_eq!(node.context().lag.clock_error(), Some(Duration::ZERO));
+        assert_eq!(
+            node.context().lag.delivered_everywhere(table),
+            Some(node.now())
+        );
         cluster.sleep(SECOND).await;
-        assert_eq!(node.context().peer_lag(host(3), table), Some(SECOND));
+        assert_eq!(node.context().lag.peer_lag(host(3), table), Some(SECOND));
     });
 }
 
@@ -160,9 +169,12 @@ fn node_that_is_down_holds_the_lag_back() {
         cluster.barriers().await;
         let node = cluster.node(3);
         assert_eq!(lag(cluster), Some(SECOND));
-        assert_eq!(node.context().delivery_lag().held_back_by, Some(host(2)));
         assert_eq!(
-            node.context().backlog_of(host(2)),
+            node.context().lag.delivery_lag().held_back_by,
+            Some(host(2))
+        );
+        assert_eq!(
+            node.context().lag.backlog_of(host(2)),
             Some(Backlog::Unreachable)
         );
     });
@@ -174,7 +186,7 @@ fn urgent_barrier_has_hints_delivered_at_once_and_leaves_no_gap() {
         dispatch_hints(cluster);
         cluster.sleep(SECOND).await;
         write_during_outage(cluster, Duration::ZERO).await;
-        cluster.node(3).context().hurry_barriers();
+        cluster.node(3).context().lag.hurry_barriers();
         cluster.barriers().await;
         cluster.sleep(SECOND).await;
         cluster.barriers().await;
@@ -214,9 +226,9 @@ fn refused_hint_is_repaired_at_once_only_if_its_table_is_in_use() {
         lose_write(cluster).await;
         cluster.start_lag_services();
         cluster.sleep(5 * SECOND).await;
-        assert_eq!(cluster.node(3).context().ranges_with_gap(table), 1);
+        assert_eq!(cluster.node(3).context().lag.ranges_with_gap(table), 1);
         assert!(!has_row(cluster));
-        cluster.node(2).context().want_bound(table, SECOND / 5);
+        cluster.node(2).context().lag.want_bound(table, SECOND / 5);
         cluster.sleep(SECOND / 2).await;
         assert!(has_row(cluster));
         assert!(lag(cluster).unwrap() <= SECOND / 20, "{:?}", lag(cluster));
@@ -230,6 +242,7 @@ fn repair_closes_a_gap_only_if_all_replicas_are_up_and_have_their_hints() {
         cluster
             .node(2)
             .context()
+            .lag
             .drop_late_write(cluster.table().id, token());
         let open = [None, Some(GapCause::LostWrite), None];
         repair(cluster).await;
@@ -283,6 +296,7 @@ fn barrier_waits_for_a_pending_change_and_reports_an_abandoned_one() {
             let change = cluster
                 .node(1)
                 .context()
+                .lag
                 .pending_change(cluster.table().id, token());
             let end = async move {
                 cluster.sleep(SECOND).await;
@@ -316,7 +330,7 @@ fn lwts_and_counter_updates_open_a_gap_only_if_they_fail() {
             .replicas_in(cluster.table().id, token());
         let leader = replicas.unwrap().natural[0].host_id;
         for node in cluster.nodes() {
-            assert_eq!(node.context().lag_state().0.tracker.tables_with_gap(), []);
+            assert_eq!(node.context().lag.urgent_tables(|_| true), []);
             node.engine().set_faults(Faults {
                 paxos_state_fails: node.me() != leader,
                 ..Faults::default()
@@ -335,7 +349,7 @@ fn lwts_and_counter_updates_open_a_gap_only_if_they_fail() {
 fn fenced_replica_has_no_bound_until_all_replicas_are_repaired() {
     with_table(async |cluster| {
         let node = cluster.node(3);
-        let fence = node.context().fence();
+        let fence = &node.context().fence;
         fence.raise(Cause::LostWrites("copied".to_owned()));
         assert_eq!(lag(cluster), None);
         fence.lift(fence.cause().unwrap().1);
@@ -363,6 +377,7 @@ fn gained_ranges_have_a_gap_and_lost_ranges_have_none() {
                 cluster
                     .node(3)
                     .context()
+                    .lag
                     .replica_lag(cluster.table().id, TokenRange::FULL)
                     .lag,
                 None
@@ -405,6 +420,7 @@ fn view_has_no_bound_before_it_is_built() {
             cluster
                 .node(3)
                 .context()
+                .lag
                 .replica_lag(view, TokenRange::FULL)
                 .lag,
             None
@@ -437,7 +453,7 @@ fn read_reports_the_lag_from_before_its_rows() {
             let command = ReadCommand::all_of(
                 planned,
                 ReadTarget::Range(TokenRange::FULL),
-                node.context().now_in_seconds(),
+                node.context().clock.now_in_seconds(),
                 1_000,
             );
             node.engine().set_faults(Faults {

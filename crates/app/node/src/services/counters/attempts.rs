@@ -18,6 +18,7 @@ use quorate_internode::{PeerReply, PeerRequest};
 use quorate_request::Operation;
 use quorate_types::{HostId, RequestError};
 use std::pin::pin;
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// An attempt that may be sent to a leader.
@@ -58,7 +59,7 @@ fn answer_in(failure: &PeerFailure) -> ClaimAnswer {
 impl<W: World> CounterService<W> {
     /// Makes sure that no other attempt of an operation is counted in addition to the returned one.
     pub(super) async fn admit_attempt(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: &PlannedWrite,
         operation: Operation,
@@ -94,7 +95,7 @@ impl<W: World> CounterService<W> {
             &set,
             live,
             request.level,
-            &self.identity().datacenter,
+            &self.context.identity().datacenter,
             operation.is_repeated,
         );
         // Coordinators of earlier releases count a first attempt without a claim.
@@ -113,7 +114,7 @@ impl<W: World> CounterService<W> {
 
     /// Claims the key. Returns `None` if another attempt may have done so.
     async fn claim(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: &PlannedWrite,
         operation: Operation,
@@ -124,10 +125,11 @@ impl<W: World> CounterService<W> {
         for host in claim.pending() {
             answers.push(self.ask_for_promise(request, planned, *host, attempt));
         }
-        let is_silent = |host| self.silence().contains(host);
+        let is_silent = |host| self.context.silence.contains(host);
         while !claim.is_won(is_silent) {
             let Some(answer) = self
-                .silence()
+                .context
+                .silence
                 .unless(pin!(answers.next()), || claim.is_won(is_silent))
                 .await
             else {
@@ -157,7 +159,7 @@ impl<W: World> CounterService<W> {
     fn later_attempt(&self, operation: Operation) -> Attempt {
         Attempt {
             operation: operation.id,
-            ballot: Some(self.next_timestamp().micros()),
+            ballot: Some(self.context.clock.next_timestamp().micros()),
         }
     }
 
@@ -168,7 +170,7 @@ impl<W: World> CounterService<W> {
         planned: &PlannedWrite,
         attempt: Attempt,
     ) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let increment = &planned.mutation;
         let is_moving = metadata
             .replicas_in(increment.table, increment.token())
@@ -179,15 +181,13 @@ impl<W: World> CounterService<W> {
         let mut claim = Mutation::new(increment.table, metadata.epoch, increment.key.clone());
         claim.insert(
             row_suffix(&clustering(attempt.operation)),
-            &attempt.record(None, self.now_in_seconds()),
+            &attempt.record(None, self.context.clock.now_in_seconds()),
         );
         let write = WriteRequest {
             deadline: request.deadline,
-            ..self
-                .writer()
-                .internal_write_request(&metadata, request.level)
+            ..self.writer.internal_write_request(&metadata, request.level)
         };
-        let written = self.writer().write(&write, vec![claim]).await;
+        let written = self.writer.write(&write, vec![claim]).await;
         written
             .map(drop)
             .map_err(|_| unknown(request, planned.plan.block_for.total()))
@@ -195,7 +195,7 @@ impl<W: World> CounterService<W> {
 
     /// Asks all replicas whether an operation was applied, and makes them promise to reject its earlier attempts.
     async fn supersede(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: &PlannedWrite,
         operation: Operation,
@@ -227,14 +227,14 @@ impl<W: World> CounterService<W> {
 
     /// Returns whether a replica has counted the operation. If not, it has promised the attempt.
     async fn ask_for_promise(
-        &self,
+        self: &Arc<Self>,
         request: &WriteRequest,
         planned: &PlannedWrite,
         host: HostId,
         attempt: Attempt,
     ) -> (HostId, Result<bool, PeerFailure>) {
         let mutation = planned.hint.mutation.clone();
-        if host == self.me() {
+        if host == self.context.me() {
             return (
                 host,
                 self.counters()
@@ -243,7 +243,7 @@ impl<W: World> CounterService<W> {
             );
         }
         let message = PeerRequest::PromiseIncrement { mutation, attempt };
-        let reply = self.ask_peer(host, message, request.deadline).await;
+        let reply = self.context.ask_peer(host, message, request.deadline).await;
         (host, reply.map(|reply| reply == PeerReply::Counted))
     }
 }

@@ -78,7 +78,7 @@ impl BatchQueues {
     /// Queues a request. If the partition is idle, the caller runs the first batch itself.
     pub(super) fn wait<W: World>(
         &self,
-        service: &CounterService<W>,
+        service: &Arc<CounterService<W>>,
         partition: PartitionId,
         request: IncrementRequest,
         deadline: Deadline,
@@ -91,7 +91,7 @@ impl BatchQueues {
                 btree_map::Entry::Occupied(queue) => queue,
                 btree_map::Entry::Vacant(queue) => {
                     let batch = run_first_batch(service.clone(), queue.key().clone(), request);
-                    let batch = DetachOnDrop::new(service.world().clone(), batch);
+                    let batch = DetachOnDrop::new(service.context.world.clone(), batch);
                     queue.insert(Queue {
                         first: Some(batch.handle()),
                         ..Queue::default()
@@ -153,18 +153,15 @@ impl BatchQueues {
 
 /// Executes the first request, and spawns a task for the requests that were queued meanwhile.
 async fn run_first_batch<W: World>(
-    service: CounterService<W>,
+    service: Arc<CounterService<W>>,
     partition: PartitionId,
     request: IncrementRequest,
 ) -> IncrementResult {
+    let context = &service.context;
     let result = run_batch(&service, &partition, &[request]).await.pop();
-    let waiting = service
-        .inner()
-        .counters
-        .queues
-        .next(&partition, service.now());
+    let waiting = service.counters.queues.next(&partition, context.now());
     if !waiting.is_empty() {
-        let world = service.world().clone();
+        let world = context.world.clone();
         world.spawn(run_batches(service, partition, waiting));
     }
     result.unwrap_or(IncrementResult::Failed(IncrementError::NoResult))
@@ -172,7 +169,7 @@ async fn run_first_batch<W: World>(
 
 /// Executes batches until the partition's queue is empty.
 async fn run_batches<W: World>(
-    service: CounterService<W>,
+    service: Arc<CounterService<W>>,
     partition: PartitionId,
     first: Vec<QueuedRequest>,
 ) {
@@ -188,33 +185,33 @@ async fn run_batches<W: World>(
             let _ = reply_tx.send(result);
         }
         waiting = service
-            .inner()
             .counters
             .queues
-            .next(&partition, service.now());
+            .next(&partition, service.context.now());
     }
 }
 
 /// Executes one batch, and returns the result of each request.
 async fn run_batch<W: World>(
-    service: &CounterService<W>,
+    service: &Arc<CounterService<W>>,
     partition: &PartitionId,
     requests: &[IncrementRequest],
 ) -> Vec<IncrementResult> {
+    let context = &service.context;
     let counted = async {
         loop {
-            let epoch = service.epoch();
+            let epoch = context.epoch();
             match count(service, partition, requests).await {
                 Ok(results) => return Ok(results),
-                Err(BatchError::Read(_)) if service.is_corrupt(service.me(), partition.0) => {
+                Err(BatchError::Read(_)) if context.is_corrupt(context.me(), partition.0) => {
                     let refused = |_| IncrementResult::Refused(Refusal::Unreadable);
                     return Ok(requests.iter().map(refused).collect());
                 }
                 Err(BatchError::Read(why) | BatchError::Failed(why)) => return Err(why),
                 Err(BatchError::Truncated) => {
                     service
-                        .metadata_service()
-                        .catch_up_to(service.me(), epoch.next())
+                        .metadata_service
+                        .catch_up_to(context.me(), epoch.next())
                         .await
                 }
             };
@@ -225,7 +222,7 @@ async fn run_batch<W: World>(
     let outcome = counted.await.unwrap_or(Err(IncrementError::Panicked));
     outcome.unwrap_or_else(|why| {
         // The write may or may not have been applied, so the cache is invalid.
-        service.inner().counters.known.invalidate();
+        service.counters.known.invalidate();
         let failed = requests
             .iter()
             .map(|_| IncrementResult::Failed(why.clone()));
@@ -278,11 +275,12 @@ async fn count<W: World>(
     partition: &PartitionId,
     requests: &[IncrementRequest],
 ) -> Result<Vec<IncrementResult>, BatchError> {
+    let context = &service.context;
     let (table, key) = partition;
-    let metadata = service.current_metadata();
+    let metadata = context.current_metadata();
     let schema = metadata.table_by_id(*table);
     let schema = schema.ok_or(BatchError::Failed(IncrementError::TableDropped))?;
-    let counters = &service.inner().counters;
+    let counters = &service.counters;
     let known = &counters.known;
     let current_era = || known.era(**counters.shard.load(), schema.truncated);
     let mut era = current_era();
@@ -312,7 +310,7 @@ async fn count<W: World>(
                 .is_err()
             {
                 // A new shard is newer than any tombstone.
-                counters.retire_shard_id(&era.leader(), service.world());
+                counters.retire_shard_id(&era.leader(), &context.world);
             }
             era = current_era();
             rows = read(service, command()).await.map_err(BatchError::Read)?;
@@ -320,10 +318,10 @@ async fn count<W: World>(
         PreviousShards::Read(rows)
     };
     // If this node has lost or fenced the partition meanwhile, the rows may have been cleared before they were read.
-    let replicas = service
+    let replicas = context
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
-    if !replicas.is_some_and(|set| set.is_natural(service.me())) || service.fence().covers(*table) {
+    if !replicas.is_some_and(|set| set.is_natural(context.me())) || context.fence.covers(*table) {
         let refused = || IncrementResult::Refused(Refusal::NotReplica);
         return Ok(requests.iter().map(|_| refused()).collect());
     }
@@ -369,7 +367,9 @@ fn decide<W: World>(
         let Some(attempt) = request.attempt() else {
             return Decision::Count;
         };
-        let Ok(named_at) = operation::check_id(attempt.operation, service.unix_micros()) else {
+        let Ok(named_at) =
+            operation::check_id(attempt.operation, service.context.clock.unix_micros())
+        else {
             return Decision::Refuse(Refusal::KeyOutOfRange);
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
@@ -384,7 +384,7 @@ fn decide<W: World>(
             IncrementRequest::Promise(..) if !attempt.is_later(&record) => {
                 Decision::Refuse(Refusal::Superseded)
             }
-            _ if named_at < service.inner().counters.remembers_since::<W>(service) => {
+            _ if named_at < service.counters.remembers_since::<W>(&service.context) => {
                 Decision::Refuse(Refusal::RecordLost)
             }
             IncrementRequest::Count(..) if attempt.is_latest(&record) => Decision::Count,
@@ -401,7 +401,7 @@ fn records<W: World>(
     requests: &[IncrementRequest],
     decisions: &[Decision],
 ) -> Vec<Entry> {
-    let now = service.now_in_seconds();
+    let now = service.context.clock.now_in_seconds();
     let record = |(request, decision): (&IncrementRequest, &Decision)| {
         let attempt = request.attempt()?;
         let counted = match decision {
@@ -434,10 +434,11 @@ struct Batch<'t, W: World> {
 impl<W: World> Batch<'_, W> {
     /// Adds the increments to the previous shards, and makes the result durable locally.
     async fn write(&self, before: &PreviousShards) -> Result<EncodedMutation, EngineError> {
-        let counters = &self.service.inner().counters;
+        let context = &self.service.context;
+        let counters = &self.service.counters;
         let leader = &self.era.leader();
         // This is later than every timestamp that the node has observed, including those of deletions.
-        let now = self.service.next_timestamp().micros();
+        let now = context.clock.next_timestamp().micros();
         let shards = match before {
             PreviousShards::Cached(known) => {
                 let mut known = known.iter().copied();
@@ -454,7 +455,7 @@ impl<W: World> Batch<'_, W> {
         mutation.entries.extend(self.records.iter().cloned());
         let mutation = EncodedMutation::from(mutation);
         if !mutation.entries.is_empty() {
-            self.service.engine().apply(mutation.clone()).await?;
+            context.engine().apply(mutation.clone()).await?;
         }
         counters.known.keep(self.era, self.partition, &shards);
         Ok(mutation)
@@ -487,11 +488,7 @@ fn may_be_deleted<W: World>(
     increments: &Increments,
     era: Era,
 ) -> bool {
-    let suspect_before = service
-        .inner()
-        .counters
-        .suspect_before
-        .load(Ordering::Acquire);
+    let suspect_before = service.counters.suspect_before.load(Ordering::Acquire);
     let leader = era.leader();
     let mut shards = increments
         .iter()
@@ -522,7 +519,7 @@ fn read_command<W: World>(
         choice: None,
         table: schema.id,
         epoch: schema.epoch,
-        now: service.now_in_seconds(),
+        now: service.context.clock.now_in_seconds(),
         purge_before_secs: u32::MAX,
         target: ReadTarget::Partition(key.clone()),
         slices,
@@ -544,8 +541,9 @@ async fn read<W: World>(
 ) -> Result<BTreeMap<Bytes, Row>, IncrementError> {
     let now = command.now;
     let reply = service
+        .context
         .engine()
-        .read(service.replica().limit_purge_cutoff(command))
+        .read(service.replica.limit_purge_cutoff(command))
         .await?;
     let mut before: BTreeMap<Bytes, Row> = BTreeMap::new();
     for data in &reply.partitions {

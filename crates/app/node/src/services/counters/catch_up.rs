@@ -15,14 +15,14 @@ pub(super) async fn from_majority<W: World>(
     service: &CounterService<W>,
     command: ReadCommand,
 ) -> Result<(), PeerFailure> {
-    let metadata = service.current_metadata();
+    let metadata = service.context.current_metadata();
     let command = ReadCommand {
         epoch: metadata.epoch,
         ..command
     };
     let set = metadata.replicas_in(command.table, command.target.tokens().end());
     let set = set.ok_or_else(PeerFailure::stale)?;
-    let here = &service.identity().datacenter;
+    let here = &service.context.identity().datacenter;
     let local = set
         .natural
         .iter()
@@ -36,12 +36,19 @@ pub(super) async fn from_majority<W: World>(
     let (mut missing, mut missing_locally) =
         (others(set.natural.len(), false), others(local, true));
     // The increment that is waiting needs the rest of its timeout.
-    let deadline = Deadline(service.now().after(service.config().write_timeout / 4));
+    let deadline = Deadline(
+        service
+            .context
+            .now()
+            .after(service.context.config.write_timeout / 4),
+    );
     let peers = set
         .natural
         .iter()
-        .filter(|replica| replica.host_id != service.me() && service.is_peer_up(replica.host_id))
-        .filter(|replica| !service.silence().contains(replica.host_id));
+        .filter(|replica| {
+            replica.host_id != service.context.me() && service.context.is_peer_up(replica.host_id)
+        })
+        .filter(|replica| !service.context.silence.contains(replica.host_id));
     let mut reads = FuturesUnordered::new();
     for replica in peers {
         let (command, is_local) = (&command, replica.datacenter == *here);
@@ -49,13 +56,13 @@ pub(super) async fn from_majority<W: World>(
             (
                 is_local,
                 service
-                    .replica()
+                    .replica
                     .read_from(replica.host_id, command, deadline)
                     .await,
             )
         });
     }
-    let mut replies = vec![service.replica().read_locally(command.clone()).await?];
+    let mut replies = vec![service.replica.read_locally(command.clone()).await?];
     while missing > 0 || missing_locally > 0 {
         let too_few = || PeerFailure::new(FailureReason::NodeDown, "too few replicas answered");
         if let (is_local, Ok(reply)) = reads.next().await.ok_or_else(too_few)? {
@@ -72,8 +79,8 @@ pub(super) async fn from_majority<W: World>(
             ..Mutation::new(command.table, command.epoch, key)
         };
         service
-            .replica()
-            .send_repair(service.me(), lacking, command.now, deadline)
+            .replica
+            .send_repair(service.context.me(), lacking, command.now, deadline)
             .await?;
     }
     Ok(())

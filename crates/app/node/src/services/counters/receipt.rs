@@ -29,7 +29,7 @@ impl<W: World> CounterService<W> {
         let (table, token) = (planned.mutation.table, planned.mutation.token());
         request
             .session
-            .wrote::<W>(self, &request.metadata, table, token, &holders);
+            .wrote::<W>(&self.context, &request.metadata, table, token, &holders);
         if !request.wants_receipt {
             return None;
         }
@@ -40,7 +40,7 @@ impl<W: World> CounterService<W> {
             entry.asked |= entry.alive;
         }
         if are_known {
-            let here = &self.identity().datacenter;
+            let here = &self.context.identity().datacenter;
             let adopted =
                 BlockFor::write_to(&request.metadata, (table, token), request.level, here)
                     .map(|(block_for, _)| block_for);
@@ -55,7 +55,7 @@ impl<W: World> CounterService<W> {
                 tally.count(&entry.replica);
             }
             receipt.answered = tally.received();
-            self.writer()
+            self.writer
                 .evaluate(&request.metadata, (table, token), &mut receipt);
         } else {
             // The leader has met the level, but with replicas that this node cannot name.
@@ -64,7 +64,7 @@ impl<W: World> CounterService<W> {
             receipt.flags.unsynced = !receipt
                 .replicas
                 .iter()
-                .all(|entry| self.syncs_before_ack(entry.replica.host_id));
+                .all(|entry| self.context.health.syncs_before_ack(entry.replica.host_id));
         }
         Some(receipt)
     }
@@ -75,8 +75,8 @@ impl<W: World> CounterService<W> {
         if epoch == request.metadata.epoch {
             return true;
         }
-        self.metadata_service().catch_up_to(leader, epoch).await;
-        let current = self.current_metadata();
+        self.metadata_service.catch_up_to(leader, epoch).await;
+        let current = self.context.current_metadata();
         let has_layout = (current.layout.changed..=current.epoch).contains(&epoch);
         if has_layout {
             request.metadata = current;
@@ -93,9 +93,9 @@ impl<W: World> CounterService<W> {
         answer: Answer,
     ) -> Receipt {
         let partition = (planned.mutation.table, planned.mutation.token());
-        let mut receipt = self.writer().unsent_receipt(request, partition);
+        let mut receipt = self.writer.unsent_receipt(request, partition);
         receipt.block_for = planned.plan.block_for.total();
-        let took = self.now().since(request.started);
+        let took = self.context.now().since(request.started);
         for entry in &mut receipt.replicas {
             if hosts.contains(&entry.replica.host_id) {
                 (entry.alive, entry.asked) = (true, true);

@@ -72,7 +72,6 @@ fn a_leader_that_missed_a_deletion_loses_no_later_increment() {
                 cluster.set_up(leader, true);
                 cluster.sleep(Duration::from_secs(1)).await;
                 node.counter_service()
-                    .inner()
                     .counters
                     .suspect_missed_deletions(node.context());
 
@@ -369,7 +368,7 @@ fn leader_that_may_have_lost_an_operation_record_does_not_decide_it() {
     with_nodes(1, async |cluster| {
         let world = cluster.node(1).world().clone();
         let node = cluster.node(1);
-        let first = &node.counter_service().inner().counters;
+        let first = &node.counter_service().counters;
         assert_eq!(first.records, Records::All, "nothing was promised yet");
         let killed = Counters::open(&world).await.unwrap();
         assert!(
@@ -465,7 +464,7 @@ fn leader_that_sees_too_few_replicas_lets_another_lead() {
             for node in cluster.nodes() {
                 let host = crate::testing::host(coordinator);
                 if node.me() != host {
-                    node.context().liveness().set(host, false, node.now());
+                    node.context().liveness.set(host, false, node.now());
                 }
             }
             cluster

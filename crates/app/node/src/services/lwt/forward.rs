@@ -17,6 +17,7 @@ use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::Voters;
 use quorate_types::{Deadline, FailureReason, HostId, RequestError};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -36,13 +37,13 @@ impl<W: World> LwtService<W> {
     /// Sends a request to the partition's leader and returns the outcome. `statements` holds the request's plans and
     /// values, which are used if this node is the leader.
     pub(crate) async fn decide_serially(
-        &self,
+        self: &Arc<Self>,
         request: &SerialRequest,
         client_id: Option<ClientRequestId>,
         kind: RequestKind,
         statements: &Statements,
     ) -> Result<(Outcome, Option<Box<Receipt>>), RequestError> {
-        self.check_time_is_known()?;
+        self.context.clock.check_time_is_known()?;
         let mut call = LwtCall {
             lwt: self,
             request,
@@ -82,15 +83,15 @@ impl<W: World> LwtService<W> {
 
     fn new_request_id(&self) -> RequestId {
         RequestId {
-            micros: u64::try_from(self.next_timestamp().micros()).unwrap_or(0),
-            unique: Uuid::from_bytes(random_bytes(self.world())),
+            micros: u64::try_from(self.context.clock.next_timestamp().micros()).unwrap_or(0),
+            unique: Uuid::from_bytes(random_bytes(&self.context.world)),
         }
     }
 }
 
 /// The coordinator's state for one request while it tries leaders.
 struct LwtCall<'a, W: World> {
-    lwt: &'a LwtService<W>,
+    lwt: &'a Arc<LwtService<W>>,
     request: &'a SerialRequest,
     is_read: bool,
     id: RequestId,
@@ -113,14 +114,14 @@ impl<W: World> LwtCall<'_, W> {
         let is_read = self.is_read;
         let (mut redirect, mut failed) = (None, None);
         for redirects in 0..REDIRECTS_MAX {
-            let now = lwt.now();
+            let now = lwt.context.now();
             let sent_after = now.since(request.started);
             let leader = match redirect.take() {
                 // The leader that redirects may reach a node that this one cannot.
                 Some(leader)
-                    if lwt.is_peer_up(leader)
-                        && !lwt.is_rebuilding(leader, request.instance.table)
-                        && !lwt.silence().contains(leader) =>
+                    if lwt.context.is_peer_up(leader)
+                        && !lwt.context.is_rebuilding(leader, request.instance.table)
+                        && !lwt.context.silence.contains(leader) =>
                 {
                     Some(leader)
                 }
@@ -138,12 +139,12 @@ impl<W: World> LwtCall<'_, W> {
                 may_redirect: redirects < HANDOVERS_MAX,
                 epoch: request.metadata.epoch,
                 level: request.level,
-                datacenter: datacenter_bytes(&lwt.identity().datacenter),
+                datacenter: datacenter_bytes(&lwt.context.identity().datacenter),
                 timeout_micros: u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX),
                 kind: kind.clone(),
             };
             // C3 Forward the request to the leader, which may be this node.
-            let answer = if leader == lwt.me() {
+            let answer = if leader == lwt.context.me() {
                 Some(
                     lwt.submit_locally(leader_request, statements.to_vec())
                         .await,
@@ -151,7 +152,7 @@ impl<W: World> LwtCall<'_, W> {
             } else {
                 self.ask_peer(leader, leader_request).await
             };
-            let elapsed = lwt.now().since(request.started);
+            let elapsed = lwt.context.now().since(request.started);
             if request.recorder.is_delayed(elapsed) {
                 record_times(request, leader, answer.as_ref(), sent_after, elapsed);
             }
@@ -163,8 +164,8 @@ impl<W: World> LwtCall<'_, W> {
                 }
                 Answer::RetryWithNewId => {
                     if redirects >= PROMPT_REDIRECTS {
-                        let left = request.deadline.remaining(lwt.now());
-                        Box::pin(lwt.world().sleep(NEW_ID_PAUSE.min(left))).await;
+                        let left = request.deadline.remaining(lwt.context.now());
+                        Box::pin(lwt.context.world.sleep(NEW_ID_PAUSE.min(left))).await;
                     }
                     self.id = lwt.new_request_id();
                     self.was_sent = false;
@@ -185,7 +186,7 @@ impl<W: World> LwtCall<'_, W> {
                     if redirects < HANDOVERS_MAX
                         && !request
                             .deadline
-                            .remaining(lwt.now().after(REPLY_MARGIN))
+                            .remaining(lwt.context.now().after(REPLY_MARGIN))
                             .is_zero() =>
                 {
                     self.tried.push(leader);
@@ -205,7 +206,7 @@ impl<W: World> LwtCall<'_, W> {
             Some(message) => Answer::Failed(message),
             None => Answer::NotApplied(report),
         };
-        Ok((answer, lwt.now().since(request.started)))
+        Ok((answer, lwt.context.now().since(request.started)))
     }
 
     /// Forwards the request to a remote leader. Returns `None` if it is unreachable or gives no valid answer.
@@ -213,9 +214,9 @@ impl<W: World> LwtCall<'_, W> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
-        let call = pin!(lwt.ask_peer(leader, message, until));
+        let call = pin!(lwt.context.ask_peer(leader, message, until));
         let can_bypass = || lwt.can_bypass(&self.request.instance, leader, &self.tried);
-        let reply = lwt.silence().unless(call, can_bypass).await;
+        let reply = lwt.context.silence.unless(call, can_bypass).await;
         match reply.unwrap_or_else(|| {
             Err(PeerFailure::new(
                 FailureReason::Timeout,
@@ -250,17 +251,17 @@ impl<W: World> LwtCall<'_, W> {
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let voters = Voters::of(&self.request.metadata, &self.request.instance)?;
-        let is_up = lwt.liveness_for(self.request.instance.table);
+        let is_up = lwt.context.liveness_for(self.request.instance.table);
         let live = || {
             let live = voters.replicas.iter();
             let live = live.filter(|one| is_up(one.host_id));
             live.filter(|one| !self.tried.contains(&one.host_id))
         };
-        let here = &lwt.identity().datacenter;
+        let here = &lwt.context.identity().datacenter;
         let leader = live().min_by_key(|one| {
             (
-                lwt.is_impaired(one.host_id),
-                lwt.silence().contains(one.host_id),
+                lwt.context.health.is_impaired(one.host_id),
+                lwt.context.silence.contains(one.host_id),
                 one.datacenter != *here,
             )
         });
@@ -280,7 +281,7 @@ impl<W: World> LwtCall<'_, W> {
     /// from a client's retry, and so has not checked the level.
     #[cold]
     fn check_level(&self, mut report: RoundReport) -> Answer {
-        let (request, here) = (self.request, &self.lwt.identity().datacenter);
+        let (request, here) = (self.request, &self.lwt.context.identity().datacenter);
         let holders = &report.hosts;
         match shortfall(
             &request.metadata,

@@ -52,7 +52,7 @@ impl LeaderQueues {
 
 /// Removes a queue if its task panics, so that later requests do not wait forever.
 struct QueueGuard<W: World> {
-    lwt: LwtService<W>,
+    lwt: Arc<LwtService<W>>,
     instance: PaxosInstance,
     /// Whether the queue was removed normally. A new one may exist by now.
     has_ended: bool,
@@ -61,7 +61,7 @@ struct QueueGuard<W: World> {
 impl<W: World> Drop for QueueGuard<W> {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.lwt.inner().leader_queues.lock().remove(&self.instance);
+            self.lwt.leader_queues.lock().remove(&self.instance);
         }
     }
 }
@@ -69,11 +69,11 @@ impl<W: World> Drop for QueueGuard<W> {
 impl<W: World> LwtService<W> {
     /// Executes a request with this node as the partition's leader.
     pub(crate) async fn submit_locally(
-        &self,
+        self: &Arc<Self>,
         request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     ) -> Answer {
-        let now = cluster_micros(self);
+        let now = cluster_micros(&self.context);
         if request.id.micros > now.saturating_add(ID_AHEAD_MAX_MICROS) {
             // The request id is in the future, so the request's ballots and write timestamps would be too. If the cause
             // is that this node's clock is behind, another leader may accept the request.
@@ -86,9 +86,9 @@ impl<W: World> LwtService<W> {
         }
         let timeout = Duration::from_micros(request.timeout_micros);
         let instance = request.instance.clone();
-        let (queued, mut answer_rx) = QueuedRequest::new(request, statements, self.now());
+        let (queued, mut answer_rx) = QueuedRequest::new(request, statements, self.context.now());
         let is_first = {
-            let mut queues = self.inner().leader_queues.lock();
+            let mut queues = self.leader_queues.lock();
             let is_first = !queues.contains_key(&instance);
             let queue = queues.entry(instance.clone()).or_default();
             if queue.len() >= QUEUED_MAX {
@@ -99,10 +99,11 @@ impl<W: World> LwtService<W> {
         };
         if is_first {
             // The future is large, and spawning would copy it several times.
-            self.world()
+            self.context
+                .world
                 .spawn(Box::pin(serve_queue(self.clone(), instance)));
         }
-        let late = pin!(self.world().sleep(timeout));
+        let late = pin!(self.context.world.sleep(timeout));
         if let Either::Left((Ok(answer), _)) = select(&mut answer_rx, late).await {
             return answer;
         }
@@ -114,13 +115,13 @@ impl<W: World> LwtService<W> {
     }
 
     /// Like [`Self::submit_locally`], for a request from a peer.
-    pub(crate) async fn serve_as_leader(&self, request: LeaderRequest) -> Answer {
+    pub(crate) async fn serve_as_leader(self: &Arc<Self>, request: LeaderRequest) -> Answer {
         let mut statements = Vec::new();
         if let RequestKind::Write {
             statements: given, ..
         } = &request.kind
         {
-            let metadata = self.current_metadata();
+            let metadata = self.context.current_metadata();
             for statement in given {
                 match self.plan_again(statement, &metadata) {
                     Ok(plan) => statements.push((plan, bound(&statement.values))),
@@ -139,7 +140,7 @@ impl<W: World> LwtService<W> {
         statement: &Statement,
         metadata: &Metadata,
     ) -> Result<Arc<CachedStatement>, RequestError> {
-        let kept = &self.inner().prepared;
+        let kept = &self.prepared;
         let known = statement.prepared.and_then(|id| kept.get(&id));
         if let Some(known) = known.filter(|known| known.schema_epoch == metadata.schema_epoch) {
             return Ok(known);
@@ -171,7 +172,7 @@ fn bound(values: &[MarkerValue]) -> Vec<BoundValue> {
     values.iter().map(value).collect()
 }
 
-async fn serve_queue<W: World>(lwt: LwtService<W>, instance: PaxosInstance) {
+async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance) {
     let mut queue = QueueGuard {
         lwt,
         instance,
@@ -179,8 +180,8 @@ async fn serve_queue<W: World>(lwt: LwtService<W>, instance: PaxosInstance) {
     };
     let mut rounds = Rounds::new(queue.lwt.clone(), queue.instance.clone());
     loop {
-        let leader_queues = &queue.lwt.inner().leader_queues;
-        let requests = leader_queues.next(&queue.instance, queue.lwt.now());
+        let leader_queues = &queue.lwt.leader_queues;
+        let requests = leader_queues.next(&queue.instance, queue.lwt.context.now());
         if requests.is_empty() {
             queue.has_ended = true;
             return;

@@ -8,20 +8,21 @@ use bytes::Bytes;
 use quorate_data::paxos_state::{Answer, Message, Promise, Reply};
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_types::{FailureReason, HostId};
+use std::sync::Arc;
 
 impl<W: World> LwtService<W> {
     /// Handles an LWT message from a peer.
     pub(crate) async fn handle_lwt_message(
-        &self,
+        self: &Arc<Self>,
         from: HostId,
         message: Bytes,
     ) -> Result<Reply, PeerFailure> {
-        let acceptor = self.replica().acceptor();
+        let acceptor = self.replica.acceptor();
         let message = Message::decode(&message).map_err(PeerFailure::corrupt)?;
         let done = match message {
             Message::Request(request) => {
                 if let Err(behind) = self
-                    .metadata_service()
+                    .metadata_service
                     .wait_for_plan_epoch(from, request.epoch, None)
                     .await
                 {
@@ -30,7 +31,7 @@ impl<W: World> LwtService<W> {
                 return Ok(Reply::Answer(self.serve_as_leader(request).await));
             }
             Message::Prepare(asked) => {
-                self.metadata_service()
+                self.metadata_service
                     .wait_for_plan_epoch(from, asked.epoch, None)
                     .await?;
                 let reads = asked.reads.into_iter().map(ReadCommand::decode);
@@ -44,7 +45,7 @@ impl<W: World> LwtService<W> {
                         .collect::<Result<_, _>>()
                         .map_err(PeerFailure::corrupt)?,
                 };
-                let promise = acceptor.prepare(self.replica(), prepare).await;
+                let promise = acceptor.prepare(&self.replica, prepare).await;
                 promise.map(|promise| {
                     Reply::Promise(Promise {
                         paxos_state: promise.paxos_state,
@@ -57,11 +58,11 @@ impl<W: World> LwtService<W> {
             }
             Message::Propose(asked) => {
                 let mutation = EncodedMutation::decode(asked.mutation)?;
-                self.metadata_service()
+                self.metadata_service
                     .wait_for_plan_epoch(from, mutation.epoch, None)
                     .await?;
                 let accepted =
-                    acceptor.propose(self.replica(), asked.instance, asked.ballot, mutation);
+                    acceptor.propose(&self.replica, asked.instance, asked.ballot, mutation);
                 accepted.await.map(|()| Reply::Accepted)
             }
         };

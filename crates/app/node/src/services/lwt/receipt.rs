@@ -53,7 +53,7 @@ impl<W: World> LwtService<W> {
         let holders = committed
             .filter(|ballot| self.reports_holders(request, ballot.proposer))
             .map(|_| report.hosts.as_slice());
-        let is_up = self.liveness_check();
+        let is_up = self.context.liveness_check();
         // By this time the leader had the replies that it counted.
         let counted = if wrote {
             report.steps.last()
@@ -111,7 +111,7 @@ impl<W: World> LwtService<W> {
             .nodes
             .get(&leader)
             .map_or(Level::FIRST, |node| Level::of_build(&node.build));
-        leader == self.me() || build.max(metadata.level) >= Level::CONSISTENCY
+        leader == self.context.me() || build.max(metadata.level) >= Level::CONSISTENCY
     }
 }
 

@@ -36,7 +36,7 @@ impl From<Refusal> for RoundError {
 
 /// Runs the rounds of one partition.
 pub(super) struct Rounds<W: World> {
-    lwt: LwtService<W>,
+    lwt: Arc<LwtService<W>>,
     instance: PaxosInstance,
     state: LeaderState,
 }
@@ -62,7 +62,7 @@ struct RoundContext {
 }
 
 impl<W: World> Rounds<W> {
-    pub(super) fn new(lwt: LwtService<W>, instance: PaxosInstance) -> Self {
+    pub(super) fn new(lwt: Arc<LwtService<W>>, instance: PaxosInstance) -> Self {
         Self {
             lwt,
             instance,
@@ -74,25 +74,26 @@ impl<W: World> Rounds<W> {
     pub(super) async fn serve(&mut self, mut requests: Vec<Arc<QueuedRequest>>) {
         let mut backoff = Backoff::default();
         loop {
-            let begun = self.lwt.now();
+            let begun = self.lwt.context.now();
             requests.retain(|one| one.is_open(begun));
             if requests.is_empty() {
                 return;
             }
-            let epoch = self.lwt.epoch();
+            let epoch = self.lwt.context.epoch();
             let Err(error) = self.round(&requests).await else {
                 continue;
             };
-            if matches!(&error, RoundError::Behind(hosts) if hosts.contains(&self.lwt.me())) {
+            if matches!(&error, RoundError::Behind(hosts) if hosts.contains(&self.lwt.context.me()))
+            {
                 self.resign(&requests);
             }
             let reaction = self.state.on_error(error, requests.len());
             let backs_off = reaction.backs_off();
             self.react(reaction, &requests, epoch).await;
             if backs_off {
-                let took = self.lwt.now().since(begun);
-                let pause = backoff.pause(took, self.lwt.world().random());
-                self.lwt.world().sleep(pause).await;
+                let took = self.lwt.context.now().since(begun);
+                let pause = backoff.pause(took, self.lwt.context.world.random());
+                self.lwt.context.world.sleep(pause).await;
             }
         }
     }
@@ -104,7 +105,7 @@ impl<W: World> Rounds<W> {
             Reaction::BackOff(Some(why)) => tracing::debug!(why, "a Paxos round failed"),
             Reaction::FetchMetadata(host) => {
                 self.lwt
-                    .metadata_service()
+                    .metadata_service
                     .catch_up_to(host, epoch.next())
                     .await;
             }
@@ -137,11 +138,11 @@ impl<W: World> Rounds<W> {
     /// Redirects requests to a competing leader, if it takes precedence over this node.
     fn hand_over(&self, requests: &[Arc<QueuedRequest>], competitor: HostId) {
         let lwt = &self.lwt;
-        let Ok(voters) = Voters::of(&lwt.current_metadata(), &self.instance) else {
+        let Ok(voters) = Voters::of(&lwt.context.current_metadata(), &self.instance) else {
             return;
         };
         let is_healthy = |host| lwt.is_healthy(host, &self.instance);
-        if voters.should_hand_over(lwt.me(), competitor, is_healthy) {
+        if voters.should_hand_over(lwt.context.me(), competitor, is_healthy) {
             for one in requests {
                 one.answer(|state| state.hand_over(competitor));
             }
@@ -150,15 +151,20 @@ impl<W: World> Rounds<W> {
 
     fn round_context(&self) -> Result<RoundContext, RequestError> {
         let lwt = &self.lwt;
-        let metadata = lwt.current_metadata();
+        let metadata = lwt.context.current_metadata();
         let voters = Voters::of(&metadata, &self.instance)?;
         let table = metadata.table_by_id(self.instance.table);
         let table =
             table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let (me, is_up, latencies) = (lwt.me(), lwt.liveness_for(table.id), lwt.latencies());
+        let (me, is_up, latencies) = (
+            lwt.context.me(),
+            lwt.context.liveness_for(table.id),
+            lwt.context.latencies(),
+        );
         let proximity = |one: &Replica| Proximity {
-            is_impaired: lwt.is_impaired(one.host_id) || lwt.silence().contains(one.host_id),
-            is_remote: one.datacenter != lwt.identity().datacenter,
+            is_impaired: lwt.context.health.is_impaired(one.host_id)
+                || lwt.context.silence.contains(one.host_id),
+            is_remote: one.datacenter != lwt.context.identity().datacenter,
             latency_micros: latencies.mean_micros(one.host_id) as u64,
         };
         let others = self
@@ -170,7 +176,7 @@ impl<W: World> Rounds<W> {
             metadata,
             others,
             voters,
-            since_millis: lwt.write_millis(),
+            since_millis: lwt.context.clock.write_millis(),
         })
     }
 
@@ -187,7 +193,7 @@ impl<W: World> Rounds<W> {
             others,
             ..
         } = round_context;
-        let me = self.lwt.me();
+        let me = self.lwt.context.me();
         if !voters.electorate.contains(me) {
             let why = "this node is not a replica of the partition".to_owned();
             refuse_all(requests, &Answer::Failed(why.clone()));
@@ -199,7 +205,7 @@ impl<W: World> Rounds<W> {
             }
             return Err(RoundError::Failed("too few replicas are up".to_owned()));
         }
-        let (writer, key) = (self.lwt.writer(), &self.instance.key);
+        let (writer, key) = (&self.lwt.writer, &self.instance.key);
         for one in requests {
             if !matches!(one.request.kind, RequestKind::Write { .. }) {
                 continue;
@@ -229,9 +235,9 @@ impl<W: World> Rounds<W> {
         if !self.state.needs_round(items.len()) {
             return Ok(());
         }
-        let clock = u64::try_from(self.lwt.next_timestamp().micros()).unwrap_or(0);
+        let clock = u64::try_from(self.lwt.context.clock.next_timestamp().micros()).unwrap_or(0);
         let ids: Vec<RequestId> = items.iter().map(|item| item.queued.request.id).collect();
-        let round_ballot = self.state.ballot(self.lwt.me(), clock, &ids)?;
+        let round_ballot = self.state.ballot(self.lwt.context.me(), clock, &ids)?;
         let ballot = round_ballot.ballot;
 
         // C4 Prepare.
@@ -278,7 +284,7 @@ impl<W: World> Rounds<W> {
 
     /// Records the time at which a step finished.
     fn step_done(&self, items: &[Item<'_>]) {
-        let now = self.lwt.now();
+        let now = self.lwt.context.now();
         update_all(items, |state| state.on_step_done(now));
     }
 }

@@ -500,7 +500,7 @@ fn lwt_retried_with_same_operation_id_applies_once() {
             .await,
             "true"
         );
-        let id = cluster.node(1).context().time_uuid();
+        let id = cluster.node(1).context().clock.time_uuid();
         let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
         assert_eq!(named(cluster, 1, text, id, false).await, "true");
         for text in [
@@ -530,7 +530,7 @@ fn lwt_retried_with_same_operation_id_applies_once() {
 fn operation_id_cannot_be_reused_for_another_lwt() {
     with_nodes(3, async |cluster| {
         cluster.create_table(3, DAY);
-        let id = cluster.node(1).context().time_uuid();
+        let id = cluster.node(1).context().clock.time_uuid();
         for (text, expected) in [
             (
                 "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
@@ -562,7 +562,7 @@ fn failed_condition_of_a_retried_lwt_is_recorded() {
             let replicas = replicas(cluster, 1);
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
             let operation = Some(Operation {
-                id: cluster.node(1).context().time_uuid(),
+                id: cluster.node(1).context().clock.time_uuid(),
                 is_repeated,
                 // The driver may have done that by itself.
                 may_repeat_silently: !is_repeated,
@@ -603,7 +603,7 @@ fn undecided_condition_failure_is_not_reported_as_final() {
                 });
             }
         };
-        let id = cluster.node(1).context().time_uuid();
+        let id = cluster.node(1).context().clock.time_uuid();
         let repeated = async || {
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
             let operation = Operation {
@@ -761,7 +761,12 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
                 level: LocalQuorum,
                 datacenter: Bytes::from_static(datacenter.as_bytes()),
                 timeout_micros: 10_000_000,
-                ..asked(cluster, &text, leader.context().now_in_seconds().0, false)
+                ..asked(
+                    cluster,
+                    &text,
+                    leader.context().clock.now_in_seconds().0,
+                    false,
+                )
             };
             let answer = leader.lwt().serve_as_leader(ask).await;
             match (datacenter, &answer) {
@@ -780,7 +785,7 @@ fn expiry_is_evaluated_by_the_clock_of_the_clients_node() {
         let leader = cluster.node(replicas(cluster, 1)[0]);
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) USING TTL 10";
         ask(cluster, 1, insert, All).await.unwrap();
-        let now = leader.context().now_in_seconds().0;
+        let now = leader.context().clock.now_in_seconds().0;
         cluster.sleep(Duration::from_secs(20)).await;
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
         let late = leader

@@ -7,6 +7,7 @@ use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use quorate_cluster::{Metadata, MovementChange, MovementStep, ReplicaSet, Transformation};
 use quorate_coordinator::write::WritePlan;
 use quorate_types::{ConsistencyLevel, HostId};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a movement may make writes unavailable before it is aborted.
@@ -14,15 +15,16 @@ const HARM_MAX: Duration = Duration::from_secs(10);
 
 impl<W: World> MovementService<W> {
     /// Aborts harmful movements and replaces metadata replicas, until the node stops.
-    pub(crate) async fn guard_movements(self) {
+    pub(crate) async fn guard_movements(self: Arc<Self>) {
         let mut harmed_since = None;
         loop {
-            self.world().sleep(RETRY_PAUSE).await;
-            let metadata = self.current_metadata();
-            let exchange = metadata.metadata_replica_exchange(self.me(), &liveness::view(&self));
+            self.context.world.sleep(RETRY_PAUSE).await;
+            let metadata = self.context.current_metadata();
+            let exchange = metadata
+                .metadata_replica_exchange(self.context.me(), &liveness::view(&self.context));
             if let Some(exchange) = exchange
                 && let Err(error) = self
-                    .metadata_service()
+                    .metadata_service
                     .commit(Transformation::Nodes(exchange))
                     .await
             {
@@ -32,16 +34,16 @@ impl<W: World> MovementService<W> {
                 harmed_since = None;
                 continue;
             };
-            let since = *harmed_since.get_or_insert(self.now());
+            let since = *harmed_since.get_or_insert(self.context.now());
             // A running node that the movement treats as dead aborts it, because data that only it has would
             // be lost. It waits first, in case it keeps failing.
-            let is_declared_dead = metadata.is_declared_dead(self.me());
+            let is_declared_dead = metadata.is_declared_dead(self.context.me());
             let is_urgent = is_declared_dead && movement.step == MovementStep::Settling;
             if !is_declared_dead && !self.is_harmed_by_movement(&metadata) {
                 harmed_since = None;
                 continue;
             }
-            if !is_urgent && self.now().since(since) < HARM_MAX {
+            if !is_urgent && self.context.now().since(since) < HARM_MAX {
                 continue;
             }
             tracing::warn!(
@@ -53,7 +55,7 @@ impl<W: World> MovementService<W> {
                 movement: movement.id,
             };
             if let Err(error) = self
-                .metadata_service()
+                .metadata_service
                 .commit(Transformation::Movement(abort))
                 .await
             {
@@ -65,11 +67,11 @@ impl<W: World> MovementService<W> {
     /// Returns whether the movement makes writes unavailable that would otherwise succeed, or cannot finish
     /// because nodes have been down for long.
     pub(super) fn is_harmed_by_movement(&self, metadata: &Metadata) -> bool {
-        let is_up = self.liveness_check();
+        let is_up = self.context.liveness_check();
         if metadata.present_nodes().all(|node| is_up(node.host_id)) {
             return false;
         }
-        let here = &self.identity().datacenter;
+        let here = &self.context.identity().datacenter;
         let mut keyspaces = metadata.keyspaces.values();
         keyspaces.any(|keyspace| {
             metadata.moving_sets(keyspace).into_iter().any(|set| {
@@ -85,8 +87,8 @@ impl<W: World> MovementService<W> {
                     ..set.clone()
                 };
                 let is_gone = |host: HostId| {
-                    let liveness = self.liveness();
-                    !is_up(host) && liveness.down_for(host, self.now()) > DOWN_NODE_TIMEOUT
+                    let liveness = &self.context.liveness;
+                    !is_up(host) && liveness.down_for(host, self.context.now()) > DOWN_NODE_TIMEOUT
                 };
                 let is_harmed = levels.any(|(level, here)| {
                     // In a datacenter that is being abandoned, the level is unavailable whichever nodes

@@ -14,7 +14,7 @@ impl<W: World> MovementService<W> {
     /// # Errors
     /// The reason why the change would be rejected.
     pub(crate) fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let next = self.plan_movement(&metadata, change)?.next;
         let mut plan = self.estimate(&next.map_err(PlanError::Refused)?)?;
         plan.epoch = metadata.epoch;
@@ -33,8 +33,8 @@ impl<W: World> MovementService<W> {
         if matches!(change, LayoutChange::Join { .. }) {
             return Err(PlanError::JoinApplied.into());
         }
-        self.metadata_service().catch_up().await;
-        let metadata = self.current_metadata();
+        self.metadata_service.catch_up().await;
+        let metadata = self.context.current_metadata();
         if let Some(planned) = planned {
             metadata.check_plan_epoch(planned)?;
         }
@@ -43,7 +43,7 @@ impl<W: World> MovementService<W> {
         if let Ok(next) = next {
             self.estimate(&next)?;
         }
-        self.metadata_service().commit(entry).await?;
+        self.metadata_service.commit(entry).await?;
         Ok(())
     }
 
@@ -56,22 +56,22 @@ impl<W: World> MovementService<W> {
     ) -> Result<PlannedChange, PlanError> {
         let planner = Planner {
             metadata,
-            liveness: liveness::view(self),
-            local_node: self.as_cluster_node(),
-            num_tokens: self.config().num_tokens,
+            liveness: liveness::view(&self.context),
+            local_node: self.context.cluster.as_cluster_node(),
+            num_tokens: self.context.config.num_tokens,
         };
         planner.plan(change)
     }
 
     /// Checks that the movement for a change of replication or quorum policy can start now.
     pub(crate) fn check_replication(&self, entry: &Transformation) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         // Do not check a movement that is already in progress.
         if let Ok((next, _)) = metadata.apply(entry)
             && id(&next) != id(&metadata)
         {
-            next.check_participants_are_up(self.liveness_check())?;
+            next.check_participants_are_up(self.context.liveness_check())?;
             self.estimate(&next)?;
         }
         Ok(())
@@ -82,9 +82,13 @@ impl<W: World> MovementService<W> {
     fn estimate(&self, next: &Metadata) -> Result<MovementPlan, PlanError> {
         MovementPlan::estimate(
             next,
-            self.me(),
-            |keyspace| self.bytes_of(keyspace),
-            |host| self.gossiped_number(host, ApplicationState::Free),
+            self.context.me(),
+            |keyspace| self.context.bytes_of(keyspace),
+            |host| {
+                self.context
+                    .cluster
+                    .gossiped_number(host, ApplicationState::Free)
+            },
         )
     }
 }

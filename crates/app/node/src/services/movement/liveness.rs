@@ -31,14 +31,14 @@ impl Stalls {
         let mut stopped = lock(&self.0);
         let mut stalled = Vec::new();
         for host in context.current_metadata().nodes.keys().copied() {
-            let is_reported = context.has_condition(host, Condition::DiskStalled);
+            let is_reported = context.health.has_condition(host, Condition::DiskStalled);
             let is_running = context.gossip().is_up(host);
             // The process cannot exit before its disk has taken the last flush.
             let has_shut_down = context
                 .gossip()
                 .endpoint(host)
                 .is_some_and(EndpointState::is_shut_down);
-            let detector = context.silence().detector();
+            let detector = context.silence.detector();
             // A stall that blocks the thread that gossips is never reported. It shows only as a hang.
             let is_stalled = is_reported || !is_running && detector.was_stopped_while_hung(host);
             if is_stalled {
@@ -87,18 +87,18 @@ impl<W: World, F: Fn(HostId) -> bool> LivenessView for LocalView<'_, W, F> {
         let gossip = self.context.gossip();
         let mut peers = gossip.peers();
         let known = peers.find(|(peer, ..)| *peer == host);
-        known.is_some_and(|(.., verdict)| verdict.phi < self.context.config().phi_threshold)
+        known.is_some_and(|(.., verdict)| verdict.phi < self.context.config.phi_threshold)
     }
 
     fn down_for(&self, host: HostId) -> Duration {
         let now = self.context.now();
         match self.stopped.get(&host) {
             Some(since) if now.since(*since) > RESTART_TIMEOUT => Duration::MAX,
-            _ => self.context.liveness().down_for(host, now),
+            _ => self.context.liveness.down_for(host, now),
         }
     }
 
     fn up_for(&self, host: HostId) -> Duration {
-        self.context.liveness().up_for(host, self.context.now())
+        self.context.liveness.up_for(host, self.context.now())
     }
 }

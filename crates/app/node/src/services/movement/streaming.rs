@@ -31,7 +31,7 @@ impl<W: World> MovementService<W> {
         let step = (movement, MovementStep::Copying);
         while let Some((metadata, set)) = self.moving(step, table, range)? {
             if is_paused(&metadata) {
-                self.wait_while_paused().await;
+                self.context.wait_while_paused().await;
                 continue;
             }
             if set
@@ -47,11 +47,11 @@ impl<W: World> MovementService<W> {
                 ..ReadCommand::all_of(
                     (table.id, metadata.epoch),
                     ReadTarget::Copy(range),
-                    self.expiry_time(),
+                    self.context.clock.expiry_time(),
                     PAGE_BYTES,
                 )
             };
-            let streamed = match self.replica().keeps_diverting(table.id).await {
+            let streamed = match self.replica.keeps_diverting(table.id).await {
                 Ok(true) => self.ingest_pages(&set.natural, command).await,
                 Ok(false) => self.log_page(&set.natural, &command).await,
                 Err(error) => Err(StorageError::Engine(error).into()),
@@ -73,19 +73,21 @@ impl<W: World> MovementService<W> {
     ) -> Result<Option<Position>, MovementError> {
         let page = self.read_page(sources, command).await?;
         let bytes = page.bytes();
-        let pieces =
-            |copied| self.split_mutation(Mutation::of_copy(command.table, command.epoch, copied));
+        let pieces = |copied| {
+            self.context
+                .split_mutation(Mutation::of_copy(command.table, command.epoch, copied))
+        };
         let pieces = page
             .partitions
             .into_iter()
             .flat_map(pieces)
             .map(Into::into)
             .collect();
-        self.replica()
+        self.replica
             .apply_all(pieces)
             .await
             .map_err(StorageError::Engine)?;
-        self.progress_tracker().record_page(
+        self.progress_tracker.record_page(
             command.table,
             command.target.tokens(),
             [&command.after, &page.stopped_at],
@@ -101,22 +103,27 @@ impl<W: World> MovementService<W> {
         sources: &[Arc<Replica>],
         mut command: ReadCommand,
     ) -> Result<Option<Position>, MovementError> {
+        let context = &self.context;
         let mut next = Some(self.read_page(sources, &command).await?);
-        let (mut ingestion, mut total) = (self.engine().ingest((command.table, command.epoch)), 0);
+        let (mut ingestion, mut total) =
+            (context.engine().ingest((command.table, command.epoch)), 0);
         while let Some(page) = next.take() {
             let bytes = page.bytes();
             ingestion
                 .add(page.partitions)
                 .await
                 .map_err(StorageError::Engine)?;
-            self.progress_tracker().record_page(
+            self.progress_tracker.record_page(
                 command.table,
                 command.target.tokens(),
                 [&command.after, &page.stopped_at],
                 bytes,
             );
             (command.after, total) = (page.stopped_at, total + bytes as u64);
-            if command.after.is_some() && total < INGESTION_BYTES && self.epoch() == command.epoch {
+            if command.after.is_some()
+                && total < INGESTION_BYTES
+                && context.epoch() == command.epoch
+            {
                 next = self.read_page(sources, &command).await.ok();
             }
         }
@@ -131,23 +138,24 @@ impl<W: World> MovementService<W> {
         command: &ReadCommand,
     ) -> Result<DataReply, MovementError> {
         let mut failed = MovementError::NoSource;
-        let is_up = self.liveness_for(command.table);
+        let is_up = self.context.liveness_for(command.table);
         let mut sources: Vec<_> = sources
             .iter()
             .filter(|source| is_up(source.host_id))
             .collect();
         // A silent source would delay every page by the timeout.
-        sources.sort_by_key(|source| self.silence().contains(source.host_id));
+        sources.sort_by_key(|source| self.context.silence.contains(source.host_id));
         for source in sources {
-            let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
+            let deadline = Deadline(self.context.now().after(PAGE_TIMEOUT));
             match self
-                .replica()
+                .replica
                 .read_from(source.host_id, command, deadline)
                 .await
             {
                 Ok(page) => return Ok(page),
                 Err(failure) => {
-                    failed = MovementError::Replica(self.name_peer_in(source.host_id, failure));
+                    failed =
+                        MovementError::Replica(self.context.name_peer_in(source.host_id, failure));
                 }
             }
         }

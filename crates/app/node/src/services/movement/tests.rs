@@ -228,7 +228,7 @@ fn the_pieces_of_a_large_row_are_queued_one_at_a_time() {
         let command = ReadCommand::all_of(
             (table, metadata.epoch),
             ReadTarget::Copy(range),
-            node.movements().expiry_time(),
+            node.context().clock.expiry_time(),
             1,
         );
         let streamed = node.movements().log_page(&replicas.natural, &command);

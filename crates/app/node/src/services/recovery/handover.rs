@@ -20,13 +20,12 @@ const LAG_CHECKS: u32 = 12;
 impl<W: World> Recovery<W> {
     /// Returns whether every range of a table has its other replicas ready to take this node's rows.
     pub(super) fn can_hand_over(&self, table: TableId) -> bool {
-        let metadata = self.service.current_metadata();
+        let context = &self.service.context;
+        let metadata = context.current_metadata();
         metadata.table_by_id(table).is_some_and(|schema| {
             metadata.ranges_of(schema).iter().all(|(_, set)| {
-                !set.contains(self.service.me())
-                    || Sources::of(&self.service, table, set)
-                        .recipients()
-                        .is_some()
+                !set.contains(context.me())
+                    || Sources::of(context, table, set).recipients().is_some()
             })
         })
     }
@@ -42,16 +41,16 @@ impl<W: World> Recovery<W> {
             return Err(RecoveryError::NoRecipients);
         }
         while let Some(rest) = left {
-            let metadata = service.current_metadata();
+            let metadata = service.context.current_metadata();
             let Some((mut range, set)) = first_part(&metadata, table, rest) else {
                 break;
             };
-            if set.contains(service.me()) {
-                let others = Sources::of(service, table, &set)
+            if set.contains(service.context.me()) {
+                let others = Sources::of(&service.context, table, &set)
                     .recipients()
                     .ok_or(RecoveryError::NoRecipients)?;
                 let session = self.session(table, metadata.epoch, others);
-                if service.fence().is_recovering(table, range) {
+                if service.context.fence.is_recovering(table, range) {
                     range = watermark::adopt(&session, range).await?;
                 }
                 for part in session.repair_readable_parts(range).await? {
@@ -87,20 +86,20 @@ impl<W: World> Recovery<W> {
         };
         readable.repair(&mut Some(part), None).await?;
         let mut others = readable.hosts;
-        let is_readable_here = others.contains(&service.me());
-        others.retain(|host| *host != service.me());
+        let is_readable_here = others.contains(&service.context.me());
+        others.retain(|host| *host != service.context.me());
         let has_other_copies = unreadable <= 1 && !others.is_empty();
-        if !has_other_copies && service.fence().accepts_loss_in(session.table) {
+        if !has_other_copies && service.context.fence.accepts_loss_in(session.table) {
             // The consent does not survive a restart, so the record must be durable before the rows are discarded.
-            let losses = service.loss_store();
+            let losses = &service.context.loss_store;
             losses.record(
-                &service.current_metadata(),
+                &service.context.current_metadata(),
                 session.table,
                 part,
-                service.me(),
+                service.context.me(),
             );
             losses
-                .persist(service.world())
+                .persist(&service.context.world)
                 .await
                 .map_err(StorageError::from)?;
             return Ok(());
@@ -120,17 +119,19 @@ impl<W: World> Recovery<W> {
     async fn is_any_current(&self, hosts: &[HostId], table: TableId) -> bool {
         let service = &self.service;
         // The fence is at least this old.
-        let bound = service.config().write_timeout;
-        service.want_bound(table, bound / 2);
+        let bound = service.context.config.write_timeout;
+        service.context.lag.want_bound(table, bound / 2);
         for _ in 0..LAG_CHECKS {
             if hosts.iter().any(|host| {
                 service
+                    .context
+                    .lag
                     .peer_lag(*host, table)
                     .is_some_and(|lag| lag < bound)
             }) {
                 return true;
             }
-            service.world().sleep(bound / 4).await;
+            service.context.world.sleep(bound / 4).await;
         }
         false
     }

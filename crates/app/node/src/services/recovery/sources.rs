@@ -70,7 +70,7 @@ impl<'a, W: World> Sources<'a, W> {
         let context = self.context;
         // Repair skips the rows that a source cannot read. Only an ordinary rebuild has handed those over before.
         let may_skip_last_copy =
-            context.fence().is_raised() || context.fence().accepts_loss_in(self.table);
+            context.fence.is_raised() || context.fence.accepts_loss_in(self.table);
         let classify = |host| {
             if may_skip_last_copy && context.is_corrupt(host, self.table) {
                 Source::Incomplete
@@ -78,7 +78,7 @@ impl<'a, W: World> Sources<'a, W> {
                 self.classify(host)
             }
         };
-        let losses = context.loss_store();
+        let losses = &context.loss_store;
         if self.satisfy(sources_cover_quorums, classify) {
             losses.record_replica_loss(metadata, self.table, self.set);
         } else {
@@ -113,7 +113,7 @@ impl<'a, W: World> Sources<'a, W> {
     /// Returns the other replicas if all of them can take this node's readable rows now.
     pub(super) fn recipients(&self) -> Option<Vec<HostId>> {
         let context = self.context;
-        let is_recovering = context.fence().is_recovering(self.table, TokenRange::FULL);
+        let is_recovering = context.fence.is_recovering(self.table, TokenRange::FULL);
         let mut recipients = Vec::new();
         for host in self.others() {
             match self.classify(host) {
@@ -122,7 +122,7 @@ impl<'a, W: World> Sources<'a, W> {
                 Source::Incomplete if is_recovering => {}
                 // The operator has given up the writes that only this replica has.
                 Source::Incomplete
-                    if context.fence().accepts_loss_of(host) && !is_reachable(context, host) => {}
+                    if context.fence.accepts_loss_of(host) && !is_reachable(context, host) => {}
                 Source::Incomplete | Source::Unreachable => return None,
             }
             if !is_reachable(context, host) {
@@ -133,7 +133,7 @@ impl<'a, W: World> Sources<'a, W> {
             let goes_first = host < context.me()
                 && context.is_corrupt(host, self.table)
                 && (!is_recovering || self.classify(host) == Source::Incomplete);
-            if goes_first || context.is_full(host) {
+            if goes_first || context.health.is_full(host) {
                 return None;
             }
             recipients.push(host);

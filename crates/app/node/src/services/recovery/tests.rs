@@ -23,7 +23,7 @@ fn exchange_gossip(cluster: &TestCluster, numbers: [u32; 2]) {
     let address = |at: usize| nodes[at].identity().internode.clone();
     let (now, wall) = (
         nodes[0].now(),
-        WallSeconds(nodes[0].context().unix_millis() / 1_000),
+        WallSeconds(nodes[0].context().clock.unix_millis() / 1_000),
     );
     let first = nodes[0]
         .context()
@@ -53,7 +53,7 @@ fn recovery_of(cluster: &TestCluster, number: u32) -> Recovery<TestWorld> {
 
 fn raise_fence(cluster: &TestCluster, number: u32) {
     let cause = Cause::LostWrites("restored".to_owned());
-    cluster.node(number).context().fence().raise(cause);
+    cluster.node(number).context().fence.raise(cause);
 }
 
 /// Fences some of three nodes, and lets the others know.
@@ -77,7 +77,7 @@ async fn set_watermark(
     range: TokenRange,
 ) -> Result<(), PeerFailure> {
     let node = cluster.node(number);
-    let clock_secs = node.context().now_in_seconds().0;
+    let clock_secs = node.context().clock.now_in_seconds().0;
     let set = RangeCommand::SetWatermark(WatermarkReport {
         purge_before_secs: clock_secs - 5_000,
         age_secs: 4_000,
@@ -109,7 +109,7 @@ async fn restore_deleted_row(cluster: &TestCluster, restored: &[u32]) -> TokenRa
 /// Repairs the table on a fenced node. Fails if that does not end.
 async fn recover(cluster: &TestCluster, number: u32) {
     let mut recovery = recovery_of(cluster, number);
-    let (_, attempt) = recovery.service.fence().cause().unwrap();
+    let (_, attempt) = recovery.service.context.fence.cause().unwrap();
     let repair = Box::pin(recovery.repair(vec![cluster.table().id], &[], attempt));
     let first = select(repair, Box::pin(cluster.sleep(10 * RETRY_PAUSE))).await;
     assert!(matches!(first, Either::Left(_)), "node {number} is stuck");
@@ -117,7 +117,10 @@ async fn recover(cluster: &TestCluster, number: u32) {
 
 async fn assert_no_rows(cluster: &TestCluster) {
     for node in cluster.nodes() {
-        let (epoch, now) = (node.context().epoch(), node.context().now_in_seconds());
+        let (epoch, now) = (
+            node.context().epoch(),
+            node.context().clock.now_in_seconds(),
+        );
         let target = ReadTarget::Range(TokenRange::FULL);
         let command = ReadCommand::all_of((cluster.table().id, epoch), target, now, u32::MAX);
         for partition in node.engine().read(command).await.unwrap().partitions {
@@ -314,7 +317,7 @@ fn deferred_table_refuses_a_newer_watermark() {
         let row = restore_deleted_row(cluster, &[1]).await;
         fence(cluster, &[1]);
         let mut recovery = recovery_of(cluster, 1);
-        let (_, attempt) = recovery.service.fence().cause().unwrap();
+        let (_, attempt) = recovery.service.context.fence.cause().unwrap();
         recovery
             .repair(Vec::new(), &[cluster.table().id], attempt)
             .await;
@@ -354,17 +357,17 @@ fn read_that_was_planned_before_a_rebuild_does_not_see_the_emptied_table() {
         let repair = ReadCommand::all_of(
             (table, context.epoch()),
             target,
-            context.now_in_seconds(),
+            context.clock.now_in_seconds(),
             u32::MAX,
         );
         let mut query = repair.clone();
         query.limits.tombstones = 100_000;
         context
-            .fence()
+            .fence
             .raise(Cause::Table(table, "corrupt".to_owned()));
         node.replica().read_locally(query.clone()).await.unwrap();
         context
-            .fence()
+            .fence
             .prepare_to_delete_rows(node.world())
             .await
             .unwrap();
@@ -383,7 +386,7 @@ fn restarted_node_remembers_that_recovery_has_deleted_rows() {
         recover(cluster, 1).await;
         cluster.restart(1).await;
         let node = cluster.node(1);
-        let fence = node.context().fence();
+        let fence = &node.context().fence;
         assert!(fence.has_emptied(cluster.table().id));
         assert_eq!(fence.cause().unwrap().0.description(), "restored");
     });

@@ -48,8 +48,12 @@ pub(super) async fn adopt<W: World>(
     let comparer = session.comparer;
     let (range, states) = uniform_part(session, range).await?;
     let replicas = || session.hosts.iter().copied().zip(&states);
-    let newest = replicas()
-        .max_by_key(|(host, state)| (state.watermark.purge_before_secs, !comparer.is_full(*host)));
+    let newest = replicas().max_by_key(|(host, state)| {
+        (
+            state.watermark.purge_before_secs,
+            !comparer.context.health.is_full(*host),
+        )
+    });
     let Some((keeper, newest)) = newest.map(|(host, state)| (host, state.watermark)) else {
         return Ok(range);
     };
@@ -57,10 +61,11 @@ pub(super) async fn adopt<W: World>(
         if state.watermark.purge_before_secs >= newest.purge_before_secs {
             continue;
         }
-        if host == comparer.me() {
+        if host == comparer.context.me() {
             comparer
-                .fence()
-                .prepare_to_delete_rows(comparer.world())
+                .context
+                .fence
+                .prepare_to_delete_rows(&comparer.context.world)
                 .await?;
             let handed_over = send_recent_writes(session, range, keeper, newest).await;
             match handed_over {
@@ -69,7 +74,7 @@ pub(super) async fn adopt<W: World>(
                 _ => clear(session, range, newest).await?,
             }
         } else if state.is_recovering {
-            let name = comparer.named(host);
+            let name = comparer.context.cluster.named(host);
             return Err(RecoveryError::SourceOutdated { name, part: range });
         }
     }
@@ -84,7 +89,7 @@ async fn send_recent_writes<W: World>(
     missed: WatermarkReport,
 ) -> Result<(), PeerFailure> {
     let comparer = session.comparer;
-    let metadata = comparer.current_metadata();
+    let metadata = comparer.context.current_metadata();
     let grace_secs = metadata
         .table_by_id(session.table)
         .map_or(0, |table| comparer.replica().grace_secs(table));
@@ -94,7 +99,7 @@ async fn send_recent_writes<W: World>(
     };
     let mut command = session.command(ReadTarget::Copy(range));
     loop {
-        let read_at = comparer.expiry_time();
+        let read_at = comparer.context.clock.expiry_time();
         let page = comparer.replica().read_locally(command.clone()).await?;
         let mut mutations = Vec::new();
         for mut partition in page.partitions {
@@ -117,7 +122,7 @@ async fn send_recent_writes<W: World>(
             .buffer_unordered(WRITES_AT_ONCE)
             .try_collect::<()>()
             .await;
-        sent.map_err(|failure| comparer.name_peer_in(keeper, failure))?;
+        sent.map_err(|failure| comparer.context.name_peer_in(keeper, failure))?;
         command.after = page.stopped_at;
         if command.after.is_none() {
             break;
@@ -175,8 +180,8 @@ async fn clear<W: World>(
         .clear(BTreeMap::from([(table, vec![range])]))
         .await?;
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
-    let now = node.now_in_seconds().0;
-    let ahead_secs = now.saturating_sub(node.expiry_time().0);
+    let now = node.context.clock.now_in_seconds().0;
+    let ahead_secs = now.saturating_sub(node.context.clock.expiry_time().0);
     let report = WatermarkReport {
         age_secs: newest.age_secs.saturating_add(ahead_secs),
         clock_secs: now,

@@ -16,6 +16,7 @@ use quorate_engine::Engine;
 use quorate_lag::{GapMark, LagRequest, Wire};
 use quorate_repair::{RangeRepair, merged_ranges, repaired_part};
 use quorate_types::{HostId, TableId, TokenRange};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The limits of the pause between passes over the gaps. It doubles after each failure.
@@ -29,7 +30,8 @@ const SMALL_TABLE_BYTES: u64 = 8 << 20;
 impl<W: World> RepairService<W> {
     /// Returns whether barriers can succeed, without which no gap can be closed.
     fn can_close_gaps(&self) -> bool {
-        let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
+        let context = &self.context;
+        let (metadata, is_up) = (context.current_metadata(), context.liveness_check());
         metadata.level >= Level::CONSISTENCY
             && metadata.present_nodes().all(|node| is_up(node.host_id))
     }
@@ -71,7 +73,7 @@ impl<W: World> RepairService<W> {
     async fn ask_all<T: Wire + Default>(&self, hosts: &[HostId], request: LagRequest) -> Vec<T> {
         let calls: Vec<_> = hosts
             .iter()
-            .map(|host| self.0.barriers.ask(*host, request.clone()))
+            .map(|host| self.barriers.ask(*host, request.clone()))
             .collect();
         join_all(calls)
             .await
@@ -95,8 +97,7 @@ impl<W: World> RepairService<W> {
         let calls: Vec<_> = marks
             .into_iter()
             .map(|(host, mark)| {
-                self.0
-                    .barriers
+                self.barriers
                     .ask(host, LagRequest::Close((table, range), mark))
             })
             .collect();
@@ -104,13 +105,14 @@ impl<W: World> RepairService<W> {
     }
 
     /// Repairs this replica's gaps in the tables that use bounded reads or sessions, until the node stops.
-    pub(crate) async fn repair_gaps(self) {
+    pub(crate) async fn repair_gaps(self: Arc<Self>) {
+        let context = &self.context;
         let mut pause = PAUSE_MIN;
-        while !self.requests().is_stopping() {
+        while !context.requests.is_stopping() {
             let tables = self.urgent_tables();
             if tables.is_empty() {
                 pause = PAUSE_MIN;
-                self.lag().repair_due.notified().await;
+                context.lag.repair_due().await;
             } else if self.can_close_gaps() {
                 let mut is_complete = true;
                 for table in tables {
@@ -121,53 +123,44 @@ impl<W: World> RepairService<W> {
                 } else {
                     PAUSE_MAX.min(2 * pause)
                 };
-                self.world().sleep(pause).await;
+                context.world.sleep(pause).await;
             } else {
-                self.world().sleep(self.config().gossip_interval).await;
+                context.world.sleep(context.config.gossip_interval).await;
             }
         }
     }
 
     fn urgent_tables(&self) -> Vec<TableId> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let has_bound = |table| {
             metadata
                 .table_by_id(table)
                 .is_some_and(|table| table.options.consistency.max_staleness.is_some())
         };
-        let (state, now) = self.lag_state();
-        let tables = state
-            .tracker
-            .tables_with_gap()
-            .into_iter()
-            .map(|(table, _)| table);
-        tables
-            .filter(|table| state.demand.is_in_use(*table, now) || has_bound(*table))
-            .collect()
+        self.context.lag.urgent_tables(has_bound)
     }
 
     /// Tries to repair each gap of a table once. Returns whether all attempts succeeded.
     async fn repair_gaps_of(&self, table: TableId) -> bool {
-        let (metadata, stats) = (self.current_metadata(), self.engine().table_stats(table));
+        let (metadata, stats) = (
+            self.context.current_metadata(),
+            self.context.engine().table_stats(table),
+        );
         let ring = if stats.bytes_on_disk + stats.memtable_bytes < SMALL_TABLE_BYTES {
             merged_ranges(metadata.ranges_by_id(table))
         } else {
             metadata.ranges()
         };
-        let mut gaps = self
-            .lag_state()
-            .0
-            .tracker
-            .gaps_by_range(table, &ring)
-            .concat();
+        let mut gaps = self.context.lag.gaps(table, &ring);
         // The other replicas often have the same gaps. In random order, they rarely repair the same one at once.
-        gaps.sort_by_cached_key(|_| self.world().random());
+        gaps.sort_by_cached_key(|_| self.context.world.random());
         let (mut failures, mut is_complete) = (0, true);
         for range in gaps {
-            if failures == FAILURES_MAX || self.requests().is_stopping() {
+            if failures == FAILURES_MAX || self.context.requests.is_stopping() {
                 break;
             }
-            if self.gap_in(table, range).is_none() || self.repair_gap(&metadata, table, range).await
+            if self.context.lag.gap_in(table, range).is_none()
+                || self.repair_gap(&metadata, table, range).await
             {
                 failures = 0;
             } else {
@@ -183,14 +176,16 @@ impl<W: World> RepairService<W> {
         let Some(set) = metadata.replicas_in(table, part.end()) else {
             return true;
         };
-        let plan = RangeRepair::new(part)
-            .plan_session(&set, self.liveness_for(table), |host| self.is_full(host));
+        let plan =
+            RangeRepair::new(part).plan_session(&set, self.context.liveness_for(table), |host| {
+                self.context.health.is_full(host)
+            });
         if !plan.advances_watermark {
             return false;
         }
         let session = RepairSession {
             read_only: plan.read_only,
-            comparer: self.comparer(),
+            comparer: &self.comparer,
             table,
             epoch: metadata.epoch,
             hosts: plan.hosts,

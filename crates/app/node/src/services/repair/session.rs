@@ -34,7 +34,6 @@ use quorate_repair::{
 use quorate_types::{
     Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token, TokenRange,
 };
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,10 +83,10 @@ impl<W: World> RepairSession<'_, W> {
         gc_grace_secs: Option<u32>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
-        let me = self.comparer.me();
+        let me = self.comparer.context.me();
         if self.trigger != RepairTrigger::Requested
             && self.hosts.contains(&me)
-            && self.comparer.is_rebuilding(me, self.table)
+            && self.comparer.context.is_rebuilding(me, self.table)
         {
             // Peers refuse in the same way. An emptied table must not count as a copy of the range.
             return Err(PeerFailure::new(
@@ -126,12 +125,13 @@ impl<W: World> RepairSession<'_, W> {
     }
 
     async fn compare(&self, left: &mut Option<TokenRange>) -> Result<u64, PeerFailure> {
+        let context = &self.comparer.context;
         left.take_if(|_| self.hosts.len() < 2);
         let mut repaired = 0;
         let mut pager = PaxosPager::default();
         let mut after = None;
         while let Some(range) = *left {
-            let (begun, read_at) = (self.comparer.now(), self.comparer.expiry_time());
+            let (begun, read_at) = (context.now(), context.clock.expiry_time());
             // CM1
             let read = self.read_paxos_state(range, after.clone(), pager.partitions());
             let page = match read.await {
@@ -144,7 +144,7 @@ impl<W: World> RepairSession<'_, W> {
                     return Err(failure);
                 }
             };
-            pager.on_success(self.comparer.now().since(begun), self.page_limits());
+            pager.on_success(context.now().since(begun), self.page_limits());
             if let Some(part) = page.covered(range) {
                 // A replica that has no Paxos state covers the whole range with one page, so track the progress by rows.
                 let is_in_sync = page.repairs(self.table, self.epoch, &self.hosts).is_empty();
@@ -163,15 +163,12 @@ impl<W: World> RepairSession<'_, W> {
     }
 
     fn page_limits(&self) -> PageLimits {
-        PageLimits::of(
-            &self.comparer.current_metadata(),
-            self.comparer.me(),
-            &self.hosts,
-        )
+        let context = &self.comparer.context;
+        PageLimits::of(&context.current_metadata(), context.me(), &self.hosts)
     }
 
     pub(crate) fn command(&self, target: ReadTarget) -> ReadCommand {
-        let now = self.comparer.expiry_time();
+        let now = self.comparer.context.clock.expiry_time();
         ReadCommand::all_of(
             (self.table, self.epoch),
             target,
@@ -181,7 +178,7 @@ impl<W: World> RepairSession<'_, W> {
     }
 
     pub(crate) fn deadline(&self) -> Deadline {
-        Deadline(self.comparer.now().after(PAGE_TIMEOUT))
+        Deadline(self.comparer.context.now().after(PAGE_TIMEOUT))
     }
 
     async fn read_one(
@@ -194,7 +191,7 @@ impl<W: World> RepairSession<'_, W> {
             .replica()
             .read_from(host, command, self.deadline())
             .await;
-        read.map_err(|failure| self.comparer.name_peer_in(host, failure))
+        read.map_err(|failure| self.comparer.context.name_peer_in(host, failure))
     }
 
     pub(crate) async fn ask(
@@ -202,8 +199,9 @@ impl<W: World> RepairSession<'_, W> {
         host: HostId,
         request: PeerRequest,
     ) -> Result<PeerReply, PeerFailure> {
-        let asked = self.comparer.ask_peer(host, request, self.deadline()).await;
-        asked.map_err(|failure| self.comparer.name_peer_in(host, failure))
+        let context = &self.comparer.context;
+        let asked = context.ask_peer(host, request, self.deadline()).await;
+        asked.map_err(|failure| context.name_peer_in(host, failure))
     }
 
     /// Reads a page from every replica.
@@ -226,8 +224,8 @@ impl<W: World> RepairSession<'_, W> {
             Ok::<_, PeerFailure>((reply.digest(command), reply))
         };
         let mut known = Vec::new();
-        if self.hosts.contains(&self.comparer.me()) {
-            known.push(read(self.comparer.me()).await?);
+        if self.hosts.contains(&self.comparer.context.me()) {
+            known.push(read(self.comparer.context.me()).await?);
         }
         let mut replies = Vec::new();
         for (host, (reported, _)) in self.hosts.iter().zip(digests) {
@@ -248,11 +246,11 @@ impl<W: World> RepairSession<'_, W> {
         command: &ReadCommand,
     ) -> Result<(Vec<PageDigest>, LocalPage), PeerFailure> {
         let asked = self.hosts.iter().map(async |host| {
-            if *host == self.comparer.me() {
-                let begun = self.comparer.now();
+            if *host == self.comparer.context.me() {
+                let begun = self.comparer.context.now();
                 let reply = self.read_one(*host, command).await?;
                 let (bytes, digest) = (reply.bytes(), reply.digest(command));
-                let took = self.comparer.now().since(begun);
+                let took = self.comparer.context.now().since(begun);
                 return Ok((Some(LocalPage { bytes, took }), (digest, reply.stopped_at)));
             }
             match self
@@ -283,10 +281,10 @@ impl<W: World> RepairSession<'_, W> {
         let mut pager = RowPager::new(command.limits.reply_bytes);
         let mut repaired = 0;
         loop {
-            command.now = self.comparer.expiry_time();
+            command.now = self.comparer.context.clock.expiry_time();
             command.limits.reply_bytes = pager.bytes();
             let (digests, own) = self.digests(&command).await?;
-            let compared_at = self.comparer.now();
+            let compared_at = self.comparer.context.now();
             let stopped_at = match pager.on_digests(&digests, self.page_limits()) {
                 PageAction::Advance(stopped_at) => stopped_at,
                 PageAction::Retry => continue,
@@ -298,16 +296,17 @@ impl<W: World> RepairSession<'_, W> {
             };
             match self.trigger {
                 RepairTrigger::Background => {
-                    let pause = throttle_pause(own.took + self.comparer.now().since(compared_at));
-                    self.comparer.world().sleep(pause).await;
+                    let pause =
+                        throttle_pause(own.took + self.comparer.context.now().since(compared_at));
+                    self.comparer.context.world.sleep(pause).await;
                 }
                 RepairTrigger::Requested | RepairTrigger::Restore => {}
                 RepairTrigger::PostStreaming => {
                     let page = [&command.after, &stopped_at];
                     self.comparer
-                        .progress_tracker()
+                        .progress_tracker
                         .record_page(self.table, range, page, own.bytes);
-                    self.comparer.wait_while_paused().await;
+                    self.comparer.context.wait_while_paused().await;
                 }
             }
             let Some(position) = &stopped_at else {
@@ -328,7 +327,8 @@ impl<W: World> RepairSession<'_, W> {
         let replies = self.read_unknown(command, digests).await?;
         let merged = merge_replies(command, &replies).map_err(PeerFailure::corrupt)?;
         let mut by_host = self.hosts.iter().zip(&merged.repairs);
-        if by_host.any(|(host, lacking)| *host != self.comparer.me() && !lacking.is_empty()) {
+        if by_host.any(|(host, lacking)| *host != self.comparer.context.me() && !lacking.is_empty())
+        {
             self.recheck_watermarks(command.target.tokens()).await?;
         }
         let repairs = self.hosts.iter().zip(merged.repairs);
@@ -364,7 +364,7 @@ impl<W: World> RepairSession<'_, W> {
             .replica()
             .send_repair(host, repair, read_at, self.deadline());
         sent.await
-            .map_err(|failure| self.comparer.name_peer_in(host, failure))
+            .map_err(|failure| self.comparer.context.name_peer_in(host, failure))
     }
 
     /// Reads the Paxos state of the next partitions of a range from all replicas.
@@ -397,41 +397,26 @@ impl<W: World> RepairSession<'_, W> {
 }
 
 /// The services that a repair session calls.
-#[derive(Clone)]
-pub(crate) struct RangeComparer<W: World>(Arc<RangeComparerInner<W>>);
-
-struct RangeComparerInner<W: World> {
-    context: NodeContext<W>,
-    replica: LocalReplica<W>,
-    progress_tracker: ProgressTracker<W>,
-}
-
-impl<W: World> Deref for RangeComparer<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
+pub(crate) struct RangeComparer<W: World> {
+    pub(crate) context: Arc<NodeContext<W>>,
+    replica: Arc<LocalReplica<W>>,
+    progress_tracker: Arc<ProgressTracker<W>>,
 }
 
 impl<W: World> RangeComparer<W> {
     pub(crate) fn new(
-        context: &NodeContext<W>,
-        replica: &LocalReplica<W>,
-        progress_tracker: &ProgressTracker<W>,
-    ) -> Self {
-        Self(Arc::new(RangeComparerInner {
+        context: &Arc<NodeContext<W>>,
+        replica: &Arc<LocalReplica<W>>,
+        progress_tracker: &Arc<ProgressTracker<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             context: context.clone(),
             replica: replica.clone(),
             progress_tracker: progress_tracker.clone(),
-        }))
+        })
     }
 
-    pub(crate) fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn progress_tracker(&self) -> &ProgressTracker<W> {
-        &self.0.progress_tracker
+    pub(crate) fn replica(&self) -> &Arc<LocalReplica<W>> {
+        &self.replica
     }
 }

@@ -22,15 +22,17 @@ pub struct RepairStatus {
 impl<W: World> RepairService<W> {
     /// Returns the repair status of the ranges of a table that this node shares with other replicas.
     pub(crate) fn status(&self, table: &TableSchema) -> RepairStatus {
-        let metadata = self.current_metadata();
+        let context = &self.context;
+        let metadata = context.current_metadata();
         let ranges = metadata.ranges_of(table).into_iter();
-        let shared = ranges.filter(|(_, set)| set.is_natural(self.me()) && set.natural.len() > 1);
-        let (is_up, now) = (self.liveness_check(), self.now_in_seconds());
+        let shared =
+            ranges.filter(|(_, set)| set.is_natural(context.me()) && set.natural.len() > 1);
+        let (is_up, now) = (context.liveness_check(), context.clock.now_in_seconds());
         let mut status = RepairStatus::default();
         let mut why = BTreeSet::new();
         for (range, set) in shared {
             status.ranges += 1;
-            let watermark = self.replica().newest_watermark(table.id, range);
+            let watermark = self.replica.newest_watermark(table.id, range);
             if watermark.received_at == NowInSeconds::default() {
                 status.unproved += 1;
             } else {
@@ -38,7 +40,7 @@ impl<W: World> RepairService<W> {
                 status.oldest_secs = status.oldest_secs.max(Some(age));
             }
             why.extend(
-                self.replica()
+                self.replica
                     .repair_state()
                     .failures()
                     .get(&(table.id, range.end()))
@@ -49,10 +51,13 @@ impl<W: World> RepairService<W> {
             }
             let down = set.natural.iter().filter(|one| !is_up(one.host_id));
             why.extend(down.map(|one| format!("{} is down", one.address)));
-            let full = set.natural.iter().filter(|one| self.is_full(one.host_id));
+            let full = set
+                .natural
+                .iter()
+                .filter(|one| context.health.is_full(one.host_id));
             why.extend(full.map(|one| format!("the disk of {} is full", one.address)));
         }
-        if self.live().repair_interval().is_none() {
+        if context.live.repair_interval().is_none() {
             why.insert(
                 "background repair is off (repair_interval_ms is 0); run `quorate admin repair`"
                     .to_owned(),

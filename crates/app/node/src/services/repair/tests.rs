@@ -46,7 +46,7 @@ async fn left_after_sweeps(cluster: &TestCluster, table: &Arc<TableSchema>) -> V
 /// Row 1, as it was before it was deleted.
 async fn old_row(node: &Node<TestWorld>, table: &TableSchema) -> Mutation {
     let target = ReadTarget::Partition(KEY);
-    let now = node.context().now_in_seconds();
+    let now = node.context().clock.now_in_seconds();
     let command = ReadCommand::all_of((table.id, node.context().epoch()), target, now, 1 << 20);
     let mut reply = node
         .engine()
@@ -80,13 +80,13 @@ fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
         assert_eq!((status.unproved, status.oldest_secs), (0, Some(120)));
         // A late write is rejected on every path.
         let node = cluster.node(3);
-        let (now, from) = (node.context().now_in_seconds(), cluster.node(1).me());
+        let (now, from) = (node.context().clock.now_in_seconds(), cluster.node(1).me());
         let read_at = NowInSeconds(now.0 - GRACE_SECS);
         node.replica()
             .apply_repair(old.clone().into(), read_at)
             .await
             .unwrap_err();
-        let created_millis = node.context().unix_millis() - 49 * 3_600_000;
+        let created_millis = node.context().clock.unix_millis() - 49 * 3_600_000;
         let late =
             node.writer()
                 .apply_late(from, old.encode(), created_millis, node.context().epoch());
@@ -111,10 +111,10 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
         let node = cluster.node(3);
         for other in cluster.nodes() {
             let message = WatermarkReport {
-                purge_before_secs: other.context().now_in_seconds().0
+                purge_before_secs: other.context().clock.now_in_seconds().0
                     - other.replica().grace_secs(&table),
                 age_secs: 0,
-                clock_secs: other.context().now_in_seconds().0,
+                clock_secs: other.context().clock.now_in_seconds().0,
             };
             let plan = (table.id, other.context().epoch());
             let noted = other.replica().state_of_range(
@@ -124,7 +124,10 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
             );
             noted.await.unwrap();
         }
-        let (from, created_millis) = (cluster.node(1).me(), node.context().unix_millis() - 60_000);
+        let (from, created_millis) = (
+            cluster.node(1).me(),
+            node.context().clock.unix_millis() - 60_000,
+        );
         let late = node.writer().apply_late(
             from,
             deleted.encode(),
@@ -148,7 +151,7 @@ fn watermark_from_a_skewed_clock_is_rejected() {
     with_nodes(2, async |cluster| {
         let table = cluster.create_table(2, 0);
         let node = cluster.node(1);
-        let now = node.context().now_in_seconds().0;
+        let now = node.context().clock.now_in_seconds().0;
         let message = WatermarkReport {
             purge_before_secs: now + 5_000,
             age_secs: 500,

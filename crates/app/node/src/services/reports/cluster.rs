@@ -10,17 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl<W: World> LocalReporter<W> {
     pub(super) fn cluster_summary(&self, metadata: &Metadata, silent: &[HostId]) -> ClusterSummary {
+        let context = &self.context;
         let up: BTreeSet<_> = metadata
             .present_nodes()
             .map(|node| node.host_id)
-            .filter(|host| self.is_peer_up(*host) && !silent.contains(host))
-            .filter(|host| !self.has_condition(*host, Condition::DiskStalled))
+            .filter(|host| context.is_peer_up(*host) && !silent.contains(host))
+            .filter(|host| !context.health.has_condition(*host, Condition::DiskStalled))
             .collect();
         // A node with a full disk rejects writes, but still votes on the metadata.
         let writable = up
             .iter()
             .copied()
-            .filter(|host| !self.is_full(*host))
+            .filter(|host| !context.health.is_full(*host))
             .collect();
         let repositories = metadata.backups.repositories.iter().map(|(name, state)| {
             let schedule = state.schedule.as_ref();
@@ -30,7 +31,14 @@ impl<W: World> LocalReporter<W> {
             RepositorySummary {
                 name: name.clone(),
                 last_backup_millis: state.last_backup_secs.map(|secs| u64::from(secs) * 1_000),
-                age_secs: since.map(|since| self.now_in_seconds().0.saturating_sub(since).into()),
+                age_secs: since.map(|since| {
+                    context
+                        .clock
+                        .now_in_seconds()
+                        .0
+                        .saturating_sub(since)
+                        .into()
+                }),
                 interval_secs: schedule.map(|schedule| schedule.every_secs.into()),
                 failed: state.failed.iter().cloned().collect(),
             }
@@ -42,7 +50,7 @@ impl<W: World> LocalReporter<W> {
             build_level: Level::NEWEST.0.into(),
             metadata_replicas: metadata.metadata_replicas.len() as u64,
             metadata_replicas_up: metadata.metadata_replicas.intersection(&up).count() as u64,
-            keyspaces: availability::keyspaces(metadata, &writable, &self.identity().datacenter),
+            keyspaces: availability::keyspaces(metadata, &writable, &context.identity().datacenter),
             repositories: repositories.collect(),
         }
     }

@@ -9,7 +9,7 @@ use std::sync::MutexGuard;
 
 impl<W: World> LocalReporter<W> {
     pub(crate) fn history_copies(&self) -> MutexGuard<'_, HistoryCopies> {
-        lock(&self.0.history_copies)
+        lock(&self.history_copies)
     }
 
     pub(super) fn history(&self, request: &PartRequest, address: &str) -> Option<History> {
@@ -17,22 +17,23 @@ impl<W: World> LocalReporter<W> {
             query, now_millis, ..
         } = request;
         let Some(host_id) = &request.copy_of else {
-            return Some(
-                self.sampled()
-                    .history
-                    .query(query, address, self.now(), *now_millis),
-            );
+            return Some(self.sampled().history.query(
+                query,
+                address,
+                self.context.now(),
+                *now_millis,
+            ));
         };
         let address = |host| self.shown_address(host);
         self.history_copies()
-            .query(host_id, address, query, self.now(), *now_millis)
+            .query(host_id, address, query, self.context.now(), *now_millis)
     }
 
     pub(super) fn table_history(&self, request: &PartRequest, address: &str) -> Option<History> {
         let PartRequest {
             query, now_millis, ..
         } = request;
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let table = metadata
             .table(query.keyspace.as_ref()?, query.table.as_ref()?)
             .ok()?;
@@ -40,7 +41,7 @@ impl<W: World> LocalReporter<W> {
             table.id,
             query,
             address,
-            self.now(),
+            self.context.now(),
             *now_millis,
         ))
     }

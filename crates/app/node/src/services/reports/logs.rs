@@ -9,7 +9,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 70;
 
 impl<W: World> LocalReporter<W> {
     pub(crate) fn add_log_filter(&self, report: &mut Report) {
-        if let Some(control) = self.world().log_control() {
+        if let Some(control) = self.context.world.log_control() {
             report.log_filters.push(NodeLogFilter {
                 node: report.node.clone(),
                 filter: control.filter(),
@@ -19,7 +19,7 @@ impl<W: World> LocalReporter<W> {
 
     /// Adds the newest entries that fit into `bytes_max`.
     pub(super) fn add_log(&self, bytes_max: usize, report: &mut Report) {
-        let Some(control) = self.world().log_control() else {
+        let Some(control) = self.context.world.log_control() else {
             return;
         };
         let (mut entries, mut bytes) = (control.recent(), 0);
@@ -39,7 +39,7 @@ impl<W: World> LocalReporter<W> {
 
     /// Adds the metrics that fit into `bytes_max`. Those of single tables are left out first.
     pub(super) fn add_metrics(&self, bytes_max: usize, report: &mut Report) {
-        let Some(mut text) = self.0.process.get().map(|process| process.metrics()) else {
+        let Some(mut text) = self.process.get().map(|process| process.metrics()) else {
             return;
         };
         if text.len() > bytes_max {

@@ -13,21 +13,26 @@ use std::sync::atomic::Ordering::Relaxed;
 impl<W: World> LocalReporter<W> {
     /// Returns whether a node's process is running. A fenced node is, although it receives no requests.
     pub(crate) fn is_running(&self, host: HostId) -> bool {
-        host == self.me() || self.is_peer_up(host) || self.gossip().is_up(host)
+        let context = &self.context;
+        host == context.me() || context.is_peer_up(host) || context.gossip().is_up(host)
     }
 
     /// Returns the address by which reports name a node.
     pub(crate) fn shown_address(&self, host: HostId) -> String {
-        self.address_of(host)
+        self.context
+            .cluster
+            .address_of(host)
             .map_or_else(|| host.to_string(), |address| address.to_string())
     }
 
     fn down_secs(&self, host: HostId) -> u64 {
-        self.liveness().down_for(host, self.now()).as_secs()
+        let context = &self.context;
+        context.liveness.down_for(host, context.now()).as_secs()
     }
 
     /// Returns the members, without the measurements that only they can give.
     pub(super) fn members(&self, metadata: &Metadata) -> Vec<NodeReport> {
+        let context = &self.context;
         let shares = metadata.ownership(None);
         let mut nodes: Vec<_> = metadata.present_nodes().collect();
         nodes.sort_by_cached_key(|&node| {
@@ -41,7 +46,7 @@ impl<W: World> LocalReporter<W> {
         let reports = nodes.into_iter().map(|node| {
             let host = node.host_id;
             let up = self.is_running(host);
-            let hints = &self.config().hints;
+            let hints = &context.config.hints;
             NodeReport {
                 address: self.shown_address(host),
                 client_address: node.client.to_string(),
@@ -52,18 +57,21 @@ impl<W: World> LocalReporter<W> {
                 down_secs: (!up).then(|| self.down_secs(host)),
                 hint_window_secs: hints.enabled.then_some(hints.window.as_secs()),
                 state: node.state.name().to_owned(),
-                conditions: self
+                conditions: context
+                    .health
                     .conditions_of(host)
                     .into_iter()
                     .map(|condition| condition.name().to_owned())
                     .chain(self.is_silent(host).then(|| SILENT.to_owned()))
                     .collect(),
-                disk_full: self.is_full(host),
+                disk_full: context.health.is_full(host),
                 build: node.build.clone(),
                 build_level: Level::of_build(&node.build).0.into(),
                 tokens: node.tokens.len() as u64,
                 owns: shares.get(&host).copied().unwrap_or(0.0),
-                data_bytes: self.gossiped_number(host, ApplicationState::Load),
+                data_bytes: context
+                    .cluster
+                    .gossiped_number(host, ApplicationState::Load),
                 ..NodeReport::default()
             }
         });
@@ -72,6 +80,7 @@ impl<W: World> LocalReporter<W> {
 
     /// Returns this node's measurements, in an entry that is merged into its entry among the members.
     pub(super) fn own_node(&self, metadata: &Metadata) -> NodeReport {
+        let context = &self.context;
         let down: Vec<_> = metadata
             .present_nodes()
             .filter(|node| !self.is_running(node.host_id))
@@ -90,37 +99,41 @@ impl<W: World> LocalReporter<W> {
             bytes: backlog.bytes,
             oldest_millis: backlog.oldest_millis,
         });
-        let unarchived = self.0.backups.archive_state().pending_since_secs;
+        let unarchived = self.backups.archive_state().pending_since_secs;
         let mut stats = NodeStats {
             epoch: metadata.epoch.0,
             not_ready: self
-                .0
                 .readiness_probe
                 .readiness()
                 .err()
                 .map(|reason| reason.to_string()),
             sees_down: down.iter().map(|(address, _)| address.clone()).collect(),
             peers_down_secs: down.into_iter().collect(),
-            requests_in_flight: self.in_flight().load(Relaxed) as u64,
-            replica_lag_ms: self.delivery_lag().lag.map(|lag| lag.as_secs_f64() * 1e3),
-            repair_interval_secs: self
-                .live()
+            requests_in_flight: context.requests.in_flight.load(Relaxed) as u64,
+            replica_lag_ms: context
+                .lag
+                .delivery_lag()
+                .lag
+                .map(|lag| lag.as_secs_f64() * 1e3),
+            repair_interval_secs: context
+                .live
                 .repair_interval()
                 .map(|interval| interval.as_secs()),
             archive_lag_secs: unarchived.map_or(0, |since| {
-                self.now_in_seconds().0.saturating_sub(since).into()
+                context
+                    .clock
+                    .now_in_seconds()
+                    .0
+                    .saturating_sub(since)
+                    .into()
             }),
             hints: hints.collect(),
             ..self.counted_stats()
         };
-        stats.process.open_files = self
-            .0
-            .process
-            .get()
-            .map_or(0, |process| process.open_files());
+        stats.process.open_files = self.process.get().map_or(0, |process| process.open_files());
         NodeReport {
-            address: self.shown_address(self.me()),
-            host_id: self.me().to_string(),
+            address: self.shown_address(context.me()),
+            host_id: context.me().to_string(),
             up: true,
             stats: Some(stats),
             ..NodeReport::default()
@@ -129,10 +142,7 @@ impl<W: World> LocalReporter<W> {
 
     /// Returns the measurements that come from the counters and their samples.
     fn counted_stats(&self) -> NodeStats {
-        let (now, zero) = (
-            self.counter_snapshot(),
-            CounterSnapshot::zero(self.0.opened),
-        );
+        let (now, zero) = (self.counter_snapshot(), CounterSnapshot::zero(self.opened));
         let pause = self.last_long_pause();
         let sampled = self.sampled();
         let secs_ago = |at: Monotonic| now.at.since(at).as_secs();
@@ -154,8 +164,8 @@ impl<W: World> LocalReporter<W> {
     }
 
     fn tables_with_losses(&self) -> u64 {
-        let metadata = self.current_metadata();
-        let losses = self.loss_store().current();
+        let metadata = self.context.current_metadata();
+        let losses = self.context.loss_store.current();
         metadata
             .base_tables()
             .filter_map(|table| losses.find(table.id, table.truncated, TokenRange::FULL))
@@ -164,8 +174,8 @@ impl<W: World> LocalReporter<W> {
 
     /// Returns the undelivered hints, without the writes that a bootstrap diverts to this node's own hint files.
     pub(super) fn hint_backlogs(&self) -> Vec<HintSummary> {
-        let mut backlogs = self.engine().hint_summary();
-        backlogs.retain(|backlog| backlog.target != self.me() && backlog.hints > 0);
+        let mut backlogs = self.context.engine().hint_summary();
+        backlogs.retain(|backlog| backlog.target != self.context.me() && backlog.hints > 0);
         backlogs
     }
 }

@@ -80,27 +80,26 @@ impl Sampled {
 
 impl<W: World> LocalReporter<W> {
     pub(super) fn sampled(&self) -> MutexGuard<'_, Sampled> {
-        lock(&self.0.sampled)
+        lock(&self.sampled)
     }
 
     pub(super) fn counter_snapshot(&self) -> CounterSnapshot {
         CounterSnapshot {
             sample: self
-                .0
                 .process
                 .get()
                 .map(|process| process.sample())
                 .unwrap_or_default(),
-            totals: self.metrics().totals(),
-            at: self.now(),
+            totals: self.context.metrics.totals(),
+            at: self.context.now(),
         }
     }
 
     /// Takes one sample, which may block. `connections` is the number of client connections.
     pub(crate) fn take_sample(&self, connections: u64) {
-        let (snapshot, metadata) = (self.counter_snapshot(), self.current_metadata());
+        let (snapshot, metadata) = (self.counter_snapshot(), self.context.current_metadata());
         let measurements = Measurements {
-            replica_lag: self.delivery_lag().lag,
+            replica_lag: self.context.lag.delivery_lag().lag,
             resident_bytes: snapshot.sample.process.resident_bytes,
             hint_bytes: self
                 .hint_backlogs()
@@ -108,14 +107,16 @@ impl<W: World> LocalReporter<W> {
                 .map(|backlog| backlog.bytes)
                 .sum(),
             data_bytes: self
-                .gossiped_number(self.me(), ApplicationState::Load)
+                .context
+                .cluster
+                .gossiped_number(self.context.me(), ApplicationState::Load)
                 .unwrap_or(0),
             disk_free_bytes: snapshot.sample.process.disk_free_bytes,
             compaction_pending_bytes: snapshot.sample.storage.compaction_pending_bytes,
             connections,
             ..Measurements::default()
         };
-        let (now, tables) = (snapshot.at, self.metrics().table_latencies());
+        let (now, tables) = (snapshot.at, self.context.metrics.table_latencies());
         let mark = self.movement_mark(&metadata);
         let mut sampled = self.sampled();
         sampled.add(snapshot, measurements);
@@ -128,7 +129,7 @@ impl<W: World> LocalReporter<W> {
             sampled
                 .first_seen
                 .retain(|table, _| metadata.table_by_id(*table).is_some());
-            for table in self.tables("", "") {
+            for table in self.context.tables("", "") {
                 sampled.first_seen.entry(table.id).or_insert(now);
             }
         }

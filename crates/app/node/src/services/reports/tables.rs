@@ -14,14 +14,14 @@ use std::sync::Arc;
 
 impl<W: World> LocalReporter<W> {
     fn selected_tables(&self, query: &ReportQuery) -> Vec<Arc<TableSchema>> {
-        let mut tables = self.tables("", "");
+        let mut tables = self.context.tables("", "");
         tables.retain(|table| query.selects(&table.keyspace, &table.name));
         tables
     }
 
     /// Adds the selected tables or, if they exceed this node's share, the busiest and then the largest.
     pub(super) fn add_tables(&self, request: &PartRequest, report: &mut Report) {
-        let latencies = self.metrics().table_latencies();
+        let latencies = self.context.metrics.table_latencies();
         let (unused, mut tables) = (RequestLatencies::default(), Vec::new());
         for table in self.selected_tables(&request.query) {
             let counted = self.table_counts(&table, latencies.get(&table.id).unwrap_or(&unused));
@@ -36,14 +36,14 @@ impl<W: World> LocalReporter<W> {
         }
         // The repair status walks the ring, so it is computed only for the tables that are sent.
         for (table, counted) in tables {
-            let status = self.0.repairer.status(&table);
+            let status = self.repairer.status(&table);
             report.tables.push(TableReport {
                 ranges: status.ranges,
                 ranges_never_repaired: status.unproved,
                 repair_age_secs: status.oldest_secs.map(u64::from),
-                ranges_with_gap: self.ranges_with_gap(table.id) as u64,
+                ranges_with_gap: self.context.lag.ranges_with_gap(table.id) as u64,
                 schema: match request.query.table {
-                    Some(_) => schema::of_table(&self.current_metadata(), &table),
+                    Some(_) => schema::of_table(&self.context.current_metadata(), &table),
                     None => Vec::new(),
                 },
                 ..counted
@@ -52,16 +52,17 @@ impl<W: World> LocalReporter<W> {
     }
 
     fn table_counts(&self, table: &TableSchema, latencies: &RequestLatencies) -> TableReport {
+        let context = &self.context;
         let (stats, max_partition_bytes) = (
-            self.table_stats(table),
-            self.engine().max_partition_bytes(table.id),
+            context.table_stats(table),
+            context.engine().max_partition_bytes(table.id),
         );
-        let (now, zero, sampled) = (self.now(), RequestLatencies::default(), self.sampled());
+        let (now, zero, sampled) = (context.now(), RequestLatencies::default(), self.sampled());
         let (start, tables) = &sampled.tables;
         let before = tables.get(&table.id).unwrap_or(&zero);
         let (secs, uptime) = (
             now.since(*start).as_secs_f64(),
-            now.since(self.0.opened).as_secs_f64(),
+            now.since(self.opened).as_secs_f64(),
         );
         TableReport {
             keyspace: table.keyspace.clone(),
@@ -87,9 +88,8 @@ impl<W: World> LocalReporter<W> {
     }
 
     pub(super) fn hot_partitions(&self, query: &ReportQuery) -> Vec<HotPartition> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let partitions = self
-            .0
             .request_monitor
             .hot_partitions()
             .into_iter()
@@ -106,9 +106,9 @@ impl<W: World> LocalReporter<W> {
     }
 
     pub(super) fn large_partitions(&self, query: &ReportQuery) -> Vec<LargePartition> {
-        let (node, mut partitions) = (self.shown_address(self.me()), Vec::new());
+        let (node, mut partitions) = (self.shown_address(self.context.me()), Vec::new());
         for table in self.selected_tables(query) {
-            for large in self.engine().large_partitions(table.id) {
+            for large in self.context.engine().large_partitions(table.id) {
                 partitions.push(LargePartition {
                     partition: describe_partition(&table, large.token, large.key.as_deref()),
                     node: node.clone(),

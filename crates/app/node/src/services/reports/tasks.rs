@@ -31,15 +31,16 @@ pub(super) struct MovementMark {
 impl<W: World> LocalReporter<W> {
     /// Returns the work that runs on this node alone.
     pub(super) fn own_tasks(&self) -> Vec<Task> {
-        let mut tasks = self.tasks().list();
-        for table in self.tables("", "") {
+        let context = &self.context;
+        let mut tasks = context.tasks.list();
+        for table in context.tables("", "") {
             for index in &table.indexes {
-                if let Some(fraction) = self.engine().index_state(table.id, index.id).building {
+                if let Some(fraction) = context.engine().index_state(table.id, index.id).building {
                     tasks.push(Task {
                         subject: format!("{} on {}", index.name, table.full_name()),
                         fraction: Some(fraction),
                         ..running_task(
-                            task_id("index", index.id, self.me()),
+                            task_id("index", index.id, context.me()),
                             "index_build",
                             Some(&table),
                         )
@@ -50,7 +51,7 @@ impl<W: World> LocalReporter<W> {
         for backlog in self.hint_backlogs() {
             let (target, is_up) = (
                 self.shown_address(backlog.target),
-                self.is_peer_up(backlog.target),
+                context.is_peer_up(backlog.target),
             );
             tasks.push(Task {
                 state: if is_up { "running" } else { "waiting" }.to_owned(),
@@ -59,14 +60,14 @@ impl<W: World> LocalReporter<W> {
                 bytes_left: Some(backlog.bytes),
                 started_millis: backlog.oldest_millis,
                 ..running_task(
-                    task_id("hints", short_id(backlog.target), self.me()),
+                    task_id("hints", short_id(backlog.target), context.me()),
                     "hints",
                     None,
                 )
             });
         }
         for task in &mut tasks {
-            task.node = Some(self.shown_address(self.me()));
+            task.node = Some(self.shown_address(context.me()));
         }
         tasks
     }
@@ -114,7 +115,8 @@ impl<W: World> LocalReporter<W> {
 
     fn copy_progress(&self, host: HostId) -> Option<CopyProgress> {
         CopyProgress::of_text(
-            self.gossip()
+            self.context
+                .gossip()
                 .endpoint(host)?
                 .value(ApplicationState::Copying)?,
         )
@@ -166,7 +168,7 @@ impl<W: World> LocalReporter<W> {
             bytes_left: sum(|part| part.bytes_left),
             bytes_per_second: sum(|part| part.bytes_per_second),
             secs_left: parts.iter().filter_map(|part| part.secs_left).max(),
-            stalled_secs: unchanged.map(|(_, since)| self.now().since(since).as_secs()),
+            stalled_secs: unchanged.map(|(_, since)| self.context.now().since(since).as_secs()),
             message: parts.iter().find_map(|part| part.message.clone()),
             cancellable: true,
             ..running_task(

@@ -36,10 +36,10 @@ pub(super) struct Pause {
 impl<W: World> LocalReporter<W> {
     /// Waits for one interval, and then records what has changed.
     pub(crate) async fn watch_round(&self, events: &EventStore) {
-        let begun = self.now();
-        self.world().sleep(WATCH_INTERVAL).await;
-        let now = self.now();
-        let previous = lock(&self.0.watched).observed.replace(now);
+        let begun = self.context.now();
+        self.context.world.sleep(WATCH_INTERVAL).await;
+        let now = self.context.now();
+        let previous = lock(&self.watched).observed.replace(now);
         let due = previous.unwrap_or(begun).after(WATCH_INTERVAL);
         if now.since(due) >= PAUSE_MIN {
             self.record_pause(
@@ -50,12 +50,12 @@ impl<W: World> LocalReporter<W> {
                 events,
             );
         }
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let members = metadata
             .present_nodes()
             .map(|node| self.observe(node.host_id))
             .collect();
-        let changes = lock(&self.0.watched).members.observe(now, members);
+        let changes = lock(&self.watched).members.observe(now, members);
         for (host, transition) in changes {
             let (kind, message) = transition.describe();
             events.record(self.node_event(host, kind, message));
@@ -63,13 +63,18 @@ impl<W: World> LocalReporter<W> {
     }
 
     fn observe(&self, host: HostId) -> Observation {
-        let conditions = self.conditions_of(host).into_iter().map(Condition::name);
+        let conditions = self
+            .context
+            .health
+            .conditions_of(host)
+            .into_iter()
+            .map(Condition::name);
         Observation {
             host,
             is_up: self.is_running(host),
-            misses_probes: self.silence().contains(host),
+            misses_probes: self.context.silence.contains(host),
             conditions: conditions
-                .chain(self.is_full(host).then_some("disk_full"))
+                .chain(self.context.health.is_full(host).then_some("disk_full"))
                 .collect(),
         }
     }
@@ -83,16 +88,16 @@ impl<W: World> LocalReporter<W> {
             "resumed after a pause of {:.1} s",
             pause.length.as_secs_f64()
         );
-        events.record(self.node_event(self.me(), "paused", message));
+        events.record(self.node_event(self.context.me(), "paused", message));
         if pause.length >= LONG_PAUSE_MIN {
-            lock(&self.0.watched).long_pause = Some(pause);
+            lock(&self.watched).long_pause = Some(pause);
         }
     }
 
     /// Returns an event that happens to a node now.
     pub(crate) fn node_event(&self, host: HostId, kind: &str, message: String) -> Event {
         Event {
-            time_millis: self.unix_millis(),
+            time_millis: self.context.clock.unix_millis(),
             kind: kind.to_owned(),
             subject: self.shown_address(host),
             message,
@@ -101,17 +106,22 @@ impl<W: World> LocalReporter<W> {
     }
 
     pub(super) fn last_long_pause(&self) -> Option<Pause> {
-        lock(&self.0.watched).long_pause
+        lock(&self.watched).long_pause
     }
 
     /// Returns whether a node is up, but has not answered probes for some seconds, and has not said why.
     pub(crate) fn is_silent(&self, host: HostId) -> bool {
-        let misses_probes = lock(&self.0.watched).members.is_silent(host);
-        misses_probes && self.is_running(host) && !self.has_condition(host, Condition::DiskStalled)
+        let misses_probes = lock(&self.watched).members.is_silent(host);
+        misses_probes
+            && self.is_running(host)
+            && !self
+                .context
+                .health
+                .has_condition(host, Condition::DiskStalled)
     }
 
     pub(crate) fn silent_nodes(&self) -> Vec<HostId> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let hosts = metadata.present_nodes().map(|node| node.host_id);
         hosts.filter(|host| self.is_silent(*host)).collect()
     }

@@ -41,7 +41,7 @@ impl<W: World> Verifier<W> {
                     .map(|row| self.read_copies(metadata, row, &timed_out)),
             );
             let replies = reads.await;
-            let current = self.replica.current_metadata();
+            let current = self.context.current_metadata();
             for (copies, row) in replies.into_iter().zip(chunk) {
                 if current
                     .table_by_id(row.table.id)
@@ -54,7 +54,7 @@ impl<W: World> Verifier<W> {
                         if compare(
                             row,
                             &copies,
-                            self.replica.purge_horizon_of(&row.table),
+                            self.history.purge_horizon_of(&row.table),
                             result,
                         ) {
                             partitions.insert((row.table.id, &row.key.partition));
@@ -80,10 +80,10 @@ impl<W: World> Verifier<W> {
         timed_out: &BTreeSet<HostId>,
     ) -> Result<Vec<(HostId, Cells)>, (HostId, FailureReason)> {
         let set = metadata.replicas_in(row.table.id, Token::of_key(&row.key.partition));
-        let set = set.ok_or_else(|| (self.replica.me(), FailureReason::Unknown))?;
+        let set = set.ok_or_else(|| (self.context.me(), FailureReason::Unknown))?;
         let command = row.key.read(
             (row.table.id, metadata.epoch),
-            self.replica.now_in_seconds(),
+            self.context.clock.now_in_seconds(),
         );
         let mut copies = Vec::new();
         for replica in &*set.natural {

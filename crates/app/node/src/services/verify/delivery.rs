@@ -29,11 +29,11 @@ impl<W: World> Verifier<W> {
         metadata: &Metadata,
         deadline: Deadline,
     ) -> Undelivered {
-        let (started, mut waiting) = (self.replica.now(), members(metadata));
+        let (started, mut waiting) = (self.context.now(), members(metadata));
         loop {
             if let Some(down) = members(metadata)
                 .into_iter()
-                .find(|host| !self.replica.is_peer_up(*host))
+                .find(|host| !self.context.is_peer_up(*host))
             {
                 return waiting
                     .into_iter()
@@ -41,7 +41,7 @@ impl<W: World> Verifier<W> {
                     .collect();
             }
             // A replica measures the age after this moment. One percent allows for different clock rates.
-            let age_max = self.replica.now().since(started) * 99 / 100;
+            let age_max = self.context.now().since(started) * 99 / 100;
             let mut undelivered = Undelivered::new();
             for (host, reply) in self.ask_all(waiting, &Request::Delivery).await {
                 let obstacle = match reply {
@@ -57,11 +57,11 @@ impl<W: World> Verifier<W> {
                 };
                 undelivered.insert(host, obstacle);
             }
-            if undelivered.is_empty() || deadline.has_passed(self.replica.now()) {
+            if undelivered.is_empty() || deadline.has_passed(self.context.now()) {
                 return undelivered;
             }
             waiting = undelivered.into_keys().collect();
-            self.replica.world().sleep(POLL_INTERVAL).await;
+            self.context.world.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -103,8 +103,8 @@ impl<W: World> Verifier<W> {
             for table in chunk {
                 let mut corrupt = members(metadata);
                 corrupt.retain(|host| {
-                    self.replica.is_corrupt(*host, table.id)
-                        || self.replica.is_rebuilding(*host, table.id)
+                    self.context.is_corrupt(*host, table.id)
+                        || self.context.is_rebuilding(*host, table.id)
                 });
                 let ranges = metadata.ranges_of(table).into_iter().map(|(range, set)| {
                     let obstacles = set.natural.iter().filter_map(|replica| {
@@ -131,7 +131,7 @@ impl<W: World> Verifier<W> {
 
     /// Returns the obstacle for a node that takes no requests.
     pub(super) fn unanswered(&self, node: HostId) -> Obstacle {
-        let cause = if self.replica.is_fenced(node) {
+        let cause = if self.context.health.is_fenced(node) {
             Cause::NotReady
         } else {
             Cause::NodeDown

@@ -42,9 +42,9 @@ impl<W: World> Verifier<W> {
         tables: &[Arc<TableSchema>],
         bytes_max: usize,
     ) -> Vec<(TableId, Sample)> {
-        let metadata = self.replica.current_metadata();
+        let metadata = self.context.current_metadata();
         let mut hosts = members(&metadata);
-        hosts.retain(|host| metadata.level >= Level::CONSISTENCY || *host == self.replica.me());
+        hosts.retain(|host| metadata.level >= Level::CONSISTENCY || *host == self.context.me());
         let mut tables: Vec<_> = tables.iter().map(|table| table.id).collect();
         tables.sort_unstable();
         let share = bytes_max / hosts.len().max(1);

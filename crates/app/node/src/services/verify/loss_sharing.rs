@@ -9,6 +9,7 @@ use quorate_types::{Deadline, Epoch, FailureReason, HostId, TableId};
 use quorate_verify::Losses;
 use quorate_verify::message::{Request, encode};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -18,13 +19,13 @@ const TABLES_PER_REQUEST: usize = 256;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends the records to each live member that may lack them, until the node stops.
-pub(crate) async fn share_losses<W: World>(context: NodeContext<W>) {
+pub(crate) async fn share_losses<W: World>(context: Arc<NodeContext<W>>) {
     let mut shared = Losses::default();
     let mut informed = BTreeSet::new();
     loop {
         let last_change = context.last_change();
         let current = {
-            let mut losses = context.loss_store().current();
+            let mut losses = context.loss_store.current();
             let metadata = context.current_metadata();
             let truncated = |table| Some(metadata.table_by_id(table)?.truncated);
             losses.prune(truncated);
@@ -45,7 +46,7 @@ pub(crate) async fn share_losses<W: World>(context: NodeContext<W>) {
                     informed.insert(*host);
                 }
             }
-            context.world().sleep(ROUND_PAUSE).await;
+            context.world.sleep(ROUND_PAUSE).await;
             if informed.len() < peers.len() {
                 continue;
             }
@@ -55,18 +56,18 @@ pub(crate) async fn share_losses<W: World>(context: NodeContext<W>) {
 }
 
 async fn send<W: World>(
-    context: &NodeContext<W>,
+    context: &Arc<NodeContext<W>>,
     host: HostId,
     tables: &[Uuid],
 ) -> Result<(), PeerFailure> {
     for chunk in tables.chunks(TABLES_PER_REQUEST) {
-        let _sending = context.loss_store().sending.lock().await;
-        let losses = context.loss_store().current().of_tables(chunk);
+        let _sending = context.loss_store.sending.lock().await;
+        let losses = context.loss_store.current().of_tables(chunk);
         let request = encode(&Request::StoreLosses {
             epoch: context.epoch().0,
             losses,
         });
-        let deadline = Deadline(context.now().after(context.config().write_timeout));
+        let deadline = Deadline(context.now().after(context.config.write_timeout));
         context
             .ask_peer(host, PeerRequest::Verify(request), deadline)
             .await?;
@@ -88,7 +89,7 @@ pub(super) async fn store<W: World>(
     for id in losses.tables() {
         if let Some(table) = metadata.table_by_id(TableId(id)) {
             context
-                .loss_store()
+                .loss_store
                 .current()
                 .merge(losses, table.id, table.truncated);
         }
@@ -101,8 +102,8 @@ pub(super) async fn delete<W: World>(
     context: &NodeContext<W>,
     tables: &[Uuid],
 ) -> Result<(), PeerFailure> {
-    let _sending = context.loss_store().sending.lock().await;
-    context.loss_store().current().remove(tables);
+    let _sending = context.loss_store.sending.lock().await;
+    context.loss_store.current().remove(tables);
     // `share_losses` must see the deletion, or it would take an equal new record for one that it has sent.
     context.notify_change();
     persist(context).await
@@ -110,8 +111,8 @@ pub(super) async fn delete<W: World>(
 
 async fn persist<W: World>(context: &NodeContext<W>) -> Result<(), PeerFailure> {
     context
-        .loss_store()
-        .persist(context.world())
+        .loss_store
+        .persist(&context.world)
         .await
         .map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
 }

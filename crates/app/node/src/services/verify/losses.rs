@@ -14,7 +14,7 @@ impl<W: World> Verifier<W> {
     /// Marks the verified ranges that have a recorded loss, or deletes the records if `accept` is set. A table with an
     /// unverified range keeps its records, because that verdict may have hidden them from the operator.
     pub(super) async fn check_losses(&self, tables: &mut [TableVerification], accept: bool) {
-        if let Some(&node) = self.replica.forked_peers().first() {
+        if let Some(&node) = self.context.forks.forked_peers().first() {
             for (_, status) in tables.iter_mut().flat_map(|table| &mut table.ranges) {
                 *status = RangeStatus::Unverified(Obstacle {
                     cause: Cause::Forked,
@@ -23,7 +23,7 @@ impl<W: World> Verifier<W> {
             }
             return;
         }
-        let metadata = self.replica.current_metadata();
+        let metadata = self.context.current_metadata();
         if metadata.level < Level::HISTORY {
             return;
         }

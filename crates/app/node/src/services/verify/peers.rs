@@ -3,6 +3,7 @@
 use super::{Verifier, loss_sharing};
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::history::History;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -16,25 +17,27 @@ use quorate_verify::message::{Reply, Request, decode, encode};
 /// Answers the encoded request of a peer.
 pub(crate) async fn answer<W: World>(
     context: &NodeContext<W>,
+    history: &History<W>,
     request: &[u8],
 ) -> Result<Bytes, PeerFailure> {
     let request: Request = decode(request).map_err(PeerFailure::corrupt)?;
-    Ok(encode(&reply_to(context, &request).await?))
+    Ok(encode(&reply_to(context, history, &request).await?))
 }
 
 async fn reply_to<W: World>(
     context: &NodeContext<W>,
+    history: &History<W>,
     request: &Request,
 ) -> Result<Reply, PeerFailure> {
     Ok(match request {
         Request::Delivery => {
-            context.hurry_barriers();
-            let oldest = context.delivery_lag();
+            context.lag.hurry_barriers();
+            let oldest = context.lag.delivery_lag();
             let node = oldest.held_back_by.unwrap_or_else(|| context.me());
             Reply::Delivery {
                 age_micros: oldest.lag.map(|age| age.as_micros() as u64),
                 node: node.0,
-                cause: match context.backlog_of(node) {
+                cause: match context.lag.backlog_of(node) {
                     Some(Backlog::Unreachable) => Cause::NodeDown,
                     Some(Backlog::NotReady) => Cause::NotReady,
                     Some(Backlog::Hints) => Cause::HintsPending,
@@ -54,13 +57,13 @@ async fn reply_to<W: World>(
         }
         Request::History(tables, from) => {
             let tables: Vec<_> = tables.iter().copied().map(TableId).collect();
-            Reply::History(context.history_page(&tables, *from))
+            Reply::History(history.page(&tables, *from))
         }
         Request::Losses { tables, accept } => {
             if *accept {
                 loss_sharing::delete(context, tables).await?;
             }
-            Reply::Losses(context.loss_store().current().of_tables(tables))
+            Reply::Losses(context.loss_store.current().of_tables(tables))
         }
         Request::StoreLosses { epoch, losses } => {
             loss_sharing::store(context, Epoch(*epoch), losses).await?;
@@ -81,7 +84,7 @@ fn gaps<W: World>(
         .flat_map(|table| metadata.ranges_of(table));
     let own = ranges.filter(|(_, set)| set.natural.iter().any(|it| it.host_id == context.me()));
     own.filter_map(|(range, _)| {
-        let cause = match context.gap_in(table, range)? {
+        let cause = match context.lag.gap_in(table, range)? {
             GapCause::Fenced => Cause::LogCorrupt,
             _ => Cause::GapOpen,
         };
@@ -93,12 +96,12 @@ fn gaps<W: World>(
 impl<W: World> Verifier<W> {
     /// Returns the reply of a node, which may be this one, or `None` if it is down or does not answer.
     pub(super) async fn ask(&self, host: HostId, request: &Request) -> Option<Reply> {
-        let context: &NodeContext<W> = &self.replica;
+        let context = &self.context;
         if !context.is_peer_up(host) {
             return None;
         }
         if host == context.me() {
-            return reply_to(context, request).await.ok();
+            return reply_to(context, &self.history, request).await.ok();
         }
         let request = PeerRequest::Verify(encode(request));
         match context.ask_peer(host, request, self.call_deadline()).await {
@@ -119,7 +122,7 @@ impl<W: World> Verifier<W> {
     }
 
     pub(super) fn call_deadline(&self) -> Deadline {
-        Deadline(self.replica.now().after(self.replica.config().read_timeout))
+        Deadline(self.context.now().after(self.context.config.read_timeout))
     }
 }
 

@@ -91,6 +91,7 @@ fn gap_is_unverified_until_it_is_repaired() {
             cluster
                 .node(1)
                 .context()
+                .lag
                 .pending_change(cluster.table().id, token()),
         );
         assert_eq!(status(cluster, false).await, unverified(Cause::GapOpen, 1));
@@ -206,10 +207,10 @@ fn loss_record_reaches_a_node_that_was_down_and_outlasts_its_origin() {
         let origin = cluster.node(1).context().clone();
         let table = cluster.table().id;
         origin
-            .loss_store()
+            .loss_store
             .record(&origin.current_metadata(), table, TokenRange::FULL, host(1));
         cluster.set_up(2, false);
-        origin.world().spawn(share_losses(origin.clone()));
+        origin.world.spawn(share_losses(origin.clone()));
         cluster.sleep(Duration::from_secs(2)).await;
         cluster.set_up(2, true);
         origin.notify_change();
@@ -218,7 +219,7 @@ fn loss_record_reaches_a_node_that_was_down_and_outlasts_its_origin() {
             cluster
                 .node(number)
                 .context()
-                .loss_store()
+                .loss_store
                 .current()
                 .remove(&[table.0]);
         }

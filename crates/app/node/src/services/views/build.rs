@@ -46,15 +46,15 @@ struct Progress {
 
 impl<W: World> ViewService<W> {
     /// Builds unbuilt views whenever this node is the first live one, until it stops.
-    pub(crate) async fn build_views(self) {
+    pub(crate) async fn build_views(self: Arc<Self>) {
         let mut progress = Progress::default();
-        while !self.requests().is_stopping() {
-            let seen = self.last_change();
-            let metadata = self.current_metadata();
+        while !self.context.requests.is_stopping() {
+            let seen = self.context.last_change();
+            let metadata = self.context.current_metadata();
             let unbuilt = metadata.views().filter(|(_, of)| of.unbuilt().is_some());
             let unbuilt: Vec<_> = unbuilt.map(|(table, _)| Arc::clone(table)).collect();
             if unbuilt.is_empty() {
-                self.change_after(seen).await;
+                self.context.change_after(seen).await;
                 continue;
             }
             for table in unbuilt.iter().filter(|_| self.builds(&metadata)) {
@@ -66,20 +66,20 @@ impl<W: World> ViewService<W> {
                     }
                 }
             }
-            let pause = pin!(self.world().sleep(RETRY_PAUSE));
-            select(pin!(self.change_after(seen)), pause).await;
+            let pause = pin!(self.context.world.sleep(RETRY_PAUSE));
+            select(pin!(self.context.change_after(seen)), pause).await;
         }
     }
 
     fn builds(&self, metadata: &Metadata) -> bool {
         let mut nodes = metadata.present_nodes();
-        let first =
-            nodes.find(|one| one.state == NodeState::Normal && self.is_peer_up(one.host_id));
-        first.is_some_and(|first| first.host_id == self.me())
+        let first = nodes
+            .find(|one| one.state == NodeState::Normal && self.context.is_peer_up(one.host_id));
+        first.is_some_and(|first| first.host_id == self.context.me())
     }
 
     async fn build(&self, view: TableId, progress: &mut Progress) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
         let Some(left) = mapping.view().unbuilt() else {
             return Ok(());
@@ -93,21 +93,21 @@ impl<W: World> ViewService<W> {
             .after
             .take_if(|at| !is_own || !left.contains(at.token));
         let note = |through| {
-            self.metadata_service()
+            self.metadata_service
                 .commit(Transformation::View(ViewChange::Built {
                     view,
                     created,
                     through,
                 }))
         };
-        let mut noted = self.now();
+        let mut noted = self.context.now();
         while let Some(reached) = self.build_page(view, left, progress.after.clone()).await? {
             // Other partitions may have the same token.
             let through = reached.token.value() - 1;
             progress.after = Some(reached);
-            if self.now().since(noted) >= NOTE_INTERVAL && through > left.start() {
+            if self.context.now().since(noted) >= NOTE_INTERVAL && through > left.start() {
                 note(Token::new(through)).await?;
-                noted = self.now();
+                noted = self.context.now();
             }
         }
         note(Token::MAX).await?;
@@ -127,19 +127,23 @@ impl<W: World> ViewService<W> {
         let hosts: Vec<HostId> = hosts.into_iter().collect();
         let nothing = Mutation {
             epoch: metadata.epoch,
-            ..batch_tombstone(&Bytes::from_static(b"-"), 0, self.now_in_seconds().0)
+            ..batch_tombstone(
+                &Bytes::from_static(b"-"),
+                0,
+                self.context.clock.now_in_seconds().0,
+            )
         };
-        let deadline = Deadline(self.now().after(self.config().write_timeout));
+        let deadline = Deadline(self.context.now().after(self.context.config.write_timeout));
         let nothing = nothing.into();
         let sent = hosts
             .iter()
-            .map(|host| self.writer().send_batch(*host, &nothing, deadline));
+            .map(|host| self.writer.send_batch(*host, &nothing, deadline));
         let passed = join_all(sent).await;
         match hosts.iter().zip(passed).find(|(_, has)| !has) {
             None => Ok(()),
             Some((host, _)) => Err(RequestError::Server(format!(
                 "node {} is not responding",
-                self.named(*host)
+                self.context.cluster.named(*host)
             ))),
         }
     }
@@ -162,10 +166,11 @@ impl<W: World> ViewService<W> {
                 let mut command = self.page_command(mapping.base(), range, None);
                 command.epoch = metadata.epoch;
                 loop {
-                    let deadline = Deadline(self.now().after(self.config().range_timeout));
-                    let page = self.replica().read_from(host, &command, deadline).await;
+                    let deadline =
+                        Deadline(self.context.now().after(self.context.config.range_timeout));
+                    let page = self.replica.read_from(host, &command, deadline).await;
                     let page = page.map_err(|failure| {
-                        RequestError::Server(self.name_peer_in(host, failure).message)
+                        RequestError::Server(self.context.name_peer_in(host, failure).message)
                     })?;
                     self.write_entries(metadata, mapping, &page, command.now)
                         .await?;
@@ -186,9 +191,9 @@ impl<W: World> ViewService<W> {
         range: TokenRange,
         after: Option<Position>,
     ) -> Result<Option<Position>, RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
-        let now = self.expiry_time();
+        let now = self.context.clock.expiry_time();
         let page = self
             .page_of(&metadata, mapping.base(), range, after)
             .await?;
@@ -204,7 +209,7 @@ impl<W: World> ViewService<W> {
         page: &DataReply,
         now: NowInSeconds,
     ) -> Result<(), RequestError> {
-        let (clock, mut view_entries) = (self.next_timestamp().micros(), Vec::new());
+        let (clock, mut view_entries) = (self.context.clock.next_timestamp().micros(), Vec::new());
         for partition in &page.partitions {
             let live = live_rows(partition, now);
             let live = live.map_err(|corruption| RequestError::Server(corruption.to_string()))?;
@@ -219,7 +224,7 @@ impl<W: World> ViewService<W> {
             }
         }
         let level = every_replica(metadata, mapping.table());
-        self.writer()
+        self.writer
             .write_view_entries(metadata, view_entries, level)
             .await
     }
@@ -232,14 +237,14 @@ impl<W: World> ViewService<W> {
         range: TokenRange,
         after: Option<Position>,
     ) -> Result<DataReply, RequestError> {
-        if self.requests().is_stopping() {
+        if self.context.requests.is_stopping() {
             return Err(RequestError::Bootstrapping(
                 "the node is shutting down".to_owned(),
             ));
         }
         let command = self.page_command(table, range, after);
         let request = self.read_of_all(metadata, table);
-        Ok(self.reader().read(&request, command).await?.0)
+        Ok(self.reader.read(&request, command).await?.0)
     }
 
     fn page_command(
@@ -248,7 +253,7 @@ impl<W: World> ViewService<W> {
         range: TokenRange,
         after: Option<Position>,
     ) -> ReadCommand {
-        let (target, now) = (ReadTarget::Range(range), self.expiry_time());
+        let (target, now) = (ReadTarget::Range(range), self.context.clock.expiry_time());
         let mut command = ReadCommand {
             slices: vec![Slice::everything()],
             after,
@@ -260,14 +265,14 @@ impl<W: World> ViewService<W> {
 
     /// Returns the parameters of an internal read that starts now, contacts every replica and repairs them.
     pub(super) fn read_of_all(&self, metadata: &Arc<Metadata>, table: &TableSchema) -> ReadRequest {
-        let (started, mut table) = (self.now(), table.clone());
+        let (started, mut table) = (self.context.now(), table.clone());
         table.options.read_repair = ReadRepair::Blocking;
         ReadRequest {
             metadata: Arc::clone(metadata),
             level: every_replica(metadata, &table),
             table: Arc::new(table),
             started,
-            deadline: Deadline(started.after(self.config().range_timeout)),
+            deadline: Deadline(started.after(self.context.config.range_timeout)),
             wants_receipt: false,
             nearest: None,
             recorder: Recorder::default(),

@@ -38,27 +38,27 @@ impl<W: World> ViewService<W> {
         view_entry: &ViewEntry,
         closed: Option<i64>,
     ) -> Option<ViewEntry> {
-        let grace = Duration::from_secs(self.replica().grace_secs(mapping.base()).into());
+        let grace = Duration::from_secs(self.replica.grace_secs(mapping.base()).into());
         // While ranges move, the effective `gc_grace_seconds` is at least the hint window.
-        let age = grace + self.config().hints.window + AGE_MARGIN;
+        let age = grace + self.context.config.hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
-        let now = self.expiry_micros();
+        let now = self.context.clock.expiry_micros();
         let settled = now.saturating_sub(age);
         // A tombstone in the future could outlive that of the row, and hide the entries of writes that win
         // afterwards.
         let until = closed.map_or(settled, |closed| closed.max(settled).min(now));
-        view_entry.deleted(until, self.now_in_seconds())
+        view_entry.deleted(until, self.context.clock.now_in_seconds())
     }
 
     /// Checks and deletes stale entries of one view in the background, while the read continues.
-    pub(super) fn clean_later(&self, metadata: &Arc<Metadata>, stale: Vec<ViewEntry>) {
-        let cleaners = &self.inner().cleaners;
+    pub(super) fn clean_later(self: &Arc<Self>, metadata: &Arc<Metadata>, stale: Vec<ViewEntry>) {
+        let cleaners = &self.cleaners;
         if stale.is_empty() || cleaners.available_permits() == 0 {
             return;
         }
         let (service, metadata) = (self.clone(), Arc::clone(metadata));
-        self.world().spawn(async move {
-            if let Ok(_permit) = service.inner().cleaners.try_acquire()
+        self.context.world.spawn(async move {
+            if let Ok(_permit) = service.cleaners.try_acquire()
                 && let Err(error) = service.clean(&metadata, stale).await
             {
                 tracing::debug!(%error, "failed to delete stale materialized view entries");
@@ -77,7 +77,7 @@ impl<W: World> ViewService<W> {
             return Ok(());
         };
         let of_base = &self.read_of_all(metadata, mapping.base());
-        let now = self.expiry_time();
+        let now = self.context.clock.expiry_time();
         let check = |view_entry: ViewEntry| async move {
             Ok::<_, RequestError>(
                 match self
@@ -95,32 +95,32 @@ impl<W: World> ViewService<W> {
         let deletions = view::mutations(metadata, checked.into_iter().flatten().collect());
         let deletions = deletions
             .into_iter()
-            .flat_map(|one| self.split_mutation(one));
+            .flat_map(|one| self.context.split_mutation(one));
         // These writes are not planned again, because a `TRUNCATE` removes the rows that justified them.
         let request = self
-            .writer()
+            .writer
             .internal_write_request(metadata, ConsistencyLevel::One);
         let planned = self
-            .writer()
+            .writer
             .plan_writes(&request, deletions.collect())?
             .into_iter();
-        join_all(planned.map(|one| self.writer().write_as_planned(&request, one))).await;
+        join_all(planned.map(|one| self.writer.write_as_planned(&request, one))).await;
         Ok(())
     }
 
     /// Cleans the view ranges of which this node is the first live replica, until the node stops. The
     /// schedule follows the wall clock, so restarts do not change it.
-    pub(crate) async fn clean_views(self) {
-        let round_now = || u64::from(self.now_in_seconds().0) / ROUND.as_secs();
+    pub(crate) async fn clean_views(self: Arc<Self>) {
+        let round_now = || u64::from(self.context.clock.now_in_seconds().0) / ROUND.as_secs();
         let mut round = round_now();
-        while !self.requests().is_stopping() {
+        while !self.context.requests.is_stopping() {
             if round >= round_now() {
-                self.world().sleep(ROUND / 4).await;
+                self.context.world.sleep(ROUND / 4).await;
                 continue;
             }
             // A slow round does not cause later ones to be skipped.
             round = (round + 1).max(round_now().saturating_sub(ROUNDS));
-            let metadata = self.current_metadata();
+            let metadata = self.context.current_metadata();
             let due_ranges = (round..).zip(metadata.ranges());
             let due_ranges = due_ranges
                 .filter_map(|(position, range)| (position % ROUNDS == 0).then_some(range));
@@ -128,7 +128,7 @@ impl<W: World> ViewService<W> {
             let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
             for table in views {
                 for range in due_ranges.iter().copied() {
-                    if self.is_first_live_replica(table, range)
+                    if self.context.is_first_live_replica(table, range)
                         && let Err(error) = self.clean_range(table.id, range).await
                     {
                         let view = table.full_name();
@@ -141,24 +141,25 @@ impl<W: World> ViewService<W> {
 
     /// Adds the missing entries for a range of the base table, and deletes the stale ones in that range of the view.
     async fn clean_range(&self, view: TableId, range: TokenRange) -> Result<(), RequestError> {
+        let context = &self.context;
         if let Err(error) = self.repair_entries(view, range, true).await {
             tracing::info!(%view, %error, "postponing the repair of a view's entries");
         }
         let mut after = None;
         loop {
-            let (begun, metadata) = (self.now(), self.current_metadata());
+            let (begun, metadata) = (context.now(), context.current_metadata());
             let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
             let page = self
                 .page_of(&metadata, mapping.table(), range, after)
                 .await?;
-            let view_entries = mapping.found(&page, self.now_in_seconds())?;
+            let view_entries = mapping.found(&page, context.clock.now_in_seconds())?;
             self.clean(&metadata, view_entries).await?;
             after = page.stopped_at;
             if after.is_none() {
                 return Ok(());
             }
             // Pause, so that client requests take priority.
-            self.world().sleep(self.now().since(begun)).await;
+            context.world.sleep(context.now().since(begun)).await;
         }
     }
 }

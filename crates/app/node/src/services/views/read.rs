@@ -28,7 +28,7 @@ type NewReservation<'a> = &'a (dyn Fn() -> Reservation + Sync);
 impl<W: World> ViewService<W> {
     /// Like `Reader::read`, for a view.
     pub(crate) async fn read_view(
-        &self,
+        self: &Arc<Self>,
         request: &ReadRequest,
         mut command: ReadCommand,
         new_reservation: NewReservation<'_>,
@@ -55,7 +55,7 @@ impl<W: World> ViewService<W> {
         (limits.rows, limits.rows_per_partition) = (limits.rows.clamp(1, rows_max), u32::MAX);
         let mut receipt = None;
         loop {
-            let (view_entries, part) = self.reader().read(&of_view, command.clone()).await?;
+            let (view_entries, part) = self.reader.read(&of_view, command.clone()).await?;
             let followed =
                 self.follow_all(mapping, &of_base, &command, view_entries, new_reservation);
             let (reply, parts) = followed.await?;
@@ -73,11 +73,11 @@ impl<W: World> ViewService<W> {
     /// Returns the request with metadata in which its view is built. Waits for up to half of the remaining
     /// time, because a small view is built quickly.
     async fn when_built(&self, request: &ReadRequest) -> Result<ReadRequest, RequestError> {
-        let timeout = request.deadline.remaining(self.now()) / 2;
-        let until = self.now().after(timeout);
+        let timeout = request.deadline.remaining(self.context.now()) / 2;
+        let until = self.context.now().after(timeout);
         loop {
-            let seen = self.last_change();
-            let metadata = self.current_metadata();
+            let seen = self.context.last_change();
+            let metadata = self.context.current_metadata();
             let mapping = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
             let Some(left) = mapping.view().unbuilt() else {
                 return Ok(ReadRequest {
@@ -85,7 +85,7 @@ impl<W: World> ViewService<W> {
                     ..request.clone()
                 });
             };
-            if self.now() >= until {
+            if self.context.now() >= until {
                 return Err(RequestError::Invalid(format!(
                     "Materialized view {} is still being built ({:.0} % done). The build needs \
                      all replicas of the keyspace to be up; the view can be read once it is \
@@ -94,14 +94,14 @@ impl<W: World> ViewService<W> {
                     (100.0 * (1.0 - left.fraction())).max(0.0)
                 )));
             }
-            let late = pin!(self.world().sleep(until.since(self.now())));
-            select(pin!(self.change_after(seen)), late).await;
+            let late = pin!(self.context.world.sleep(until.since(self.context.now())));
+            select(pin!(self.context.change_after(seen)), late).await;
         }
     }
 
     /// Looks up the base rows of a reply's entries, up to the size limit of a reply.
     async fn follow_all(
-        &self,
+        self: &Arc<Self>,
         mapping: ViewMapping<'_>,
         of_base: &ReadRequest,
         command: &ReadCommand,
@@ -161,7 +161,7 @@ impl<W: World> ViewService<W> {
             slices: vec![Slice::point(clustering)],
             ..ReadCommand::all_of((base.id, base.epoch), target, now, u32::MAX)
         };
-        let (reply, receipt) = self.reader().read(of_base, command).await?;
+        let (reply, receipt) = self.reader.read(of_base, command).await?;
         Ok((mapping.follow(view_entry, &reply, now)?, receipt))
     }
 }

@@ -16,13 +16,13 @@ impl<W: World> ViewService<W> {
     /// Repairs the entries of those views that are among `tables` or have their base there. Returns the number of
     /// ranges, and a stream that repairs one range for each item.
     pub(crate) fn repair_views(
-        &self,
+        self: &Arc<Self>,
         tables: &[Arc<TableSchema>],
     ) -> (
         u64,
         impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
     ) {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let mut ranges = Vec::new();
         for (view, _) in metadata.views() {
             let Some(mapping) = ViewMapping::of(&metadata, view.id) else {
@@ -61,15 +61,16 @@ impl<W: World> ViewService<W> {
         range: TokenRange,
         is_background: bool,
     ) -> Result<(), RequestError> {
+        let context = &self.context;
         let mut after = None;
         loop {
-            let begun = self.now();
+            let begun = context.now();
             after = self.build_page(view, range, after).await?;
             if after.is_none() {
                 return Ok(());
             }
             if is_background {
-                self.world().sleep(self.now().since(begun)).await;
+                context.world.sleep(context.now().since(begun)).await;
             }
         }
     }

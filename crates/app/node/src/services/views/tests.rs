@@ -98,7 +98,10 @@ async fn under(cluster: &TestCluster, value: i32) -> Vec<i32> {
 /// Returns the number of entries of `ks.by_v` on the first node.
 async fn entry_count(cluster: &TestCluster) -> usize {
     let node = cluster.node(1);
-    let (metadata, now) = (node.current_metadata(), node.context().now_in_seconds());
+    let (metadata, now) = (
+        node.current_metadata(),
+        node.context().clock.now_in_seconds(),
+    );
     let view = metadata.table("ks", "by_v").unwrap().id;
     let everything = ReadTarget::Range(TokenRange::FULL);
     let command = ReadCommand::all_of((view, metadata.epoch), everything, now, u32::MAX);
@@ -120,8 +123,8 @@ fn mutation_of(cluster: &TestCluster, text: &str) -> Mutation {
         names: None,
         actor: None,
         format_level: metadata.level,
-        now: node.context().now_in_seconds(),
-        timestamp: node.context().next_timestamp(),
+        now: node.context().clock.now_in_seconds(),
+        timestamp: node.context().clock.next_timestamp(),
         timestamps: quorate_query::TimestampLimits::NONE,
         uuids: &mut uuid::Uuid::nil,
         time_uuids: &mut uuid::Uuid::nil,
@@ -316,7 +319,7 @@ fn a_hint_from_before_the_view_gets_its_entry_from_its_replica() {
         let late = node.writer().apply_late(
             host(1),
             hint.encode(),
-            node.context().unix_millis(),
+            node.context().clock.unix_millis(),
             node.context().epoch(),
         );
         late.await.unwrap();
@@ -430,7 +433,7 @@ fn a_view_entry_is_delivered_after_the_views_gc_grace() {
         node.writer()
             .add_view_entries(&metadata, &mut mutations)
             .unwrap();
-        let created_millis = node.context().unix_millis();
+        let created_millis = node.context().clock.unix_millis();
         cluster.sleep(Duration::from_hours(5)).await;
         for mutation in mutations {
             assert!(node.writer().write_late(mutation, created_millis).await);

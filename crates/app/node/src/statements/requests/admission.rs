@@ -5,6 +5,7 @@ use crate::World;
 use crate::context::NodeContext;
 use quorate_request::{Reservation, Share, Statement};
 use quorate_types::RequestError;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The plans of shorter texts are too small to be worth accounting for.
@@ -46,20 +47,20 @@ pub(super) fn hold_plans<'a>(
 }
 
 /// Counts a request as in progress until it is dropped.
-pub(super) struct RequestGuard<W: World>(NodeContext<W>);
+pub(super) struct RequestGuard<W: World>(Arc<NodeContext<W>>);
 
 impl<W: World> Drop for RequestGuard<W> {
     fn drop(&mut self) {
-        self.0.in_flight().fetch_sub(1, Ordering::Relaxed);
+        self.0.requests.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl<W: World> Executor<W> {
     pub(super) fn check_serving(&self) -> Result<(), RequestError> {
-        if self.is_serving() {
+        if self.context.is_serving() {
             return Ok(());
         }
-        if self.fence().is_raised() {
+        if self.context.fence.is_raised() {
             return Err(RequestError::Bootstrapping(
                 "the node is fenced and accepts no requests until it has repaired itself"
                     .to_owned(),
@@ -73,10 +74,11 @@ impl<W: World> Executor<W> {
     /// Admits a request, or rejects it if the node is overloaded, because a growing queue makes every request
     /// late. Clients with little in progress get a higher limit.
     pub(super) fn admit(&self, share: Option<&Share>) -> Result<RequestGuard<W>, RequestError> {
+        let context = &self.context;
         self.check_serving()?;
-        let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
-        let counted = RequestGuard(NodeContext::clone(self));
-        let mut in_flight_max = self.config().requests_in_flight_max;
+        let in_flight = context.requests.in_flight.fetch_add(1, Ordering::Relaxed);
+        let counted = RequestGuard(context.clone());
+        let mut in_flight_max = context.config.requests_in_flight_max;
         if share.is_some_and(Share::is_within_free_allowance) {
             in_flight_max *= 2;
         }

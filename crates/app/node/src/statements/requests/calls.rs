@@ -13,7 +13,7 @@ impl<W: World> Executor<W> {
     /// Evaluates the function calls in a statement's terms and appends the results to its values, which are
     /// positional afterwards.
     pub(super) async fn compute_values(
-        &self,
+        self: &Arc<Self>,
         request: &Request<'_>,
         cached: &Arc<CachedStatement>,
         values: &mut Vec<BoundValue>,
@@ -23,7 +23,7 @@ impl<W: World> Executor<W> {
             Plan::Rows(RowPlan::Select(_)) => Setting::ReadTimeout,
             _ => Setting::WriteTimeout,
         };
-        let timeout = self.live().duration(setting);
+        let timeout = self.context.live.duration(setting);
         let (service, cached, given) = (self.clone(), Arc::clone(cached), std::mem::take(values));
         let (options, metadata) = (request.options.clone(), Arc::clone(&request.metadata));
         let Request {
@@ -59,11 +59,13 @@ impl<W: World> Executor<W> {
                 cached.prepared.compute_values(context, sandbox)
             })
         };
-        let (functions, deadline) = (&self.inner().functions, request.deadline(timeout));
-        let computed = functions.with_permit(self, deadline, compute).await;
+        let (functions, deadline) = (&self.functions, request.deadline(timeout));
+        let computed = functions
+            .with_permit(&self.context, deadline, compute)
+            .await;
         request
             .recorder
-            .end_step("functions", self.now().since(started));
+            .end_step("functions", self.context.now().since(started));
         *values = computed?;
         let bytes = values.iter().skip(count).map(|value| match value {
             BoundValue::Wire(bytes) => bytes.len(),
@@ -89,9 +91,8 @@ impl<W: World> Executor<W> {
             execution.lend(None);
             Ok(execution)
         };
-        self.inner()
-            .functions
-            .with_permit(self, deadline, feed)
+        self.functions
+            .with_permit(&self.context, deadline, feed)
             .await
     }
 
@@ -101,14 +102,17 @@ impl<W: World> Executor<W> {
         &self,
         mut execution: SelectExecution,
     ) -> Result<ResultSet, RequestError> {
-        let deadline = Deadline(self.now().after(self.live().duration(Setting::ReadTimeout)));
+        let deadline = Deadline(
+            self.context
+                .now()
+                .after(self.context.live.duration(Setting::ReadTimeout)),
+        );
         let finish = move |sandbox| {
             execution.lend(Some(sandbox));
             execution.finish()
         };
-        self.inner()
-            .functions
-            .with_permit(self, deadline, finish)
+        self.functions
+            .with_permit(&self.context, deadline, finish)
             .await
     }
 
@@ -123,12 +127,11 @@ impl<W: World> Executor<W> {
         }
         let (plan, deadline) = (
             plan.clone(),
-            request.deadline(self.config().metadata_timeout),
+            request.deadline(self.context.config.metadata_timeout),
         );
         let check = move |sandbox| plan.check_module(sandbox);
-        self.inner()
-            .functions
-            .with_permit(self, deadline, check)
+        self.functions
+            .with_permit(&self.context, deadline, check)
             .await
     }
 }

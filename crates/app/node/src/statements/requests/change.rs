@@ -23,8 +23,8 @@ impl<W: World> Executor<W> {
         plan: &SchemaPlan,
     ) -> Result<Response, RequestError> {
         self.check_routine(request, plan).await?;
-        let id = uuid::Builder::from_random_bytes(random_bytes(self.world())).into_uuid();
-        let transformation = plan.transformation(id, self.unix_micros());
+        let id = uuid::Builder::from_random_bytes(random_bytes(&self.context.world)).into_uuid();
+        let transformation = plan.transformation(id, self.context.clock.unix_micros());
         if let Some(login) = &request.options.login
             && plan.is_dry_run(&request.metadata, &login.role)
         {
@@ -54,10 +54,10 @@ impl<W: World> Executor<W> {
             })
         );
         if consistency_of.is_some() || sets_replication {
-            self.movements().check_replication(&transformation)?;
+            self.movements.check_replication(&transformation)?;
         }
         let (mut change, mut metadata) = self
-            .metadata_service()
+            .metadata_service
             .commit(authored(request.options, transformation))
             .await?;
         if let Some((keyspace, name)) = consistency_of
@@ -105,22 +105,23 @@ impl<W: World> Executor<W> {
         movement: Epoch,
     ) -> Result<Arc<Metadata>, RequestError> {
         let timeout = request
-            .deadline(self.config().write_timeout)
-            .remaining(self.now())
+            .deadline(self.context.config.write_timeout)
+            .remaining(self.context.now())
             / 2;
         let ended = async {
-            let mut seen = self.last_change();
+            let mut seen = self.context.last_change();
             while self
+                .context
                 .current_metadata()
                 .movement
                 .as_ref()
                 .is_some_and(|current| current.id == movement)
             {
-                seen = self.change_after(seen).await;
+                seen = self.context.change_after(seen).await;
             }
         };
-        select(pin!(ended), pin!(self.world().sleep(timeout))).await;
-        let metadata = self.current_metadata();
+        select(pin!(ended), pin!(self.context.world.sleep(timeout))).await;
+        let metadata = self.context.current_metadata();
         if metadata.layout.aborted == movement {
             return Err(RequestError::Invalid(
                 "The consistency option was not changed, because its movement was aborted; any other options of the statement were applied"

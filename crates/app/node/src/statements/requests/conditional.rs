@@ -64,15 +64,15 @@ impl<W: World> Executor<W> {
         let serial = SerialRequest {
             metadata: request.metadata.clone(),
             instance: self
-                .lwt()
+                .lwt
                 .instance_of(table, conditional.key().clone(), serial_level),
             serial_level,
             level: request
                 .session
                 .write_level(request.level, &request.metadata, table.id),
             started: request.started,
-            compiled_after: self.now().since(request.started),
-            deadline: request.deadline(self.live().duration(Setting::WriteTimeout)),
+            compiled_after: self.context.now().since(request.started),
+            deadline: request.deadline(self.context.live.duration(Setting::WriteTimeout)),
             wants_receipt: request.wants_receipt || request.session.is_active(),
             recorder: request.recorder.clone(),
         };
@@ -84,13 +84,13 @@ impl<W: World> Executor<W> {
             is_batch,
             statements,
         };
-        let decided = self.lwt().decide_serially(&serial, client_id, kind, &own);
+        let decided = self.lwt.decide_serially(&serial, client_id, kind, &own);
         let (decided, receipt) = decided.await?;
         let receipt = self.note_decision(request, &serial.instance, receipt);
         let refused_by = match &decided {
             Decided::Applied(written_at) => {
                 request.recorder.may_take_effect(); // OC1
-                let ahead = written_at.saturating_sub(unix_micros(self)) / 1_000_000;
+                let ahead = written_at.saturating_sub(unix_micros(&self.context)) / 1_000_000;
                 if ahead > 0 {
                     warnings.push(format!(
                         "The partition contains timestamps in the future, so this LWT was given a \
@@ -121,9 +121,12 @@ impl<W: World> Executor<W> {
         receipt: Option<Box<Receipt>>,
     ) -> Option<Box<Receipt>> {
         let receipt = receipt?;
-        request
-            .session
-            .decided::<W>(self, instance.table, Token::of_key(&instance.key), &receipt);
+        request.session.decided::<W>(
+            &self.context,
+            instance.table,
+            Token::of_key(&instance.key),
+            &receipt,
+        );
         request.wants_receipt.then_some(receipt)
     }
 
@@ -139,7 +142,7 @@ impl<W: World> Executor<W> {
             return Ok(None);
         };
         let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
-        let micros = check_id(operation.id, self.unix_micros()).map_err(refused)?;
+        let micros = check_id(operation.id, self.context.clock.unix_micros()).map_err(refused)?;
         // Omit the results of user-defined functions, which may differ on a retry.
         let mut statements = to_wire_statements(own);
         for (statement, (cached, _)) in statements.iter_mut().zip(own) {
@@ -204,15 +207,15 @@ impl<W: World> Executor<W> {
             },
             level: ConsistencyLevel::One,
             started: request.started,
-            compiled_after: self.now().since(request.started),
-            deadline: request.deadline(self.live().duration(Setting::WriteTimeout)),
+            compiled_after: self.context.now().since(request.started),
+            deadline: request.deadline(self.context.live.duration(Setting::WriteTimeout)),
             wants_receipt: request.wants_receipt || request.session.is_active(),
             recorder: request.recorder.clone(),
         };
         let client_id = ClientRequestId { id, was_sent: true };
-        let settled =
-            self.lwt()
-                .decide_serially(&serial, Some(client_id), RequestKind::Settle, &[]);
+        let settled = self
+            .lwt
+            .decide_serially(&serial, Some(client_id), RequestKind::Settle, &[]);
         let (decided, receipt) = settled.await?;
         let receipt = self.note_decision(request, instance, receipt);
         let is_applied = matches!(decided, Decided::Applied(_));

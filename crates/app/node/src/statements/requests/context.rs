@@ -32,17 +32,18 @@ impl<W: World> Executor<W> {
         names: Option<&[String]>,
         act: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
-        let (world, share) = (self.world(), request.options.share.as_ref());
+        let (world, share) = (&self.context.world, request.options.share.as_ref());
         // A retry with the same operation id must generate the same keys.
         let name = request.options.operation.map(|operation| operation.id);
         let mut uuids = || {
             let bytes = name.map_or_else(|| random_bytes(world), Uuid::into_bytes);
             uuid::Builder::from_random_bytes(bytes).into_uuid()
         };
-        let mut time_uuids = || name.unwrap_or_else(|| self.time_uuid());
+        let mut time_uuids = || name.unwrap_or_else(|| self.context.clock.time_uuid());
         let open = || {
-            let deadline = request.deadline(self.live().duration(timeout));
-            self.evaluation_account(share, deadline, timeout_error(request, timeout))
+            let deadline = request.deadline(self.context.live.duration(timeout));
+            self.context
+                .evaluation_account(share, deadline, timeout_error(request, timeout))
         };
         let budget = Budget::new(&open);
         let result = act(&mut Context {

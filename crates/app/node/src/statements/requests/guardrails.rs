@@ -49,8 +49,8 @@ impl<W: World> Executor<W> {
         plan: &SelectPlan,
         execution: &mut SelectExecution,
     ) -> Result<(), RequestError> {
-        execution.set_tombstones_max(self.live().get(Setting::TombstoneFail) as u32);
-        if self.live().has_guardrails() && !is_system_keyspace(&plan.table().keyspace) {
+        execution.set_tombstones_max(self.context.live.get(Setting::TombstoneFail) as u32);
+        if self.context.live.has_guardrails() && !is_system_keyspace(&plan.table().keyspace) {
             let mut warnings = Vec::new();
             self.checks(request, &mut warnings)
                 .select(plan, execution)?;
@@ -67,10 +67,11 @@ impl<W: World> Executor<W> {
         tombstones: u64,
         warnings: &mut Vec<String>,
     ) {
+        let context = &self.context;
         if tombstones > 0
-            && let Some(violation) = self.live().violation(Guardrail::Tombstones, tombstones)
+            && let Some(violation) = context.live.violation(Guardrail::Tombstones, tombstones)
         {
-            self.live().count_violation(Guardrail::Tombstones, false);
+            context.live.count_violation(Guardrail::Tombstones, false);
             let detail = format!(
                 "the query on {} scanned {tombstones} tombstones",
                 table.full_name()
@@ -94,7 +95,7 @@ impl<W: World> Executor<W> {
         {
             self.checks(request, warnings).batch(kind, mutations)?;
         }
-        if self.live().has_guardrails() {
+        if self.context.live.has_guardrails() {
             self.checks(request, warnings)
                 .writes(mutations, increments)?;
         }
@@ -134,7 +135,7 @@ impl<W: World> Executor<W> {
         serial_level: ConsistencyLevel,
     ) -> Result<Vec<String>, RequestError> {
         let mut warnings = Vec::new();
-        if self.live().has_guardrails() {
+        if self.context.live.has_guardrails() {
             self.checks(request, &mut warnings)
                 .conditional(conditional, serial_level)?;
         }
@@ -161,7 +162,7 @@ impl<W: World> Checks<'_, W> {
         observed: u64,
         detail: impl FnOnce() -> String,
     ) -> Result<(), RequestError> {
-        match self.executor.live().violation(guardrail, observed) {
+        match self.executor.context.live.violation(guardrail, observed) {
             None => Ok(()),
             Some(violation) => self.report(guardrail, violation, &detail()),
         }
@@ -178,7 +179,10 @@ impl<W: World> Checks<'_, W> {
         let login = self.request.options.login.as_ref();
         let is_rejected = violation.fails
             && !login.is_some_and(|login| self.request.metadata.is_superuser(&login.role));
-        self.executor.live().count_violation(guardrail, is_rejected);
+        self.executor
+            .context
+            .live
+            .count_violation(guardrail, is_rejected);
         if is_rejected {
             return Err(RequestError::Invalid(message));
         }
@@ -266,7 +270,8 @@ impl<W: World> Checks<'_, W> {
         self.level(Guardrail::WriteLevels, serial_level)?;
         if self
             .executor
-            .live()
+            .context
+            .live
             .is_configured(Guardrail::ColumnValueSize)
         {
             let mutations = self
@@ -281,7 +286,7 @@ impl<W: World> Checks<'_, W> {
 
     /// Checks the largest written value. Deletions are exempt, so that oversized data can be removed.
     fn value_sizes(&mut self, mutations: &[Mutation]) -> Result<(), RequestError> {
-        let (live, request) = (self.executor.live(), self.request);
+        let (live, request) = (&self.executor.context.live, self.request);
         let mut largest = None;
         for mutation in mutations {
             // Decode only the rows that are large enough to contain a violation.
@@ -332,10 +337,10 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         let hash = (murmur3_h1(key) ^ murmur3_h1(table.id.0.as_bytes())) as u64 ^ access as u64;
-        let live = self.executor.live();
+        let live = &self.executor.context.live;
         if live
-            .rate_limiter
-            .admit(hash, limit, self.executor.now().0 / 1_000_000)
+            .rate_limiter()
+            .admit(hash, limit, self.executor.context.now().0 / 1_000_000)
         {
             return Ok(());
         }

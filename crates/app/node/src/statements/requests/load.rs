@@ -74,7 +74,7 @@ impl<W: World> Executor<W> {
             Vec::new()
         };
         // Reading, compiling and writing each have a timeout of their own.
-        request.started = self.now();
+        request.started = self.context.now();
         let (accepted, mut loaded) = self.with_context(&request, &[], None, |context| {
             self.compile_rows(
                 &request,
@@ -88,7 +88,7 @@ impl<W: World> Executor<W> {
         if load.is_dry_run {
             return Ok(loaded);
         }
-        if self.live().has_guardrails() {
+        if self.context.live.has_guardrails() {
             self.guard_load(
                 &request,
                 &table,
@@ -99,8 +99,8 @@ impl<W: World> Executor<W> {
         if let Some(share) = share {
             share.check_writable()?;
         }
-        self.check_time_is_known()?;
-        request.started = self.now();
+        self.context.clock.check_time_is_known()?;
+        request.started = self.context.now();
         self.write_accepted(&request, accepted, table.is_counter())
             .await?;
         Ok(loaded)
@@ -126,7 +126,7 @@ impl<W: World> Executor<W> {
         });
         self.planned(summary, &cached);
         let cached = &*summary.statement.insert(cached);
-        self.access()
+        self.access
             .authorize(&request.metadata, &load.options, cached, &mut summary.audit)?;
         Ok(table)
     }
@@ -166,7 +166,7 @@ impl<W: World> Executor<W> {
         let clock = LoadClock {
             format_level: request.metadata.level,
             now: request.now,
-            timestamp: self.next_timestamp(),
+            timestamp: self.context.clock.next_timestamp(),
             timestamp_max: request.timestamps.max,
         };
         let (mut accepted, mut loaded) = (Accepted::default(), Loaded::default());
@@ -209,12 +209,12 @@ impl<W: World> Executor<W> {
         warnings: &mut Vec<String>,
     ) -> Result<usize, RequestError> {
         self.guard_value_sizes(request, batch, warnings)?;
-        self.writer().add_view_entries(&request.metadata, batch)?;
+        self.writer.add_view_entries(&request.metadata, batch)?;
         let bytes: usize = batch
             .iter()
             .map(|mutation| mutation.encoded_len() + BATCH_OVERHEAD_BYTES)
             .sum();
-        let bytes_max = self.config().mutation_bytes_max;
+        let bytes_max = self.context.config.mutation_bytes_max;
         if bytes > bytes_max {
             return Err(RequestError::Invalid(format!(
                 "the row needs {bytes} bytes, but a write can have at most {bytes_max}"
@@ -229,7 +229,7 @@ impl<W: World> Executor<W> {
         accepted: Accepted,
         is_counter: bool,
     ) -> Result<(), RequestError> {
-        let bytes_max = self.config().mutation_bytes_max;
+        let bytes_max = self.context.config.mutation_bytes_max;
         let plain: Vec<Mutation> = accepted
             .plain
             .into_iter()
@@ -241,9 +241,9 @@ impl<W: World> Executor<W> {
         }
         let mut logged = Vec::with_capacity(accepted.logged.len());
         for batch in accepted.logged {
-            logged.push(self.writer().write_logged(&write, batch));
+            logged.push(self.writer.write_logged(&write, batch));
         }
-        let (plain, logged) = join(self.writer().write(&write, plain), join_all(logged)).await;
+        let (plain, logged) = join(self.writer.write(&write, plain), join_all(logged)).await;
         plain?;
         logged.into_iter().try_for_each(|outcome| outcome.map(drop))
     }

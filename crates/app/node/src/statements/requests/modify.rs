@@ -41,7 +41,7 @@ impl<W: World> Executor<W> {
         has_counters: bool,
     ) {
         if has_counters {
-            context.timestamp = self.next_timestamp();
+            context.timestamp = self.context.clock.next_timestamp();
         }
     }
 
@@ -85,7 +85,7 @@ impl<W: World> Executor<W> {
         if let Some(share) = &request.options.share {
             share.check_writable()?;
         }
-        self.check_time_is_known()?;
+        self.context.clock.check_time_is_known()?;
         let operation = request.options.operation;
         if let Some(Operation { id, .. }) = operation {
             if increments.is_empty() || !mutations.is_empty() {
@@ -95,7 +95,7 @@ impl<W: World> Executor<W> {
                         .to_owned(),
                 ));
             }
-            check_id(id, self.unix_micros())
+            check_id(id, self.context.clock.unix_micros())
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
         }
         let single = mutations.len() <= 1;
@@ -107,7 +107,7 @@ impl<W: World> Executor<W> {
         let mut write = self.write_request(request, write_type, &mutations);
         self.raise_level_of_counter_deletion(&mut write, &mutations);
         let observation = if increments.is_empty() {
-            self.observe_write(
+            self.history.observe_write(
                 &request.metadata,
                 &mutations,
                 request.started,
@@ -118,12 +118,12 @@ impl<W: World> Executor<W> {
         };
         write.wants_receipt |= observation.is_some();
         let has_view_entries = self
-            .writer()
+            .writer
             .add_view_entries(&request.metadata, &mut mutations)?;
         let mut receipt = if !increments.is_empty() {
             let counting = self.write_request(request, WriteType::Counter, &increments);
             if mutations.is_empty() {
-                let service = self.counter_service();
+                let service = &self.counter_service;
                 Box::pin(
                     service
                         .counters()
@@ -135,9 +135,9 @@ impl<W: World> Executor<W> {
                     .await?
             }
         } else if has_view_entries || logged && !single {
-            Box::pin(self.writer().write_logged(&write, mutations)).await?
+            Box::pin(self.writer.write_logged(&write, mutations)).await?
         } else {
-            self.writer().write(&write, mutations).await?
+            self.writer.write(&write, mutations).await?
         };
         if let Some(receipt) = &mut receipt {
             warnings.extend(receipt.superseded.and_then(Superseded::warning));
@@ -147,7 +147,8 @@ impl<W: World> Executor<W> {
             }
         }
         if let Some(observation) = &observation {
-            self.finish_observation(observation, None, &mut receipt);
+            self.history
+                .finish_observation(observation, None, &mut receipt);
         }
         Ok(Response {
             warnings,
@@ -165,7 +166,7 @@ impl<W: World> Executor<W> {
         deleting: &WriteRequest,
         deletions: Vec<Mutation>,
     ) -> Result<Option<Box<Receipt>>, RequestError> {
-        let (writer, service) = (self.writer(), self.counter_service());
+        let (writer, service) = (&self.writer, &self.counter_service);
         let planned = writer.plan_writes(deleting, deletions)?;
         let counted = service
             .counters()
@@ -215,13 +216,13 @@ impl<W: World> Executor<W> {
                 })?),
                 level: request.level,
                 started: request.started,
-                deadline: request.deadline(self.live().duration(Setting::ReadTimeout)),
+                deadline: request.deadline(self.context.live.duration(Setting::ReadTimeout)),
                 wants_receipt: false,
                 nearest: None,
                 recorder: request.recorder.clone(),
                 freshness: Freshness::of_session(&request.session),
             };
-            let (reply, _) = self.reader().read(&read, command.clone()).await?;
+            let (reply, _) = self.reader.read(&read, command.clone()).await?;
             held.resize(held.bytes() + reply.bytes())?;
             found.add(&command, &reply)?;
         }
@@ -245,11 +246,7 @@ impl<W: World> Executor<W> {
             recorder: Recorder::default(),
             ..write.clone()
         };
-        if self
-            .writer()
-            .plan_writes(&trial, mutations.to_vec())
-            .is_ok()
-        {
+        if self.writer.plan_writes(&trial, mutations.to_vec()).is_ok() {
             write.level = trial.level;
         }
     }
@@ -271,7 +268,7 @@ impl<W: World> Executor<W> {
             write_type,
             timestamp: request.timestamp,
             started: request.started,
-            deadline: request.deadline(self.live().duration(Setting::WriteTimeout)),
+            deadline: request.deadline(self.context.live.duration(Setting::WriteTimeout)),
             wants_receipt: request.wants_receipt,
             recorder: request.recorder.clone(),
             session: request.session.clone(),

@@ -54,7 +54,7 @@ impl<W: World> Executor<W> {
             summary.recorder.is_slow(micros) && self.monitor().record_slow_query(now, describe);
         // These requests represent only themselves, whether or not they were sampled, so the totals stay unbiased.
         let weight = if is_kept || is_large(scanned) {
-            self.live().get(Setting::StatementSampleRate).min(1)
+            self.context.live.get(Setting::StatementSampleRate).min(1)
         } else {
             summary.sample_weight.into()
         };
@@ -99,8 +99,12 @@ impl<W: World> Executor<W> {
         let (statement, scanned) = (summary.statement.as_deref(), summary.recorder.scanned());
         let (keyspace, table) = statement.map(table_names).unwrap_or_default();
         SlowQuery {
-            node: self.identity().internode.to_string(),
-            started_millis: self.unix_millis().saturating_sub(took.as_millis() as u64),
+            node: self.context.identity().internode.to_string(),
+            started_millis: self
+                .context
+                .clock
+                .unix_millis()
+                .saturating_sub(took.as_millis() as u64),
             duration_micros: took.as_micros() as u64,
             waiting_micros: statement.map_or(0, |statement| {
                 estimate_waiting(statement, took.as_micros() as u64, scanned)
@@ -134,7 +138,7 @@ impl<W: World> Executor<W> {
     }
 
     fn replica_time(&self, wait: ReplicaWait) -> ReplicaTime {
-        let (metadata, trailer) = (self.peek(), wait.trailer);
+        let (metadata, trailer) = (self.context.peek(), wait.trailer);
         let node = metadata.nodes.get(&wait.host);
         let has_counts = trailer.scanned != ScanCounts::NONE;
         ReplicaTime {
@@ -182,7 +186,7 @@ impl<W: World> Executor<W> {
             );
             request.recorder.note_partition(|| {
                 let replicas = request.metadata.replicas_in(table, token);
-                replicas.is_none_or(|replicas| replicas.is_natural(self.me()))
+                replicas.is_none_or(|replicas| replicas.is_natural(self.context.me()))
             });
         }
     }

@@ -28,8 +28,8 @@ impl<W: World> Executor<W> {
         let share = options.share.as_ref();
         let _guard = self.admit(share)?;
         let _planned = hold_plan(share, &text)?;
-        let started = self.now();
-        let metadata = self.current_metadata();
+        let started = self.context.now();
+        let metadata = self.context.current_metadata();
         let open = || self.planning_account(share, started);
         let prepared = prepare_within(
             &text,
@@ -37,10 +37,10 @@ impl<W: World> Executor<W> {
             options.keyspace.as_deref(),
             &Budget::new(&open),
         )?;
-        self.access()
+        self.access
             .authorize_prepare(&metadata, &options, &text, &prepared)?;
         let schema_epoch = metadata.schema_epoch;
-        let before = self.inner().prepared.get(&prepared.id);
+        let before = self.prepared.get(&prepared.id);
         let cached = CachedStatement {
             have_columns_changed: before
                 .is_some_and(|before| before.columns_change_with(&prepared)),
@@ -51,7 +51,7 @@ impl<W: World> Executor<W> {
             keyspace: options.keyspace,
             schema_epoch,
         };
-        let cached = self.inner().prepared.insert(cached)?;
+        let cached = self.prepared.insert(cached)?;
         let prepared = &cached.prepared;
         let tracing_id = options.trace.then(|| {
             let query = shown_text(&prepared.plan, &cached.text).to_owned();
@@ -60,9 +60,9 @@ impl<W: World> Executor<W> {
                 parameters: BTreeMap::from([("query".to_owned(), query)]),
                 login: options.login,
                 client: options.client,
-                duration: self.now().since(started),
+                duration: self.context.now().since(started),
             };
-            self.tracer().keep_trace(traced, None)
+            self.tracer.keep_trace(traced, None)
         });
         Ok(PreparedStatement {
             tracing_id,
@@ -81,7 +81,8 @@ impl<W: World> Executor<W> {
         let error = RequestError::Invalid(format!(
             "Planning the statement timed out after {PLANNING_TIMEOUT:?}"
         ));
-        self.evaluation_account(share, Deadline(started.after(PLANNING_TIMEOUT)), error)
+        self.context
+            .evaluation_account(share, Deadline(started.after(PLANNING_TIMEOUT)), error)
     }
 
     /// Returns the plan of a statement, and takes its text.
@@ -102,7 +103,7 @@ impl<W: World> Executor<W> {
         if text.len() >= TIMED_TEXT_BYTES_MIN {
             request
                 .recorder
-                .end_step("plan", self.now().since(request.started));
+                .end_step("plan", self.context.now().since(request.started));
         }
         Ok(Arc::new(CachedStatement {
             prepared: prepared?,
@@ -122,7 +123,7 @@ impl<W: World> Executor<W> {
         request: &Request<'_>,
     ) -> Result<Arc<CachedStatement>, RequestError> {
         let unprepared = || RequestError::Unprepared(Bytes::copy_from_slice(id));
-        let statements = &self.inner().prepared;
+        let statements = &self.prepared;
         let mut cached = statements.get(id).ok_or_else(unprepared)?;
         let metadata = &request.metadata;
         if cached.schema_epoch != metadata.schema_epoch {

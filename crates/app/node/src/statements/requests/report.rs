@@ -81,9 +81,9 @@ impl<W: World> Executor<W> {
     /// Begins the summary of a statement or a batch.
     #[inline]
     pub(super) fn summarize(&self, options: &Options, is_batch: bool) -> RequestSummary<'_> {
-        let has_spans = spans::is_sampled(self.world(), options);
+        let has_spans = spans::is_sampled(&self.context.world, options);
         let report = (options.receipt || options.trace || has_spans).then(|| Report {
-            epoch: self.epoch(),
+            epoch: self.context.epoch(),
             has_spans,
         });
         let slot = self.monitor().claim_slot();
@@ -91,7 +91,7 @@ impl<W: World> Executor<W> {
             .as_ref()
             .and_then(SlotGuard::recorder)
             .unwrap_or_else(Recorder::enabled);
-        recorder.begin(report.is_some(), self.live().get(Setting::SlowQuery));
+        recorder.begin(report.is_some(), self.context.live.get(Setting::SlowQuery));
         RequestSummary {
             table: None,
             operation: if is_batch {
@@ -101,8 +101,8 @@ impl<W: World> Executor<W> {
             },
             level: options
                 .consistency
-                .unwrap_or(self.config().default_consistency),
-            started: self.now(),
+                .unwrap_or(self.context.config.default_consistency),
+            started: self.context.now(),
             is_batch,
             statement: None,
             sample_weight: 0,
@@ -133,14 +133,14 @@ impl<W: World> Executor<W> {
         options: &Options,
         result: Result<&Outcome, &RequestError>,
     ) {
-        let micros = self.now().0.saturating_sub(summary.started.0);
+        let micros = self.context.now().0.saturating_sub(summary.started.0);
         let answered = Answered {
             table: summary.table,
             operation: summary.operation,
             level: summary.level,
             took: Duration::from_micros(micros),
         };
-        self.metrics().answered(answered, result.err());
+        self.context.metrics.answered(answered, result.err());
         summary.audit.finish(result.err());
         self.observe(summary, options, micros, result);
     }
@@ -184,11 +184,11 @@ impl<W: World> Executor<W> {
             statement: statement.as_deref(),
             table: summary.table,
             level: summary.level,
-            duration: self.now().since(summary.started),
+            duration: self.context.now().since(summary.started),
             receipt,
             error,
         };
-        spans::write::<W>(self, options, &finished);
+        spans::write::<W>(&self.context, options, &finished);
     }
 
     /// Completes a request that failed.
@@ -252,7 +252,7 @@ impl<W: World> Executor<W> {
             Some(Plan::Settle { .. }) => true,
             // The entry that made the change invalid may be its own, if another node completed the proposal.
             Some(Plan::Schema(_) | Plan::Roles(_) | Plan::Truncate { .. })
-                if self.epoch() > arrived_at =>
+                if self.context.epoch() > arrived_at =>
             {
                 true
             }
@@ -312,9 +312,9 @@ impl<W: World> Executor<W> {
             parameters,
             login: options.login.clone(),
             client: options.client,
-            duration: self.now().since(summary.started),
+            duration: self.context.now().since(summary.started),
         };
-        self.tracer().keep_trace(traced, receipt)
+        self.tracer.keep_trace(traced, receipt)
     }
 }
 

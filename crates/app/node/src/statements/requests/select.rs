@@ -31,14 +31,14 @@ impl<W: World> Executor<W> {
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
         let mut execution = self.bind_select(request, plan, values, names)?;
-        let timeout = self.live().duration(timeout_setting(plan));
+        let timeout = self.context.live.duration(timeout_setting(plan));
         let mut read = read_request(request, plan, &execution, timeout);
         let login = request.options.login.as_ref();
         let mut system_table =
-            self.system_tables()
+            self.system_tables
                 .system_table(plan.table(), &request.metadata, login, Vec::new());
         if system_table.is_some() && !quorate_system::report_sections(plan.table()).is_empty() {
-            let tables = self.system_tables();
+            let tables = &self.system_tables;
             system_table =
                 Box::pin(tables.report_table(plan.table(), &request.metadata, login)).await?;
         }
@@ -46,7 +46,7 @@ impl<W: World> Executor<W> {
         let mut receipt: Option<Box<Receipt>> = None;
         let mut held = empty_reservation(request);
         if let Some(choice) = execution.open_choice() {
-            Box::pin(self.reader().choose_index(plan.table(), choice)).await;
+            Box::pin(self.reader.choose_index(plan.table(), choice)).await;
         }
         let deadline = read.deadline;
         let mut pauses_on_timeout = false;
@@ -95,7 +95,7 @@ impl<W: World> Executor<W> {
             let mut arrived = SmallVec::<[Reservation; 1]>::new();
             for outcome in reads {
                 let (reply, part, held) =
-                    outcome.inspect_err(|_| self.reader().count_bounded_page(&read, false))?;
+                    outcome.inspect_err(|_| self.reader.count_bounded_page(&read, false))?;
                 replies.push(reply);
                 arrived.push(held);
                 receipt = Receipt::sum(receipt, part);
@@ -112,7 +112,7 @@ impl<W: World> Executor<W> {
             if !execution.can_pause() {
                 continue;
             }
-            let elapsed = self.now().since(request.started);
+            let elapsed = self.context.now().since(request.started);
             let limit = page_timeout(request, timeout);
             if elapsed >= page_time_max(&execution, limit) && execution.pause() {
                 break;
@@ -125,7 +125,7 @@ impl<W: World> Executor<W> {
                 read.deadline = Deadline(request.started.after(limit));
             }
         }
-        self.reader().count_bounded_page(&read, true);
+        self.reader.count_bounded_page(&read, true);
         let mut rows = if execution.calls_functions() {
             Box::pin(self.finish_calling(execution)).await?
         } else {
@@ -163,14 +163,15 @@ impl<W: World> Executor<W> {
     ) -> Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError> {
         let nothing = || empty_reservation(request);
         let (reply, receipt) = if read.table.view.is_some() {
-            Box::pin(self.views().read_view(read, command, &nothing)).await?
+            Box::pin(self.views.read_view(read, command, &nothing)).await?
         } else if is_single
             && let Some(observation) =
-                self.observe_read(&read.table, &command, read.started, read.wants_receipt)
+                self.history
+                    .observe_read(&read.table, &command, read.started, read.wants_receipt)
         {
             Box::pin(self.read_observed(read, command, &observation)).await?
         } else {
-            self.reader().read(read, command).await?
+            self.reader.read(read, command).await?
         };
         let mut held = nothing();
         held.resize(reply.bytes())?;
@@ -184,8 +185,9 @@ impl<W: World> Executor<W> {
         command: ReadCommand,
         observation: &Observation,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
-        let (reply, mut receipt) = self.reader().read(&read.with_receipt(), command).await?;
-        self.finish_observation(observation, Some(&reply), &mut receipt);
+        let (reply, mut receipt) = self.reader.read(&read.with_receipt(), command).await?;
+        self.history
+            .finish_observation(observation, Some(&reply), &mut receipt);
         Ok((reply, receipt))
     }
 
@@ -199,7 +201,10 @@ impl<W: World> Executor<W> {
         names: Option<&[String]>,
     ) -> Result<SelectExecution, RequestError> {
         // A request without a page size gets the default one.
-        let page_size = request.options.page_size.or(Some(self.config().page_size));
+        let page_size = request
+            .options
+            .page_size
+            .or(Some(self.context.config.page_size));
         let paging_state = request.options.paging_state.as_deref();
         let mut execution =
             self.with_timed_context(request, timeout_setting(plan), values, names, |context| {
@@ -225,7 +230,7 @@ impl<W: World> Executor<W> {
         table: &mut MemoryTable,
     ) {
         if plan.table().keyspace == traces::KEYSPACE {
-            self.tracer()
+            self.tracer
                 .gather_traces(
                     plan.table(),
                     commands,
@@ -236,8 +241,8 @@ impl<W: World> Executor<W> {
                 .await;
         }
         if quorate_system::shows_size_estimates(plan.table()) {
-            let sizes = Box::pin(size_estimates(self, &request.metadata, commands)).await;
-            let filled = self.system_tables().system_table(
+            let sizes = Box::pin(size_estimates(&self.context, &request.metadata, commands)).await;
+            let filled = self.system_tables.system_table(
                 plan.table(),
                 &request.metadata,
                 request.options.login.as_ref(),

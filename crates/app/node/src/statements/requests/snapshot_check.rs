@@ -27,9 +27,9 @@ impl<W: World> Executor<W> {
             keyspace: keyspace.to_owned(),
             table: table.to_owned(),
         };
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let (epoch, snapshot) = metadata.backups.snapshot_to_undrop(&selection)?;
-        if epoch <= request.metadata.epoch || self.config().skips_snapshot(snapshot.cause) {
+        if epoch <= request.metadata.epoch || self.context.config.skips_snapshot(snapshot.cause) {
             return None;
         }
         let catalog = metadata.snapshot_catalog(epoch).ok()?;
@@ -64,25 +64,27 @@ impl<W: World> Executor<W> {
         Some(format!(
             "Too few replicas took the automatic snapshot of {selection}, so undrop may not be able to undo this {statement}. \
              Node {} is short of disk space, has damaged data or has auto_snapshot turned off; see its log",
-            self.named(failed)
+            self.context.cluster.named(failed)
         ))
     }
 
     /// Returns the sizes of the tables that a node holds in a snapshot, or `None` if it does not reply.
     async fn exported_tables(&self, host: HostId, epoch: Epoch) -> Option<BTreeMap<TableId, u64>> {
-        if host == self.me() {
+        if host == self.context.me() {
             let stored = self
+                .context
                 .engine()
                 .stored_snapshots()
                 .into_iter()
                 .find(|stored| stored.epoch == epoch);
             return Some(stored.map(|stored| stored.tables).unwrap_or_default());
         }
-        if !self.is_peer_up(host) {
+        if !self.context.is_peer_up(host) {
             return None;
         }
-        let deadline = Deadline(self.now().after(TIMEOUT));
+        let deadline = Deadline(self.context.now().after(TIMEOUT));
         match self
+            .context
             .ask_peer(host, PeerRequest::BackupStatus(epoch, 0), deadline)
             .await
         {

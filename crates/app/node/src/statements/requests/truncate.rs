@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
 use quorate_coordinator::write::WritePlan;
 use quorate_internode::PeerRequest;
-use quorate_request::{Frontend, Options};
+use quorate_request::Options;
 use quorate_types::{ConsistencyLevel, Deadline, Epoch, HostId, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -35,26 +35,31 @@ impl<W: World> Executor<W> {
         options: &Options,
         table: &Arc<TableSchema>,
     ) -> Result<(), RequestError> {
-        let timeout = self.config().truncate_timeout;
-        let halfway = Deadline(self.now().after(timeout / 2));
-        let deadline = Deadline(self.now().after(timeout));
-        self.check_majorities(&self.current_metadata(), table, &self.liveness_check())?;
+        let timeout = self.context.config.truncate_timeout;
+        let halfway = Deadline(self.context.now().after(timeout / 2));
+        let deadline = Deadline(self.context.now().after(timeout));
+        self.check_majorities(
+            &self.context.current_metadata(),
+            table,
+            &self.context.liveness_check(),
+        )?;
         self.probe_majorities(table, halfway).await?;
-        let (truncation, prepared) = if self.current_metadata().level >= Level::PREPARED_TRUNCATE {
-            let prepared = self.prepare_truncate(table, halfway).await?;
-            (
-                SchemaChange::FinishTruncate {
-                    table: table.id,
+        let (truncation, prepared) =
+            if self.context.current_metadata().level >= Level::PREPARED_TRUNCATE {
+                let prepared = self.prepare_truncate(table, halfway).await?;
+                (
+                    SchemaChange::FinishTruncate {
+                        table: table.id,
+                        prepared,
+                        commit: true,
+                    },
                     prepared,
-                    commit: true,
-                },
-                prepared,
-            )
-        } else {
-            (SchemaChange::Truncate { table: table.id }, Epoch::NONE)
-        };
+                )
+            } else {
+                (SchemaChange::Truncate { table: table.id }, Epoch::NONE)
+            };
         let committed = self
-            .metadata_service()
+            .metadata_service
             .commit(Transformation::Schema(truncation))
             .await;
         let (_, metadata) =
@@ -88,7 +93,7 @@ impl<W: World> Executor<W> {
     ) -> Result<Epoch, RequestError> {
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
         let (metadata, prepared) = loop {
-            let committed = self.metadata_service().commit(prepare.clone()).await;
+            let committed = self.metadata_service.commit(prepare.clone()).await;
             let (_, metadata) =
                 committed.map_err(|error| commit_failure(error, "the table was not truncated"))?;
             // A concurrent TRUNCATE may have finished the shared preparation already.
@@ -110,7 +115,7 @@ impl<W: World> Executor<W> {
             commit: false,
         };
         if let Err(error) = self
-            .metadata_service()
+            .metadata_service
             .commit(Transformation::Schema(cancel))
             .await
         {
@@ -119,27 +124,31 @@ impl<W: World> Executor<W> {
     }
 
     /// Cancels prepared truncations that outlast `truncate_timeout`, because their coordinator has failed. Runs forever.
-    pub(crate) async fn cancel_abandoned_truncations(self) {
+    pub(crate) async fn cancel_abandoned_truncations(self: Arc<Self>) {
         let mut seen = 0;
         let mut deadlines = BTreeMap::new();
         loop {
-            let truncating = self.current_metadata().truncating.clone();
+            let truncating = self.context.current_metadata().truncating.clone();
             deadlines.retain(|(table, prepared), _| truncating.get(table) == Some(prepared));
             if truncating.is_empty() {
-                seen = self.changed(seen).await;
+                seen = self.context.change_after(seen).await;
                 continue;
             }
             for (table, prepared) in truncating {
-                let later = Deadline(self.now().after(self.config().truncate_timeout));
+                let later = Deadline(
+                    self.context
+                        .now()
+                        .after(self.context.config.truncate_timeout),
+                );
                 if deadlines
                     .entry((table, prepared))
                     .or_insert(later)
-                    .has_passed(self.now())
+                    .has_passed(self.context.now())
                 {
                     self.cancel_truncate(table, prepared).await;
                 }
             }
-            self.world().sleep(ROUND).await;
+            self.context.world.sleep(ROUND).await;
         }
     }
 
@@ -152,10 +161,10 @@ impl<W: World> Executor<W> {
     ) -> Result<(), RequestError> {
         loop {
             let hosts = metadata.present_nodes().map(|node| node.host_id);
-            let until = Deadline(self.now().after(ROUND).min(deadline.0));
+            let until = Deadline(self.context.now().after(ROUND).min(deadline.0));
             let mut replies: FuturesUnordered<_> = hosts
                 .map(|host| {
-                    self.metadata_service()
+                    self.metadata_service
                         .peers_at_epoch(metadata.epoch, once(host), until)
                 })
                 .collect();
@@ -171,10 +180,10 @@ impl<W: World> Executor<W> {
                     None => break outcome,
                 }
             };
-            if outcome.is_ok() || deadline.has_passed(self.now()) {
+            if outcome.is_ok() || deadline.has_passed(self.context.now()) {
                 return outcome;
             }
-            self.world().sleep(PAUSE).await;
+            self.context.world.sleep(PAUSE).await;
         }
     }
 
@@ -185,20 +194,21 @@ impl<W: World> Executor<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<(), RequestError> {
-        let metadata = self.current_metadata();
+        let metadata = self.context.current_metadata();
         let probe = PeerRequest::Metadata(quorate_paxos::Request::Fetch {
             after: metadata.epoch,
             count_max: 1,
         });
         let peers = metadata.present_nodes().map(|node| node.host_id);
-        let peers = peers.filter(|host| *host != self.me() && self.is_peer_up(*host));
+        let peers =
+            peers.filter(|host| *host != self.context.me() && self.context.is_peer_up(*host));
         let mut replies: FuturesUnordered<_> = peers
             .map(|host| {
-                let reply = self.ask_peer(host, probe.clone(), deadline);
+                let reply = self.context.ask_peer(host, probe.clone(), deadline);
                 async move { reply.await.ok().map(|_| host) }
             })
             .collect();
-        let mut reached = BTreeSet::from([self.me()]);
+        let mut reached = BTreeSet::from([self.context.me()]);
         while let Err(error) =
             self.check_majorities(&metadata, table, &|host| reached.contains(&host))
         {
@@ -220,7 +230,7 @@ impl<W: World> Executor<W> {
             .keyspace(&table.keyspace)
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
         let (level, strategy) = (ConsistencyLevel::EachQuorum, &keyspace.replication);
-        let here = &self.identity().datacenter;
+        let here = &self.context.identity().datacenter;
         metadata
             .replica_ranges(keyspace)
             .iter()

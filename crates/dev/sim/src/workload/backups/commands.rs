@@ -9,6 +9,7 @@ use quorate_cluster::{RestoreOptions, Selection};
 use quorate_node::{BackupError, BackupService, RestoreFrom, RestoreRequest};
 use quorate_types::Epoch;
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The operator's timeout for a command.
@@ -59,7 +60,7 @@ impl Admin<'_> {
     async fn send<T, F>(
         self,
         what: &str,
-        command: impl FnOnce(BackupService<SimWorld>) -> F,
+        command: impl FnOnce(Arc<BackupService<SimWorld>>) -> F,
     ) -> Result<T, String>
     where
         T: Debug + Send + 'static,

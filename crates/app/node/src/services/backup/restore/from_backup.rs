@@ -110,7 +110,7 @@ impl<W: World> Step<'_, W> {
             let finish = async {
                 if let Some(ingestion) = previous {
                     Ingestion::finish(ingestion).await?;
-                    reached.persist(worker.context().world()).await?;
+                    reached.persist(&worker.context().world).await?;
                     worker.progress.clear_obstacle();
                 }
                 Ok::<_, BackupError>(())
@@ -219,7 +219,10 @@ impl<W: World> Step<'_, W> {
         let all = repository
             .read_chunk(download.chunk, is_first_replica)
             .await?;
-        let (ranges, now) = (download.ranges.clone(), self.worker.context().expiry_time());
+        let (ranges, now) = (
+            download.ranges.clone(),
+            self.worker.context().clock.expiry_time(),
+        );
         let selected = repository.offload(move || {
             let (mut kept, mut expired) = (Vec::with_capacity(all.len()), 0);
             for (token, mut partition) in all {

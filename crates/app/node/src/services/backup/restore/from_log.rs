@@ -38,7 +38,7 @@ impl<W: World> Step<'_, W> {
         chunks: usize,
     ) -> Result<(), BackupError> {
         let (worker, cluster) = (self.worker, catalog_of(manifest)?.cluster_id);
-        let replica = worker.service.0.comparer.replica();
+        let replica = worker.service.comparer.replica();
         let started_secs = manifest.header.started_secs;
         let listing = source.repository.list_log(cluster).await?;
         let corruption = listing.describe_corruption(cluster, started_secs);
@@ -50,7 +50,7 @@ impl<W: World> Step<'_, W> {
         let (targets, done) = (self.targets(replay), self.checkpoint.items_done - chunks);
         worker
             .progress
-            .begin(done as u64, replay.objects, replica.now());
+            .begin(done as u64, replay.objects, worker.context().now());
         let mut objects = source
             .repository
             .read_logs(cluster, names.into_iter().skip(done).collect());
@@ -68,7 +68,13 @@ impl<W: World> Step<'_, W> {
                     if *secs < replay.until_secs
                         && let Some(mutation) = self.rewrite(source, &targets, bytes)?
                     {
-                        pieces.extend(replica.split_mutation(mutation).into_iter().map(Into::into));
+                        pieces.extend(
+                            worker
+                                .context()
+                                .split_mutation(mutation)
+                                .into_iter()
+                                .map(Into::into),
+                        );
                     }
                 }
                 replica.apply_all(pieces).await?;
@@ -80,7 +86,7 @@ impl<W: World> Step<'_, W> {
             if unsynced_bytes >= CHECKPOINT_BYTES {
                 unsynced_bytes = 0;
                 replica.sync_log().await?;
-                self.checkpoint.persist(replica.world()).await?;
+                self.checkpoint.persist(&worker.context().world).await?;
             }
             worker.progress.advance(1, 0);
             worker.progress.clear_obstacle();

@@ -91,7 +91,7 @@ impl<W: World> Step<'_, W> {
             progress.advance(1, (local_bytes * piece.range.fraction() / share) as u64);
             progress.clear_obstacle();
             if context.now().since(last_persisted) >= CHECKPOINT_INTERVAL {
-                self.checkpoint.persist(context.world()).await?;
+                self.checkpoint.persist(&context.world).await?;
                 last_persisted = context.now();
             }
         }
@@ -106,10 +106,10 @@ impl<W: World> Step<'_, W> {
         read_only.retain(|host| {
             !piece.current.is_natural(*host)
                 && !table.missing_on.contains(host)
-                && !self.worker.context().has_left(*host)
+                && !self.worker.context().cluster.has_left(*host)
         });
         let session = RepairSession {
-            comparer: &self.worker.service.0.comparer,
+            comparer: &self.worker.service.comparer,
             table: table.id,
             epoch: self.metadata.epoch,
             hosts: [hosts_of(&piece.current), read_only.clone()].concat(),

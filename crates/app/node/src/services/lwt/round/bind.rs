@@ -21,7 +21,7 @@ impl<W: World> Rounds<W> {
         epoch: Epoch,
     ) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
         let (mut items, mut read_set) = (Vec::new(), ReadSet::default());
-        let now = self.lwt.now();
+        let now = self.lwt.context.now();
         let deadline = OnceLock::new();
         let open = requests.iter().filter(|one| one.is_open(now));
         for queued in open.take(self.state.batch_max()) {
@@ -92,17 +92,17 @@ impl<W: World> Rounds<W> {
             } => (now, now_millis),
             RequestKind::Read(_) | RequestKind::Settle => (NowInSeconds(0), 0),
         };
-        let world = self.lwt.world();
+        let world = &self.lwt.context.world;
         let mut uuids = || {
             let bytes = crate::context::world::random_bytes(world);
             uuid::Builder::from_random_bytes(bytes).into_uuid()
         };
         // These order list elements, and must be later than any from the replicas that promised.
-        let mut time_uuids = || self.lwt.time_uuid();
+        let mut time_uuids = || self.lwt.context.clock.time_uuid();
         let lwt = &self.lwt;
         let open = || {
             queued.hold(None);
-            let timeout = lwt.live().duration(Setting::WriteTimeout);
+            let timeout = lwt.context.live.duration(Setting::WriteTimeout);
             // Only the kind of this error reaches the coordinator.
             let error = RequestError::WriteTimeout {
                 level: ConsistencyLevel::Serial,
@@ -111,9 +111,9 @@ impl<W: World> Rounds<W> {
                 write_type: WriteType::Simple,
             };
             let values = queued.statements.iter().flat_map(|(_, values)| values);
-            lwt.leader_account(
+            lwt.context.leader_account(
                 values.map(value_bytes).sum(),
-                *deadline.get_or_init(|| Deadline(lwt.now().after(timeout))),
+                *deadline.get_or_init(|| Deadline(lwt.context.now().after(timeout))),
                 error,
             )
         };
@@ -123,7 +123,7 @@ impl<W: World> Rounds<W> {
             values: &[],
             names: None,
             actor: None,
-            format_level: self.lwt.peek().level,
+            format_level: self.lwt.context.peek().level,
             now,
             timestamp,
             timestamps: TimestampLimits::NONE,

@@ -83,7 +83,7 @@ impl<W: World> Rounds<W> {
             // Reject rows that a view cannot store now, while the error fails only this request and not the whole
             // round.
             self.lwt
-                .writer()
+                .writer
                 .view_entries_of(metadata, std::slice::from_ref(&written))?;
             Ok(Some(written))
         })

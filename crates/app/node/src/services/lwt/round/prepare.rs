@@ -46,17 +46,23 @@ impl<W: World> Rounds<W> {
         let (mut phase, first) =
             PreparePhase::start(&self.instance, electorate, others, own, before)?;
         let message = message.encode();
-        let until = Deadline(lwt.now().after(lwt.longer_write_timeout()));
+        let until = Deadline(
+            lwt.context
+                .now()
+                .after(lwt.context.live.longer_write_timeout()),
+        );
         let call = |host: HostId| {
-            let asked = lwt.ask_peer(host, PeerRequest::Lwt(message.clone()), until);
+            let asked = lwt
+                .context
+                .ask_peer(host, PeerRequest::Lwt(message.clone()), until);
             async move { event_of(host, asked.await) }
         };
         let mut calls: FuturesUnordered<_> = first.iter().copied().map(call).collect();
         let timeouts = requests
             .iter()
             .map(|one| Duration::from_micros(one.request.timeout_micros));
-        let delay = speculation_delay(lwt.config().request_timeout(), timeouts);
-        let mut speculation = pin!(lwt.world().sleep(delay).fuse());
+        let delay = speculation_delay(lwt.context.config.request_timeout(), timeouts);
+        let mut speculation = pin!(lwt.context.world.sleep(delay).fuse());
         while !phase.has_quorum() {
             let event = if phase.can_ask_more() {
                 match select(calls.next(), &mut speculation).await {
@@ -71,7 +77,7 @@ impl<W: World> Rounds<W> {
         }
         if let Some(more) = phase.start_recall(ids) {
             calls.extend(more.iter().copied().map(call));
-            let mut timeout = pin!(lwt.world().sleep(RECALL_TIMEOUT));
+            let mut timeout = pin!(lwt.context.world.sleep(RECALL_TIMEOUT));
             while !phase.remembers(ids) {
                 let Either::Left((Some(event), _)) = select(calls.next(), &mut timeout).await
                 else {
@@ -91,7 +97,7 @@ impl<W: World> Rounds<W> {
         ids: &[RequestId],
         commands: &[ReadCommand],
     ) -> Result<ReplicaPromise, RoundError> {
-        let replica = self.lwt.replica();
+        let replica = &self.lwt.replica;
         let prepare = Prepare {
             instance: self.instance.clone(),
             epoch,
@@ -99,14 +105,14 @@ impl<W: World> Rounds<W> {
             // Claim to know the highest ballot, so that the local acceptor omits the rows of its last change.
             knows: Ballot {
                 micros: u64::MAX,
-                proposer: replica.me(),
+                proposer: self.lwt.context.me(),
             },
             requests: ids.to_vec(),
             reads: commands.to_vec(),
         };
         match replica.acceptor().prepare(replica, prepare).await {
             Ok(promise) => Ok(ReplicaPromise {
-                host: replica.me(),
+                host: self.lwt.context.me(),
                 paxos_state: ReplicaPromise::read_state(
                     promise.paxos_state.as_ref(),
                     &self.instance,
@@ -127,18 +133,23 @@ impl<W: World> Rounds<W> {
         lacking: BTreeMap<HostId, Mutation>,
     ) -> Result<(), RoundError> {
         let lwt = &self.lwt;
-        let until = Deadline(lwt.now().after(lwt.longer_write_timeout()));
+        let until = Deadline(
+            lwt.context
+                .now()
+                .after(lwt.context.live.longer_write_timeout()),
+        );
         let sent = lacking.into_iter().map(async |(host, mutation)| {
-            for piece in lwt.split_mutation(mutation) {
-                let failed = if host == lwt.me() {
-                    let applied = lwt.replica().apply_here(piece.into()).await;
+            for piece in lwt.context.split_mutation(mutation) {
+                let failed = if host == lwt.context.me() {
+                    let applied = lwt.replica.apply_here(piece.into()).await;
                     applied.err().map(|error| error.to_string())
                 } else {
                     let request = PeerRequest::Mutate(piece.encode());
-                    let call = pin!(lwt.ask_peer(host, request, until));
+                    let call = pin!(lwt.context.ask_peer(host, request, until));
                     // The partition's later requests are queued behind this round.
                     match lwt
-                        .silence()
+                        .context
+                        .silence
                         .unless(call, || lwt.can_bypass(&self.instance, host, &[]))
                         .await
                     {
@@ -178,13 +189,15 @@ impl<W: World> Rounds<W> {
         if laggards.is_empty() {
             return Ok(reproposal);
         }
-        let stored = if let Some(received) = Promises(promises).entries_of(last, self.lwt.me()) {
-            received.to_vec()
-        } else {
-            decided_entries(self.lwt.replica(), &self.instance, last).await?
-        };
+        let stored =
+            if let Some(received) = Promises(promises).entries_of(last, self.lwt.context.me()) {
+                received.to_vec()
+            } else {
+                decided_entries(&self.lwt.replica, &self.instance, last).await?
+            };
         let decided =
-            match reproposal.with_decided(last, stored, self.lwt.config().mutation_bytes_max) {
+            match reproposal.with_decided(last, stored, self.lwt.context.config.mutation_bytes_max)
+            {
                 Ok(reproposal) => return Ok(reproposal),
                 Err(CatchUp(decided)) => decided,
             };

@@ -57,7 +57,7 @@ impl<W: World> Commit<W> {
 
     /// Delivers the change again under the current metadata. Returns `None` if the write cannot be planned.
     fn restart(&mut self, lwt: &LwtService<W>, write: &LeaderRequest) -> Option<()> {
-        let (writer, metadata) = (lwt.writer(), lwt.current_metadata());
+        let (writer, metadata) = (&lwt.writer, lwt.context.current_metadata());
         let request = WriteRequest {
             write_type: WriteType::Cas,
             ..writer.internal_write_request(&metadata, write.level)
@@ -102,14 +102,18 @@ impl<W: World> Rounds<W> {
             .await?;
         let requests = proposed_requests(&proposal);
         mark_proposed(&requests, items)?; // CD2
-        let plan = AcceptPlan::new(&round_context.voters, self.lwt.me());
+        let plan = AcceptPlan::new(&round_context.voters, self.lwt.context.me());
         let change = |applies| if applies { &decided } else { &undecided };
 
         // If the round fails from here on, some replicas may have applied rows that no write delivers to the others.
-        let pending = self.lwt.pending_change(decided.table, decided.token());
+        let pending = self
+            .lwt
+            .context
+            .lag
+            .pending_change(decided.table, decided.token());
 
         // C6 Accept on this node first.
-        let (replica, own) = (self.lwt.replica(), change(plan.leader_applies).clone());
+        let (replica, own) = (&self.lwt.replica, change(plan.leader_applies).clone());
         if let Err(refusal) = replica
             .acceptor()
             .propose(replica, self.instance.clone(), ballot, own)
@@ -120,19 +124,24 @@ impl<W: World> Rounds<W> {
             }
             if let Refusal::Failed(why) = refusal {
                 tracing::debug!(why, "the leader failed to accept its own proposal");
-                return Err(RoundError::Behind(vec![self.lwt.me()]));
+                return Err(RoundError::Behind(vec![self.lwt.context.me()]));
             }
             return Err(refusal.into());
         }
         self.step_done(items);
 
         // C7 Propose. A replica that forms a majority with this node applies the change at once.
-        let until = Deadline(self.lwt.now().after(self.lwt.longer_write_timeout()));
+        let until = Deadline(
+            self.lwt
+                .context
+                .now()
+                .after(self.lwt.context.live.longer_write_timeout()),
+        );
         let mut accepting =
             self.send_proposal(round_context, ballot, change(plan.others_apply), until);
         if plan.leader_applies {
             accepting.insert(
-                self.lwt.me(),
+                self.lwt.context.me(),
                 ready(Some(ProposeReply::Accept)).boxed().shared(),
             );
         }
@@ -173,7 +182,7 @@ impl<W: World> Rounds<W> {
         bytes: usize,
         reproposes: bool,
     ) -> Result<(), RoundError> {
-        let bytes_max = self.lwt.config().mutation_bytes_max;
+        let bytes_max = self.lwt.context.config.mutation_bytes_max;
         let Err(oversized) = self
             .state
             .check_size(bytes, bytes_max, items.len(), reproposes)
@@ -197,8 +206,8 @@ impl<W: World> Rounds<W> {
         if metadata.views_of(round_context.table.id).is_empty() {
             return Ok(true);
         }
-        let level = view_entry_level(write, &self.lwt.identity().datacenter);
-        let written = self.lwt.writer().write_entries_for_proposal(
+        let level = view_entry_level(write, &self.lwt.context.identity().datacenter);
+        let written = self.lwt.writer.write_entries_for_proposal(
             metadata,
             &self.instance,
             &proposal.rows,
@@ -226,6 +235,7 @@ impl<W: World> Rounds<W> {
         for host in &round_context.others {
             let asked = self
                 .lwt
+                .context
                 .ask_peer(*host, PeerRequest::Lwt(message.clone()), until);
             let vote = async move {
                 let Ok(PeerReply::Lwt(reply)) = asked.await else {
@@ -252,7 +262,7 @@ impl<W: World> Rounds<W> {
             async move { (host, vote.await) }
         });
         let mut votes: FuturesUnordered<_> = votes.collect();
-        let me = self.lwt.me();
+        let me = self.lwt.context.me();
         update_all(items, |state| state.on_vote_started(me, accepting.len()));
         while !phase.is_chosen()? {
             let Some((host, vote)) = votes.next().await else {
@@ -282,14 +292,18 @@ impl<W: World> Rounds<W> {
             timestamp: WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX)),
             deadline,
             ..lwt
-                .writer()
+                .writer
                 .internal_write_request(&round_context.metadata, commit_level(write))
         };
         let datacenter = write.map(|write| String::from_utf8_lossy(&write.datacenter));
-        let datacenter = Arc::from(datacenter.as_deref().unwrap_or(&lwt.identity().datacenter));
+        let datacenter = Arc::from(
+            datacenter
+                .as_deref()
+                .unwrap_or(&lwt.context.identity().datacenter),
+        );
         let (table, since) = (&round_context.table, round_context.since_millis);
         let started =
-            lwt.writer()
+            lwt.writer
                 .write_decided(&request, table, decided, since, &datacenter, accepting);
         started.map_err(|error| RoundError::Failed(error.to_string()))
     }
@@ -326,7 +340,7 @@ impl<W: World> Rounds<W> {
         let here = pin!(running.done_locally());
         match select(answered.boxed(), here).await {
             Either::Left(((), here)) => here.await,
-            Either::Right(((), answered)) => self.lwt.world().spawn(answered),
+            Either::Right(((), answered)) => self.lwt.context.world.spawn(answered),
         }
     }
 }
@@ -346,7 +360,7 @@ fn mark_proposed(ids: &BTreeSet<RequestId>, items: &[Item<'_>]) -> Result<(), Ro
 /// C8 Reply to the applied requests once their consistency level is reached. The state machine of ordinary
 /// writes counts the acknowledgements.
 async fn reply_applied<W: World>(
-    lwt: LwtService<W>,
+    lwt: Arc<LwtService<W>>,
     mut commit: Commit<W>,
     applied: Vec<Arc<QueuedRequest>>,
 ) {
@@ -355,7 +369,7 @@ async fn reply_applied<W: World>(
     let write = writes.min_by_key(|request| matches!(request.kind, RequestKind::Settle));
     let (is_level_met, layout) = loop {
         let is_acknowledged = commit.running.answered().await.is_ok();
-        let metadata = lwt.peek();
+        let metadata = lwt.context.peek();
         let Some(write) = write.filter(|write| commit.is_outdated(&metadata, write)) else {
             break (
                 is_acknowledged && commit.can_meet_level,
@@ -368,7 +382,7 @@ async fn reply_applied<W: World>(
     };
     let (holders, block_for) = (commit.running.holders(), commit.running.block_for());
     for one in applied {
-        let now = (one.request.epoch >= layout).then(|| lwt.now());
+        let now = (one.request.epoch >= layout).then(|| lwt.context.now());
         one.answer(|state| state.on_committed(now, &holders, block_for, is_level_met));
     }
 }

@@ -17,7 +17,7 @@ fn preempted_write_is_acknowledged_only_at_its_level() {
             with_nodes(3, async |cluster| {
                 cluster.create_table(3, DAY);
                 let (lwt, now) = (cluster.node(1).lwt().clone(), cluster.node(1).now());
-                let seconds = cluster.node(1).context().now_in_seconds().0;
+                let seconds = cluster.node(1).context().clock.now_in_seconds().0;
                 let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
                 let update = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
                 let first = asked(cluster, insert, seconds, false);
@@ -30,7 +30,7 @@ fn preempted_write_is_acknowledged_only_at_its_level() {
                         unreachable!()
                     };
                     let plan: Arc<CachedStatement> = lwt
-                        .plan_again(&statements[0], &lwt.current_metadata())
+                        .plan_again(&statements[0], &lwt.context.current_metadata())
                         .unwrap();
                     QueuedRequest::new(request, vec![(plan, Vec::new())], now)
                 };

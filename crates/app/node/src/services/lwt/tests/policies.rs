@@ -88,7 +88,7 @@ fn commit_satisfies_the_minimum_level() {
 fn retry_is_not_acknowledged_while_the_write_quorum_lacks_the_write() {
     with_nodes(3, async |cluster| {
         create_table(cluster, "{'read_quorum': 1}");
-        let id = cluster.node(1).context().time_uuid();
+        let id = cluster.node(1).context().clock.time_uuid();
         cluster.silence(replicas(cluster, 1)[2], true);
         for is_repeated in [false, true] {
             let operation = Operation {

@@ -16,7 +16,8 @@ impl<W: World> RepairSession<'_, W> {
         may_skip: impl Fn(HostId) -> bool,
     ) -> Result<(), PeerFailure> {
         let mut corrupt = self.hosts.clone();
-        corrupt.retain(|host| may_skip(*host) && self.comparer.is_corrupt(*host, self.table));
+        corrupt
+            .retain(|host| may_skip(*host) && self.comparer.context.is_corrupt(*host, self.table));
         let Some(range) = left.filter(|_| !corrupt.is_empty()) else {
             return self.repair(left, None).await.map(drop);
         };
@@ -28,7 +29,7 @@ impl<W: World> RepairSession<'_, W> {
                     outcome = self.without(*skipped).repair(&mut Some(part), None).await;
                 }
             }
-            let fence = self.comparer.fence();
+            let fence = &self.comparer.context.fence;
             if outcome.as_ref().is_err_and(PeerFailure::is_corruption)
                 && fence.covers(self.table)
                 && fence.accepts_loss_in(self.table)

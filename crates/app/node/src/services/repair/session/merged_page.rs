@@ -13,7 +13,7 @@ impl<W: World> RepairSession<'_, W> {
         &self,
         command: &ReadCommand,
     ) -> Result<DataReply, PeerFailure> {
-        let me = self.comparer.me();
+        let me = self.comparer.context.me();
         let peers = self.without(me);
         let (own, (digests, _)) =
             try_join(self.read_one(me, command), peers.digests(command)).await?;

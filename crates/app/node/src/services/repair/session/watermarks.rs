@@ -23,7 +23,7 @@ impl<W: World> RepairSession<'_, W> {
     ) -> Result<Vec<ReplicaState>, PeerFailure> {
         let (table, epoch) = (self.table, self.epoch);
         let asked = self.hosts.iter().map(async |host| {
-            if *host == self.comparer.me() {
+            if *host == self.comparer.context.me() {
                 return self
                     .comparer
                     .replica()
@@ -50,7 +50,7 @@ impl<W: World> RepairSession<'_, W> {
     /// Fails if the pages that were just read may lack tombstones for the rows of a recovering replica (**RC2**).
     pub(super) async fn recheck_watermarks(&self, range: TokenRange) -> Result<(), PeerFailure> {
         // Fenced replicas answer only fenced nodes.
-        if self.comparer.fence().covers(self.table) {
+        if self.comparer.context.fence.covers(self.table) {
             check_recovering_replicas(&self.ask_about(range, RangeCommand::GetState).await?)?;
         }
         Ok(())
@@ -61,15 +61,16 @@ impl<W: World> RepairSession<'_, W> {
         &self,
         range: TokenRange,
     ) -> Result<Baseline, PeerFailure> {
-        let (begun, begun_secs) = (self.comparer.now(), self.comparer.now_in_seconds());
+        let context = &self.comparer.context;
+        let (begun, begun_secs) = (context.now(), context.clock.now_in_seconds());
         let states = self.ask_about(range, RangeCommand::GetState).await?;
         check_recovering_replicas(&states)?;
-        let now = self.comparer.now_in_seconds();
+        let now = context.clock.now_in_seconds();
         if let Some(newest) = watermark_to_distribute(&states, begun_secs, now) {
             self.ask_about(range, RangeCommand::SetWatermark(newest))
                 .await?;
         }
-        let layout = self.comparer.peek().layout.changed;
+        let layout = context.peek().layout.changed;
         Ok(Baseline::new(
             range,
             layout,
@@ -97,7 +98,7 @@ impl<W: World> RepairSession<'_, W> {
         let mut asked = self.ask_about(range, command).await;
         for _ in 1..CONFIRM_TRIES {
             if asked.as_ref().is_err_and(|failure| !failure.is_stale) {
-                self.comparer.world().sleep(CONFIRM_PAUSE).await;
+                self.comparer.context.world.sleep(CONFIRM_PAUSE).await;
                 asked = self.ask_about(range, command).await;
             }
         }
@@ -114,14 +115,12 @@ impl<W: World> RepairSession<'_, W> {
         gc_grace_secs: u32,
         was_read: bool,
     ) -> Result<(), PeerFailure> {
+        let context = &self.comparer.context;
         baseline.check_clocks()?;
         let flushed = self
             .confirm(&baseline, repaired, RangeCommand::Flush)
             .await?;
-        let (delay, now) = (
-            self.comparer.config().purge_delay,
-            self.comparer.now_in_seconds(),
-        );
+        let (delay, now) = (context.config.purge_delay, context.clock.now_in_seconds());
         let Some(watermark) = baseline.next_watermark(&flushed, gc_grace_secs, delay, now) else {
             return Ok(());
         };

@@ -20,7 +20,7 @@ impl<W: World> Executor<W> {
     ) -> Result<Response, RequestError> {
         let mut choice = self.with_context(request, values, names, |it| plan.index_choice(it))?;
         if let (RowPlan::Select(select), Some(choice)) = (plan.rows(), &mut choice) {
-            self.reader().choose_index(select.table(), choice).await;
+            self.reader.choose_index(select.table(), choice).await;
         }
         let mut description = self.with_context(request, values, names, |context| {
             plan.describe(&request.metadata, context, choice.as_ref())
@@ -85,7 +85,7 @@ impl<W: World> Executor<W> {
         let keyspace = keyspace.map_err(|missing| RequestError::Invalid(missing.to_string()))?;
         let replicas = replicas_of(request, table, token)
             .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let (strategy, datacenter) = (&keyspace.replication, &self.identity().datacenter);
+        let (strategy, datacenter) = (&keyspace.replication, &self.context.identity().datacenter);
         let required = if is_read {
             BlockFor::read(level, strategy, &replicas, datacenter)?
         } else {
@@ -113,7 +113,7 @@ impl<W: World> Executor<W> {
             && let (1, Some(token)) = (tokens.len(), tokens.first())
             && let Some(replicas) = replicas_of(request, table, *token)
         {
-            let is_up = self.liveness_for(table.id);
+            let is_up = self.context.liveness_for(table.id);
             for replica in replicas.all() {
                 let state = if is_up(replica.host_id) { "up" } else { "down" };
                 description.add(
@@ -127,7 +127,13 @@ impl<W: World> Executor<W> {
     fn add_index_state(&self, table: &TableSchema, description: &mut Description) {
         let mut indexes = table.indexes.iter();
         let used = indexes.find(|index| description.index.as_ref() == Some(&index.name));
-        if used.is_some_and(|index| !self.engine().index_state(table.id, index.id).is_built) {
+        if used.is_some_and(|index| {
+            !self
+                .context
+                .engine()
+                .index_state(table.id, index.id)
+                .is_built
+        }) {
             description.add(
                 "note",
                 "this node has not built the index yet, and scans its rows instead",

@@ -20,7 +20,7 @@ impl<W: World> Executor<W> {
         transformation: &Transformation,
     ) -> Result<Vec<String>, RequestError> {
         let mut warnings = Vec::new();
-        if self.live().has_guardrails() {
+        if self.context.live.has_guardrails() {
             self.checks(request, &mut warnings).schema(transformation)?;
         }
         Ok(warnings)

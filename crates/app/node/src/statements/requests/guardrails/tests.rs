@@ -61,7 +61,7 @@ async fn fails(cluster: &TestCluster, text: &str, expected: &str) {
 
 fn counts(cluster: &TestCluster, name: &str) -> Vec<u64> {
     let node = cluster.node(1);
-    let counts = node.context().live().violation_counts();
+    let counts = node.context().live.violation_counts();
     counts
         .filter(|(labels, _)| labels[0] == name)
         .map(|(_, count)| count)

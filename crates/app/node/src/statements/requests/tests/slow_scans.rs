@@ -25,7 +25,7 @@ fn count_on_a_slow_replica_ends_its_page_instead_of_timing_out() {
             mutation.insert(row_suffix(&[0x38]), &row);
             node.engine().apply(mutation.into()).await.unwrap();
         }
-        let node_timeout = node.context().config().range_timeout;
+        let node_timeout = node.context().config.range_timeout;
         for (rows_per_timeout, timeout) in [
             (12_000, None),
             (25_000, None),
