@@ -43,15 +43,10 @@ pub fn functions(text: &str) -> Vec<(usize, String, usize)> {
 /// The name of the function that this line starts, if it does.
 pub(crate) fn function_name(line: &str) -> Option<String> {
     let mut rest = line.trim_start();
-    for word in [
-        "pub(crate) ",
-        "pub(super) ",
-        "pub ",
-        "const ",
-        "async ",
-        "unsafe ",
-        "extern \"C\" ",
-    ] {
+    if rest.starts_with("pub(") {
+        rest = rest.split_once(") ")?.1;
+    }
+    for word in ["pub ", "const ", "async ", "unsafe ", "extern \"C\" "] {
         rest = rest.strip_prefix(word).unwrap_or(rest);
     }
     let name: String = rest

@@ -5,7 +5,7 @@
 //! | [`dependencies`] | a dependency on a higher layer, RocksDB outside its crate, a crate without the shared lints |
 //! | [`features`] | a Cargo feature that could change the server |
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
-//! | [`methods`] | too many methods on `Node` |
+//! | [`methods`] | too many methods on a type of the node, or a `Deref` to its context |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id |
 //! | [`documents`] | dead relative links, oversized files |

@@ -40,7 +40,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     let mut in_document = BTreeSet::new();
     let mut invariants = Invariants::default();
     let mut lengths = Lengths::default();
-    let mut node_methods = 0;
+    let mut methods = methods::Methods::default();
     for place in tracked_files(top)? {
         let path = top.join(&place);
         let Ok(metadata) = path.metadata() else {
@@ -65,11 +65,11 @@ pub fn check(top: &Path) -> Result<Report, String> {
             }
             invariants.add(&place, &text);
             lengths.add(&place, &text);
-            node_methods += methods::count(&place, &text);
+            methods.add(&place, &text);
         }
     }
     report.findings.extend(invariants.check());
-    report.findings.extend(methods::check(node_methods));
+    report.findings.extend(methods.check());
     report.notes.extend(steps::compare(&in_code, &in_document));
     report.notes.extend(lengths.notes());
     report.findings.sort();
