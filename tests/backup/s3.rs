@@ -1,6 +1,6 @@
 //! A backup to an S3 server, and a restore from it.
 
-#[path = "../../crates/io/stores/src/tests/server.rs"]
+#[path = "../../crates/io/backup-stores/src/tests/server.rs"]
 mod server;
 
 use crate::repository::TestRepository;

@@ -9,7 +9,7 @@ use quorate_cassandra::{ErrorKind, Session};
 use quorate_client::proto::diagnostics_admin_client::DiagnosticsAdminClient;
 use quorate_client::{Access, Client, proto};
 use quorate_cql::quote_string;
-use quorate_migrate::schema::{Findings, SourceTable};
+use quorate_import_rules::schema::{Findings, SourceTable};
 pub(crate) use report::Report;
 use serde::Serialize;
 use std::collections::BTreeSet;

@@ -8,7 +8,7 @@ use crate::schema::Schema;
 use crate::throttle::Throttle;
 use anyhow::Context as _;
 use quorate_cassandra::Session;
-use quorate_migrate::Rules;
+use quorate_import_rules::Rules;
 use quorate_types::ConsistencyLevel;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! `quorate import`: copies a live Cassandra cluster into Quorate, and verifies the copy.
 //!
 //! Start with `steps.rs`. `scan.rs` reads the source, `copy.rs` passes its pages to a sink, and `verify.rs` compares them
-//! with the target. The rules for translating schemas and rows are in `quorate-migrate`.
+//! with the target. The rules for translating schemas and rows are in `quorate-import-rules`.
 //!
 //! A run is a single task that polls its concurrent requests, so shared state needs no locks, and a signal cancels the run
 //! by dropping it.

@@ -4,7 +4,7 @@ use crate::context::Context;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use quorate_client::{Client, PreparedStatement, RequestOptions, Row, Value};
-use quorate_migrate::{Decoder, Layout};
+use quorate_import_rules::{Decoder, Layout};
 use quorate_query::LoadRow;
 use quorate_value::{CqlType, encode_parts};
 use std::collections::BTreeMap;

@@ -8,8 +8,8 @@ use crate::sink::{ClusterSink, RecopySink};
 use crate::{schema, target, verify};
 use anyhow::Context as _;
 use quorate_client::Client;
-use quorate_migrate::schema::SourceTable;
-use quorate_migrate::{Layout, Rules};
+use quorate_import_rules::schema::SourceTable;
+use quorate_import_rules::{Layout, Rules};
 use std::time::Duration;
 use uuid::Uuid;
 

@@ -3,6 +3,7 @@
 
 use crate::logs::Logs;
 use bytes::Bytes;
+use quorate_backup_stores::RepositorySettings;
 use quorate_data::EncodedMutation;
 use quorate_diagnostics::audit::AuditLog;
 use quorate_diagnostics::logs::LogControl;
@@ -16,7 +17,6 @@ use quorate_node::{BlobError, World};
 use quorate_query::Sandbox;
 use quorate_repository::{RepositoryAccess, RepositoryError};
 use quorate_storage::{BlobStore, DiskEngine};
-use quorate_stores::RepositorySettings;
 use quorate_types::{HostId, Monotonic};
 use quorate_wasm::Interpreter;
 use std::collections::BTreeMap;

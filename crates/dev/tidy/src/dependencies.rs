@@ -113,7 +113,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("quorate-frame", &["quorate-types", "quorate-value"]),
     (
-        "quorate-migrate",
+        "quorate-import-rules",
         &[
             "quorate-types",
             "quorate-value",
@@ -138,7 +138,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "quorate-repository",
+        "quorate-backup-repository",
         &[
             "quorate-types",
             "quorate-data",
@@ -146,7 +146,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-random",
         ],
     ),
-    ("quorate-stores", &["quorate-net", "quorate-repository"]),
+    (
+        "quorate-backup-stores",
+        &["quorate-net", "quorate-backup-repository"],
+    ),
     ("quorate-net", &["quorate-types"]),
     ("quorate-proto", &["quorate-types"]),
     ("quorate-internode", &["core/*", "quorate-net"]),
@@ -171,7 +174,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "core/*",
             "quorate-internode",
-            "quorate-repository",
+            "quorate-backup-repository",
             "quorate-random",
         ],
     ),
@@ -236,8 +239,8 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "core/*",
             "quorate-cassandra",
-            "quorate-repository",
-            "quorate-stores",
+            "quorate-backup-repository",
+            "quorate-backup-stores",
             "quorate-access",
             "quorate-admin",
             "quorate-client",
@@ -251,7 +254,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "core/*",
             "quorate-internode",
-            "quorate-repository",
+            "quorate-backup-repository",
             "quorate-node",
             "quorate-random",
         ],

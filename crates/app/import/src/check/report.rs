@@ -5,7 +5,7 @@ use crate::schema::Schema;
 use quorate_admin::terminal::printable;
 use quorate_admin::units::Size;
 use quorate_cassandra::Cluster;
-use quorate_migrate::schema::Findings;
+use quorate_import_rules::schema::Findings;
 use serde::Serialize;
 use std::fmt;
 

@@ -1,8 +1,8 @@
 //! The progress of one table's copy.
 
 use bytes::Bytes;
-use quorate_migrate::Estimates;
-use quorate_migrate::scan::RangeCursor;
+use quorate_import_rules::Estimates;
+use quorate_import_rules::scan::RangeCursor;
 use quorate_types::{Token, TokenRange};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -142,7 +142,7 @@ impl TableState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_migrate::scan::split_ring;
+    use quorate_import_rules::scan::split_ring;
 
     #[test]
     fn unfinished_ranges_resume_and_rejected_rows_are_retried_afterwards() {

@@ -4,7 +4,7 @@ use crate::output::Status;
 use indicatif::HumanCount;
 use quorate_admin::terminal::{printable, table};
 use quorate_admin::units::{Seconds, Size};
-use quorate_migrate::Estimates;
+use quorate_import_rules::Estimates;
 use quorate_table::Alignment::{Left, Right};
 use serde::Serialize;
 use std::fmt;

@@ -1,6 +1,6 @@
 //! The command line options that select and adapt the imported schema.
 
-use quorate_migrate::schema::{Grants, Replication, RestrictedRoles, RoleOptions, Selection};
+use quorate_import_rules::schema::{Grants, Replication, RestrictedRoles, RoleOptions, Selection};
 use std::collections::BTreeMap;
 
 /// The objects to import, and their replication in the target.

@@ -4,7 +4,7 @@ use futures_util::TryStreamExt;
 use quorate_cassandra::{Error, ErrorKind, Page, Session};
 use quorate_client::{Client, ConsistencyLevel, Query};
 use quorate_cql::quote_string;
-use quorate_migrate::schema::{AuthCatalog, Catalog, Row};
+use quorate_import_rules::schema::{AuthCatalog, Catalog, Row};
 
 /// Reads tables of `system_schema` for a keyspace, or for one of its tables.
 pub(super) async fn source_catalog(

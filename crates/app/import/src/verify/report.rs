@@ -3,7 +3,7 @@
 use super::recheck::Outcome;
 use bytes::Bytes;
 use quorate_admin::terminal::printable;
-use quorate_migrate::{DifferenceKind, Layout};
+use quorate_import_rules::{DifferenceKind, Layout};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;

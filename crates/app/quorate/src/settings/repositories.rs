@@ -2,7 +2,7 @@
 
 use super::Settings;
 use anyhow::{Context, ensure};
-use quorate_stores::RepositorySettings;
+use quorate_backup_stores::RepositorySettings;
 use std::collections::BTreeMap;
 use std::path::Path;
 use toml::Value;
