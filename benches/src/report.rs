@@ -115,7 +115,7 @@ impl Table {
     }
 
     fn to_markdown(&self) -> String {
-        let table = quorate_table::markdown(&self.columns, &self.rows);
+        let table = quorate_cli::table::markdown(&self.columns, &self.rows);
         format!("\n### {}\n\n{table}", self.title)
     }
 }

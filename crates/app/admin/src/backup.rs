@@ -20,9 +20,10 @@ pub(crate) use values::parse_seconds;
 
 use crate::channel::Channel;
 use crate::text::now_millis;
-use crate::{Output, REFUSED, rpc, terminal};
+use crate::{Output, REFUSED, rpc};
 use anyhow::Context;
 use outcome::Outcome;
+use quorate_cli::terminal;
 use quorate_client::Access;
 use quorate_client::proto::backup_admin_client::BackupAdminClient;
 use std::process::ExitCode;

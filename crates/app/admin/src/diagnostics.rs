@@ -21,9 +21,10 @@ mod tests;
 
 pub use args::DiagnosticsVerb;
 
-use crate::{Output, rpc, terminal};
+use crate::{Output, rpc};
 use args::{SettingsAction, TasksAction};
 use client::{Client, Query, Reply};
+use quorate_cli::terminal;
 use quorate_client::{Access, proto};
 use quorate_diagnostics::Report;
 use std::io::{self, IsTerminal};

@@ -4,7 +4,7 @@
 //! This crate only formats results; all values come from the connected node. Start with [`run`].
 //! `rpc.rs` sends the requests, `report.rs` defines the results, and `text.rs` formats them.
 //! `backup/` does the same for snapshots, backups and jobs, `staleness/` for measurements and predictions, and
-//! `diagnostics/` for `doctor`, `top` and related commands. All output goes through `terminal.rs`, which escapes it.
+//! `diagnostics/` for `doctor`, `top` and related commands. All output goes through [`terminal`], which escapes it.
 //!
 //! # JSON
 //!
@@ -65,9 +65,7 @@ mod report;
 mod restart;
 mod rpc;
 mod staleness;
-pub mod terminal;
 mod text;
-pub mod units;
 mod verify;
 
 #[cfg(test)]
@@ -81,7 +79,8 @@ pub use verify::VerifyArgs;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_access::AccessArgs;
+use quorate_cli::access::AccessArgs;
+use quorate_cli::terminal;
 use quorate_client::Access;
 use std::pin::Pin;
 use std::process::ExitCode;

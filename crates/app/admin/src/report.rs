@@ -1,8 +1,9 @@
 //! The results of admin commands. Their serialized form is the JSON that the crate documentation
 //! specifies. Lists are sorted, so that two results can be compared.
 
-use crate::{LayoutChange, terminal};
+use crate::LayoutChange;
 use bytes::Bytes;
+use quorate_cli::terminal;
 use quorate_client::proto;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::member::Member;
 use crate::report::Report;
 use crate::rpc::Service;
-use crate::terminal;
+use quorate_cli::terminal;
 use quorate_client::{Access, proto};
 use std::time::{Duration, Instant};
 use tonic::Status;

@@ -4,9 +4,10 @@
 use crate::channel::Channel;
 use crate::member::{self, Member};
 use crate::report::Report;
-use crate::{LayoutChange, MovementAction, REFUSED, Tables, Verb, terminal, text};
+use crate::{LayoutChange, MovementAction, REFUSED, Tables, Verb, text};
 use anyhow::Context;
 use bytes::Bytes;
+use quorate_cli::terminal;
 use quorate_client::proto::admin_client::AdminClient;
 use quorate_client::proto::consistency_admin_client::ConsistencyAdminClient;
 use quorate_client::{Access, proto};

@@ -13,10 +13,11 @@ mod tests;
 pub use json::{staleness as staleness_json, what_if as what_if_json};
 
 use crate::backup::parse_seconds;
-use crate::{Output, REFUSED, Tables, rpc, terminal};
+use crate::{Output, REFUSED, Tables, rpc};
 use anyhow::Context;
 use clap::Args;
 use plot::Plot;
+use quorate_cli::terminal;
 use quorate_client::{Access, proto};
 use quorate_types::ConsistencyLevel;
 use std::path::PathBuf;

@@ -4,9 +4,9 @@ use crate::report::{
     Cluster, GossipEndpoint, HintTarget, Movement, Node, NodePlan, RepairStatus, Report, RingToken,
     Table,
 };
-use crate::terminal::{printable, table};
-use crate::units::{Age, Percent, Size};
-use quorate_table::{Alignment, display_width};
+use quorate_cli::table::{Alignment, display_width};
+use quorate_cli::terminal::{printable, table};
+use quorate_cli::units::{Age, Percent, Size};
 use std::fmt::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -11,8 +11,9 @@ mod receipts;
 #[cfg(test)]
 mod tests;
 
-use crate::{Output, Tables, rpc, terminal};
+use crate::{Output, Tables, rpc};
 use clap::Args;
+use quorate_cli::terminal;
 use quorate_client::{Access, proto};
 use std::path::PathBuf;
 use std::process::ExitCode;

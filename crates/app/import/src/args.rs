@@ -6,7 +6,7 @@ use crate::to_backup::BackupArgs;
 use crate::verify::VerifyArgs;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, value_parser};
-use quorate_access::{AccessArgs, HostArgs};
+use quorate_cli::access::{AccessArgs, HostArgs};
 use quorate_client::{Access, Client, ConsistencyLevel};
 use quorate_cluster::units::{SIZE_UNITS, quantity};
 use std::path::PathBuf;

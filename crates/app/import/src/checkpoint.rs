@@ -6,7 +6,7 @@
 mod table;
 
 use anyhow::{Context, bail, ensure};
-use quorate_admin::terminal::note;
+use quorate_cli::terminal::note;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::cell::{Cell, RefCell};

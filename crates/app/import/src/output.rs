@@ -1,6 +1,6 @@
 //! Prints the results of a run: as text after each step, or as one JSON object at the end.
 
-use quorate_admin::terminal::{note, print};
+use quorate_cli::terminal::{note, print};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::fmt::Display;

@@ -3,8 +3,8 @@
 //! Tokens are evenly distributed, so the scanned share of the ring estimates the scanned share of a table.
 
 use indicatif::{HumanCount, ProgressBar, ProgressStyle, WeakProgressBar};
-use quorate_admin::terminal::{note, printable};
-use quorate_admin::units::{Seconds, Size};
+use quorate_cli::terminal::{note, printable};
+use quorate_cli::units::{Seconds, Size};
 use quorate_types::TokenRange;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use crate::progress::Progress;
 use anyhow::{Context, ensure};
-use quorate_admin::terminal::printable;
+use quorate_cli::terminal::printable;
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};

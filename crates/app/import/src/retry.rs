@@ -1,7 +1,7 @@
 //! Retries requests to either cluster with exponential backoff.
 
 use crate::progress::Progress;
-use quorate_admin::units::Seconds;
+use quorate_cli::units::Seconds;
 use quorate_client::{ClientError, RequestError};
 use std::time::Duration;
 use tokio::time::Instant;

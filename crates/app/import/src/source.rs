@@ -2,8 +2,8 @@
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
-use quorate_access::{Secret, ask_password};
 use quorate_cassandra::{Config, Credentials, ErrorKind, NameCheck, Session, Tls};
+use quorate_cli::access::{Secret, ask_password};
 use quorate_types::{ConsistencyLevel, Endpoint};
 use std::net::Ipv6Addr;
 use std::path::PathBuf;

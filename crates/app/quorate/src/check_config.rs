@@ -10,7 +10,7 @@ use crate::{first_start, logs, telemetry};
 use anyhow::{Context, ensure};
 use clap::Args;
 use nix::unistd::{AccessFlags, access};
-use quorate_admin::terminal::printable_lines;
+use quorate_cli::terminal::printable_lines;
 use quorate_storage::BlobStore;
 use std::io::{self, ErrorKind, Write};
 use std::net::{ToSocketAddrs, UdpSocket};

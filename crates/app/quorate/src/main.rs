@@ -105,7 +105,7 @@ fn main() -> ExitCode {
     };
     outcome.unwrap_or_else(|error| {
         // The error may quote a node or a file.
-        let message = quorate_admin::terminal::printable_lines(&format!("{FAILURE}{error:#}"));
+        let message = quorate_cli::terminal::printable_lines(&format!("{FAILURE}{error:#}"));
         eprint!("{message}");
         ExitCode::FAILURE
     })

@@ -4,7 +4,7 @@ use crate::format::OutputFormat;
 use crate::variables::Definition;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
-use quorate_access::{AccessArgs, HostArgs};
+use quorate_cli::access::{AccessArgs, HostArgs};
 use quorate_client::ConsistencyLevel;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -6,7 +6,7 @@ use crate::habits::first_word;
 use crate::variables::Definition;
 use crate::watch::Watch;
 use crate::words::{Word, words};
-use quorate_access::Secret;
+use quorate_cli::access::Secret;
 use quorate_client::{ConsistencyLevel, SessionToken};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;

@@ -5,7 +5,7 @@ use crate::errors::ShellError;
 use crate::external::variable;
 use crate::help::help;
 use crate::session::{Flow, Session};
-use quorate_access::Secret;
+use quorate_cli::access::Secret;
 use quorate_client::{ConsistencyLevel, Token};
 use std::path::Path;
 
@@ -121,7 +121,8 @@ impl Session {
             password.expose().to_owned()
         } else {
             let of = role.clone();
-            let asking = tokio::task::spawn_blocking(move || quorate_access::ask_password(&of));
+            let asking =
+                tokio::task::spawn_blocking(move || quorate_cli::access::ask_password(&of));
             let asked = asking.await.map_err(anyhow::Error::from).flatten();
             asked.map_err(|error| ShellError::command(format!("{error:#}")))?
         };

@@ -14,8 +14,8 @@ pub(crate) use dialect::Dialect;
 pub(crate) use style::Style;
 pub(crate) use width::{escape_controls, fit, printable, width};
 
+use quorate_cli::table::Alignment;
 use quorate_client::{ColumnSpec, CqlType, Row, Value};
-use quorate_table::Alignment;
 use quorate_value::Scalar;
 use std::io;
 use std::io::Write;

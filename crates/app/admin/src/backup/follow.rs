@@ -2,7 +2,7 @@
 
 use super::{Service, text};
 use crate::rpc::{PROGRESS_INTERVAL, is_refusal};
-use crate::terminal::note;
+use quorate_cli::terminal::note;
 use quorate_client::proto;
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};

@@ -1,7 +1,7 @@
 //! Formats results as the JSON that the crate documentation specifies.
 
 use super::outcome::{JobDetails, Outcome};
-use crate::terminal::printable;
+use quorate_cli::terminal::printable;
 use quorate_client::proto;
 use serde_json::{Value, json};
 

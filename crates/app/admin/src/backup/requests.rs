@@ -7,7 +7,8 @@ use super::args::{
 use super::outcome::{JobDetails, Outcome};
 use super::restore::{restore_request, undrop_request};
 use super::values::selection;
-use crate::{rpc, terminal};
+use crate::rpc;
+use quorate_cli::terminal;
 use quorate_client::proto;
 use tonic::{Response, Status};
 

@@ -1,10 +1,10 @@
 //! Formats results as text. Names and messages may come from a repository, so all of them are escaped.
 
 use super::outcome::{JobDetails, Outcome};
-use crate::terminal::{self, printable};
-use crate::units::{Age, Percent, Seconds, Size};
+use quorate_cli::table::Alignment;
+use quorate_cli::terminal::{self, printable};
+use quorate_cli::units::{Age, Percent, Seconds, Size};
 use quorate_client::proto;
-use quorate_table::Alignment;
 
 /// The number of table names that a cell shows before it counts the rest.
 const NAMES_MAX: usize = 3;

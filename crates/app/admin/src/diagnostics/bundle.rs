@@ -2,10 +2,10 @@
 
 use super::client::{Client, Query, Reply};
 use super::{doctor, format};
-use crate::terminal::printable_lines;
 use crate::text::now_millis;
-use crate::units::Size;
 use anyhow::{Context, ensure};
+use quorate_cli::terminal::printable_lines;
+use quorate_cli::units::Size;
 use quorate_diagnostics::{Report, Section};
 use serde::Serialize;
 use serde_json::Value;

@@ -1,9 +1,9 @@
 //! Formats the event history.
 
 use super::format::time;
-use crate::terminal::table;
+use quorate_cli::table::Alignment::Left;
+use quorate_cli::terminal::table;
 use quorate_diagnostics::Report;
-use quorate_table::Alignment::Left;
 
 /// Lists the events with the newest last, as in a log.
 pub(super) fn list(report: &Report) -> String {

@@ -1,7 +1,7 @@
 //! The formats that several views share.
 
-use crate::terminal::printable;
-use crate::units::Age;
+use quorate_cli::terminal::printable;
+use quorate_cli::units::Age;
 use quorate_diagnostics::{Latency, Report};
 use std::fmt::Display;
 

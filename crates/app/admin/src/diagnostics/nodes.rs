@@ -1,10 +1,10 @@
 //! Formats the state of nodes.
 
 use super::format::{lines, number, or_dash, p99};
-use crate::terminal::table;
-use crate::units::{Percent, Seconds, Size};
+use quorate_cli::table::Alignment::{Left, Right};
+use quorate_cli::terminal::table;
+use quorate_cli::units::{Percent, Seconds, Size};
 use quorate_diagnostics::{NodeReport, NodeStats, Report, ratio};
-use quorate_table::Alignment::{Left, Right};
 use std::cmp::Reverse;
 
 const NO_STATS: &str = "The node did not report its statistics";

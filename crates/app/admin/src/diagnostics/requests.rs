@@ -1,12 +1,12 @@
 //! Formats statement statistics, slow and running queries, and client connections.
 
 use super::format::{lines, micros, number, or_dash, p99, time};
-use crate::terminal::table;
 use crate::text::counted;
-use crate::units::Percent;
+use quorate_cli::table::Alignment::{Left, Right};
+use quorate_cli::terminal::table;
+use quorate_cli::units::Percent;
 use quorate_diagnostics::requests::{ReplicaTime, SlowQuery};
 use quorate_diagnostics::{Report, ratio};
-use quorate_table::Alignment::{Left, Right};
 use std::cmp::Reverse;
 
 pub(super) fn statements(report: &Report, limit: usize) -> String {

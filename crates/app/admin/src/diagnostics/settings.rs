@@ -1,10 +1,10 @@
 //! Formats settings and log filters.
 
 use super::format::{lines, or_dash, time};
-use crate::terminal::{printable, table};
+use quorate_cli::table::Alignment::Left;
+use quorate_cli::terminal::{printable, table};
 use quorate_diagnostics::Report;
 use quorate_diagnostics::settings::{SettingReport, SettingSource};
-use quorate_table::Alignment::Left;
 
 const UNITS: &str = "\nSizes are in bytes, and durations in milliseconds.\n\n";
 

@@ -1,10 +1,10 @@
 //! Formats the statistics of tables and partitions.
 
 use super::format::{age, micros, number, or_dash, p99};
-use crate::terminal::table;
-use crate::units::{Age, Seconds, Size};
+use quorate_cli::table::Alignment::{Left, Right};
+use quorate_cli::terminal::table;
+use quorate_cli::units::{Age, Seconds, Size};
 use quorate_diagnostics::{Partition, Report, TableReport};
-use quorate_table::Alignment::{Left, Right};
 use std::cmp::Reverse;
 
 /// Lists the busiest tables, and then the largest ones.

@@ -1,10 +1,10 @@
 //! Formats the list of background tasks.
 
 use super::format::{age, or_dash};
-use crate::terminal::table;
-use crate::units::{Percent, Seconds, Size};
+use quorate_cli::table::Alignment::{Left, Right};
+use quorate_cli::terminal::table;
+use quorate_cli::units::{Percent, Seconds, Size};
 use quorate_diagnostics::{Report, Task};
-use quorate_table::Alignment::{Left, Right};
 
 pub(super) fn list(report: &Report) -> String {
     [tasks(report), compaction_backlog(report)].join("\n")

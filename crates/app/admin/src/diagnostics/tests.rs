@@ -148,7 +148,7 @@ fn screen_fits_the_terminal_and_keeps_the_down_node_of_a_hundred() {
         assert_eq!(text.lines().count(), height - 1, "{text}");
         assert!(
             text.lines()
-                .all(|line| quorate_table::display_width(line) <= width),
+                .all(|line| quorate_cli::table::display_width(line) <= width),
             "{text}"
         );
     }

@@ -1,6 +1,6 @@
 //! Plots the probability of a stale read against the time since the write, and draws the plot in the terminal.
 
-use crate::terminal::printable;
+use quorate_cli::terminal::printable;
 use quorate_client::proto;
 use quorate_client::proto::staleness_response::Table;
 use std::fmt::Write;

@@ -1,13 +1,13 @@
 //! Formats measurements and predictions as text.
 
 use super::plot::Plot;
-use crate::terminal::printable;
-use crate::units::Seconds;
+use quorate_cli::table::Alignment::{Left, Right};
+use quorate_cli::table::plain;
+use quorate_cli::terminal::printable;
+use quorate_cli::units::Seconds;
 use quorate_client::proto;
 use quorate_client::proto::staleness_response::{History, Table};
 use quorate_client::proto::what_if_response::{Figure, Forecast, Unit};
-use quorate_table::Alignment::{Left, Right};
-use quorate_table::plain;
 use std::collections::BTreeSet;
 
 const NO_VALUE: &str = "-";

@@ -1,9 +1,9 @@
 //! Formats the verification of a cluster.
 
 use super::{Outcome, history};
+use quorate_cli::table::Alignment::{Left, Right};
 use quorate_client::proto::VerifyResponse;
 use quorate_client::proto::verify_response::{History, Table};
-use quorate_table::Alignment::{Left, Right};
 use quorate_verify::Cause;
 use serde_json::{Value, json};
 
@@ -136,7 +136,7 @@ fn ranges(response: &VerifyResponse) -> Vec<String> {
             of("unverified"),
         ]
     });
-    let mut lines: Vec<_> = quorate_table::plain(header, rows)
+    let mut lines: Vec<_> = quorate_cli::table::plain(header, rows)
         .lines()
         .map(str::to_owned)
         .collect();

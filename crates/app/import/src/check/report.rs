@@ -2,9 +2,9 @@
 
 use super::Estimate;
 use crate::schema::Schema;
-use quorate_admin::terminal::printable;
-use quorate_admin::units::Size;
 use quorate_cassandra::Cluster;
+use quorate_cli::terminal::printable;
+use quorate_cli::units::Size;
 use quorate_import_rules::schema::Findings;
 use serde::Serialize;
 use std::fmt;

@@ -2,10 +2,10 @@
 
 use crate::output::Status;
 use indicatif::HumanCount;
-use quorate_admin::terminal::{printable, table};
-use quorate_admin::units::{Seconds, Size};
+use quorate_cli::table::Alignment::{Left, Right};
+use quorate_cli::terminal::{printable, table};
+use quorate_cli::units::{Seconds, Size};
 use quorate_import_rules::Estimates;
-use quorate_table::Alignment::{Left, Right};
 use serde::Serialize;
 use std::fmt;
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use super::recheck::Outcome;
 use bytes::Bytes;
-use quorate_admin::terminal::printable;
+use quorate_cli::terminal::printable;
 use quorate_import_rules::{DifferenceKind, Layout};
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@
 
 use super::expanded::Expanded;
 use super::{Cell, Kind, Printer, Screen, Style, cells, fit, width, write_count};
+use quorate_cli::table::{Alignment, Border, widen};
 use quorate_client::{ColumnSpec, Row};
-use quorate_table::{Alignment, Border, widen};
 use std::io;
 use std::io::Write;
 
@@ -68,7 +68,7 @@ impl Table {
             let parts = cells.iter().zip(&pieces).map(|(cell, lines)| {
                 let piece = lines.get(line).map_or("", String::as_str);
                 let style = style.unwrap_or(Style::of(cell.kind));
-                quorate_table::Cell {
+                quorate_cli::table::Cell {
                     text: style.paint(piece, self.screen.color),
                     width: width(piece),
                     alignment: cell.alignment,

@@ -3,8 +3,8 @@
 //! [`print()`] escapes every control character except the line feed. A name that may contain a line feed must
 //! also pass through [`printable`] or [`table`], or it could imitate a line of the output.
 
+use crate::table::Alignment;
 use quorate_diagnostics::logs::escape;
-use quorate_table::Alignment;
 use std::borrow::Cow;
 use std::io::{self, Write};
 
@@ -41,11 +41,11 @@ pub fn table<const N: usize>(
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
     let rows = rows.into_iter().map(|row| row.map(|cell| printable(&cell)));
-    quorate_table::plain(header, rows)
+    crate::table::plain(header, rows)
 }
 
 /// Quotes an argument of a suggested command, if a shell would otherwise interpret it.
-pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
+pub fn shell_word(text: &str) -> Cow<'_, str> {
     // Only NUL cannot be quoted, and no argument can contain it.
     shlex::try_quote(text).unwrap_or_default()
 }

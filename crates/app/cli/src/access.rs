@@ -1,5 +1,5 @@
 //! Connection arguments shared by the shell, admin and import commands. [`AccessArgs`] turns them into
-//! the driver's configuration. This crate opens no connections.
+//! the driver's configuration. This module opens no connections.
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;

@@ -26,7 +26,7 @@ impl fmt::Display for Size {
 }
 
 /// Displays a fraction as a percentage, such as `33.3%`.
-pub(crate) struct Percent(pub(crate) f64);
+pub struct Percent(pub f64);
 
 impl fmt::Display for Percent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -35,8 +35,9 @@ impl fmt::Display for Percent {
 }
 
 /// Displays an age in its largest unit, such as `2 h ago`.
-pub(crate) struct Age {
-    pub(crate) secs: u64,
+pub struct Age {
+    /// The age in seconds.
+    pub secs: u64,
 }
 
 impl fmt::Display for Age {
