@@ -1,14 +1,16 @@
 //! The command line of `quorate import`.
 
-use crate::schema::SchemaArgs;
-use crate::source::SourceArgs;
-use crate::to_backup::BackupArgs;
-use crate::verify::VerifyArgs;
+mod schema;
+mod source;
+
+pub(crate) use schema::SchemaArgs;
+
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, value_parser};
 use quorate_cli::access::{AccessArgs, HostArgs};
 use quorate_client::{Access, Client, ConsistencyLevel};
-use quorate_cluster::units::{SIZE_UNITS, quantity};
+use quorate_cluster::units::{DURATION_UNITS, SIZE_UNITS, quantity};
+use source::SourceArgs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -129,6 +131,25 @@ pub(crate) struct CopyArgs {
     pub(crate) restart: bool,
 }
 
+/// The options of `--to-backup`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BackupArgs {
+    /// With --to-backup, encrypt the backup with the key in this file
+    #[arg(long, requires = "to_backup", conflicts_with_all = ["check", "schema_only", "verify"], value_name = "FILE")]
+    pub(crate) backup_key: Option<PathBuf>,
+}
+
+/// The options of the verification.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct VerifyArgs {
+    /// How long a difference must last to be reported or fixed. It must exceed the time that a dual write can take
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_delay)]
+    pub(crate) recheck_delay: Duration,
+    /// Stop verifying a table after this many differences that were not fixed
+    #[arg(long, value_name = "ROWS", default_value_t = 10_000, value_parser = value_parser!(u64).range(1..))]
+    pub(crate) max_differences: u64,
+}
+
 impl TargetArgs {
     pub(crate) async fn connect(&self, access: Access) -> anyhow::Result<Client> {
         Client::builder()
@@ -153,6 +174,15 @@ fn rate(text: &str) -> anyhow::Result<u64> {
         .and_then(|bytes| u64::try_from(bytes).ok())
         .filter(|bytes| !(1..1_000).contains(bytes))
         .context("expected a size of at least 1kB, such as 50MB, or 0 for no limit")
+}
+
+fn parse_delay(text: &str) -> Result<Duration, &'static str> {
+    let has_unit = text == "0" || text.ends_with(char::is_alphabetic);
+    let millis = quantity(text, DURATION_UNITS)
+        .filter(|millis| has_unit && (0..=3_600_000).contains(millis));
+    millis
+        .map(|millis| Duration::from_millis(millis as u64))
+        .ok_or("expected at most 1h, with a unit, such as 500ms or 5s")
 }
 
 fn target_level(name: &str) -> anyhow::Result<ConsistencyLevel> {

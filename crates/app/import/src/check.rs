@@ -2,14 +2,15 @@
 
 mod report;
 
-use crate::schema::{Schema, SchemaArgs, list_permissions, select_nothing};
+use crate::args::SchemaArgs;
+use crate::schema::{list_permissions, select_nothing};
 use anyhow::Context as _;
 use futures_util::future::join_all;
 use quorate_cassandra::{ErrorKind, Session};
 use quorate_client::proto::diagnostics_admin_client::DiagnosticsAdminClient;
 use quorate_client::{Access, Client, proto};
 use quorate_cql::quote_string;
-use quorate_import_rules::schema::{Findings, SourceTable};
+use quorate_import_rules::schema::{Findings, ImportPlan, SourceTable};
 pub(crate) use report::Report;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -30,7 +31,7 @@ pub(crate) struct Estimate {
 pub(crate) async fn run(
     source: &Session,
     target: Option<(&Client, &Access)>,
-    schema: &Schema,
+    schema: &ImportPlan,
     args: &SchemaArgs,
 ) -> anyhow::Result<Report> {
     let mut report = Report::new(source.cluster(), schema);

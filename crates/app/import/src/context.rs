@@ -4,11 +4,11 @@ use crate::args::CassandraArgs;
 use crate::progress::Progress;
 use crate::rejects::Rejects;
 use crate::retry::{Backoff, Retryable};
-use crate::schema::Schema;
 use crate::throttle::Throttle;
 use anyhow::Context as _;
 use quorate_cassandra::Session;
 use quorate_import_rules::Rules;
+use quorate_import_rules::schema::ImportPlan;
 use quorate_types::ConsistencyLevel;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// The source, the settings and the outputs of one run.
 pub(crate) struct Context {
     pub(crate) source: Session,
-    pub(crate) schema: Schema,
+    pub(crate) schema: ImportPlan,
     pub(crate) progress: Rc<Progress>,
     pub(crate) rejects: Rejects,
     pub(crate) throttle: Throttle,
@@ -29,7 +29,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(args: &CassandraArgs, source: Session, schema: Schema) -> Self {
+    pub(crate) fn new(args: &CassandraArgs, source: Session, schema: ImportPlan) -> Self {
         let (copy, progress) = (&args.copy, Rc::new(Progress::default()));
         Self {
             source,

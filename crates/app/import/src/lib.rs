@@ -19,7 +19,6 @@ mod retry;
 mod scan;
 mod schema;
 mod sink;
-mod source;
 mod steps;
 mod target;
 mod throttle;

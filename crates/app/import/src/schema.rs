@@ -1,17 +1,17 @@
 //! Reads the schema and roles of the source, creates them in the target, and detects later changes.
 
-mod args;
 mod system_tables;
 
+use crate::args::SchemaArgs;
 use crate::context::Context;
 use anyhow::{Context as _, bail, ensure};
-pub(crate) use args::SchemaArgs;
 use quorate_cassandra::{ErrorKind, Session};
 use quorate_client::{Client, ClientError, Query, RequestError, RequestOptions};
 use quorate_cluster::is_system_keyspace;
 use quorate_cql::quote_identifier;
-pub(crate) use quorate_import_rules::schema::ImportPlan as Schema;
-use quorate_import_rules::schema::{AuthCatalog, Catalog, SourceTable, Step, Target, plan};
+use quorate_import_rules::schema::{
+    AuthCatalog, Catalog, ImportPlan, SourceTable, Step, Target, plan,
+};
 use quorate_value::CqlType;
 use std::collections::BTreeSet;
 pub(crate) use system_tables::list_permissions;
@@ -21,7 +21,7 @@ pub(crate) async fn read(
     source: &Session,
     target: Option<&Client>,
     args: &SchemaArgs,
-) -> anyhow::Result<Schema> {
+) -> anyhow::Result<ImportPlan> {
     let catalogs = read_source(source, args).await?;
     let destination = match target {
         Some(client) => read_target(client, &catalogs)
@@ -183,7 +183,7 @@ pub(crate) fn select_nothing(table: &SourceTable, selectors: &str) -> String {
 }
 
 /// Fails unless the target had every table when the schema was read.
-pub(crate) fn require_in_target(schema: &Schema) -> anyhow::Result<()> {
+pub(crate) fn require_in_target(schema: &ImportPlan) -> anyhow::Result<()> {
     ensure!(
         schema.missing_tables.is_empty(),
         "the target lacks {}; run the import first",
@@ -242,7 +242,7 @@ pub(crate) async fn ensure_unchanged(cx: &Context, table: &SourceTable) -> anyho
 /// Fails if a selected table was created in the source since the schema was read.
 pub(crate) async fn ensure_no_new_tables(
     cx: &Context,
-    schema: &Schema,
+    schema: &ImportPlan,
     args: &SchemaArgs,
 ) -> anyhow::Result<()> {
     for keyspace in &args.keyspaces {

@@ -5,11 +5,11 @@
 
 mod sink;
 
+use crate::args::BackupArgs;
 use crate::checkpoint::open_lock_file;
 use crate::context::Context;
 use crate::copy::{TableReport, copy_table};
 use anyhow::{Context as _, bail};
-use clap::Args;
 use jiff::Timestamp;
 use quorate_backup::{Header, Manifest, TableBackup, import_cluster_id};
 use quorate_backup_stores::RepositorySettings;
@@ -19,17 +19,9 @@ use quorate_types::{ClusterId, murmur3_h1};
 use sink::BackupSink;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use uuid::Uuid;
-
-/// The options of `--to-backup`.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct BackupArgs {
-    /// With --to-backup, encrypt the backup with the key in this file
-    #[arg(long, requires = "to_backup", conflicts_with_all = ["check", "schema_only", "verify"], value_name = "FILE")]
-    backup_key: Option<PathBuf>,
-}
 
 /// A backup that is being written.
 struct Backup {

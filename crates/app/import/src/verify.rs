@@ -9,6 +9,7 @@ mod report;
 
 pub(crate) use report::Report;
 
+use crate::args::VerifyArgs;
 use crate::context::Context;
 use crate::scan::Scanner;
 use crate::target::TargetQuery;
@@ -16,40 +17,18 @@ use anyhow::{Context as _, Result};
 use futures_util::{TryStreamExt, stream};
 use merge::MergedScan;
 use quorate_client::Client;
-use quorate_cluster::units::{DURATION_UNITS, quantity};
 use quorate_import_rules::schema::SourceTable;
 use quorate_import_rules::{Layout, compare};
 use quorate_query::LoadRow;
 use recheck::Rechecker;
 use report::TableReport;
 use std::cell::RefCell;
-use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The memory for rows that wait to be read again. The scan pauses when it is used up.
 const PENDING_BYTES_MAX: usize = 64 << 20;
 /// The memory that is charged for a waiting row's future and response buffers.
 const PENDING_OVERHEAD_BYTES: usize = 16 << 10;
-
-/// The options of the verification.
-#[derive(Debug, Clone, clap::Args)]
-pub(crate) struct VerifyArgs {
-    /// How long a difference must last to be reported or fixed. It must exceed the time that a dual write can take
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_delay)]
-    recheck_delay: Duration,
-    /// Stop verifying a table after this many differences that were not fixed
-    #[arg(long, value_name = "ROWS", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
-    max_differences: u64,
-}
-
-fn parse_delay(text: &str) -> Result<Duration, &'static str> {
-    let has_unit = text == "0" || text.ends_with(char::is_alphabetic);
-    let millis = quantity(text, DURATION_UNITS)
-        .filter(|millis| has_unit && (0..=3_600_000).contains(millis));
-    millis
-        .map(|millis| Duration::from_millis(millis as u64))
-        .ok_or("expected at most 1h, with a unit, such as 500ms or 5s")
-}
 
 /// Selects the persistent differences that are fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

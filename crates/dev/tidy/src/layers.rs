@@ -22,6 +22,26 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
         ],
     ),
     (
+        "crates/app/import",
+        &[
+            &[
+                "args",
+                "checkpoint",
+                "load",
+                "output",
+                "progress",
+                "throttle",
+            ],
+            &["rejects", "retry"],
+            &["context"],
+            &["schema", "target"],
+            &["check", "scan", "sink"],
+            &["copy", "verify"],
+            &["to_backup", "to_cluster"],
+            &["steps"],
+        ],
+    ),
+    (
         NODE,
         &[
             &["metrics"],

@@ -1,11 +1,10 @@
 //! The result of a check, as text and JSON.
 
 use super::Estimate;
-use crate::schema::Schema;
 use quorate_cassandra::Cluster;
 use quorate_cli::terminal::printable;
 use quorate_cli::units::Size;
-use quorate_import_rules::schema::Findings;
+use quorate_import_rules::schema::{Findings, ImportPlan};
 use serde::Serialize;
 use std::fmt;
 
@@ -28,7 +27,7 @@ struct Table {
 }
 
 impl Report {
-    pub(super) fn new(source: &Cluster, schema: &Schema) -> Self {
+    pub(super) fn new(source: &Cluster, schema: &ImportPlan) -> Self {
         let steps = schema.schema_steps.iter().chain(&schema.view_steps);
         Self {
             source_cluster: source.name.clone(),

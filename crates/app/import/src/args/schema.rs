@@ -45,21 +45,21 @@ pub(crate) struct SchemaArgs {
 }
 
 impl SchemaArgs {
-    pub(super) fn selection(&self) -> Selection<'_> {
+    pub(crate) fn selection(&self) -> Selection<'_> {
         Selection {
             tables: &self.tables,
             excluded: &self.exclude,
         }
     }
 
-    pub(super) const fn role_options(&self) -> RoleOptions {
+    pub(crate) const fn role_options(&self) -> RoleOptions {
         RoleOptions {
             grants: self.grants,
             restricted: self.restricted_roles,
         }
     }
 
-    pub(super) fn replication(&self) -> Replication {
+    pub(crate) fn replication(&self) -> Replication {
         Replication {
             replacement: self.replication.clone(),
             renames: self.rename_datacenter.iter().cloned().collect(),
