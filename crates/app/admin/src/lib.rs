@@ -74,7 +74,7 @@ mod tests;
 pub use backup::BackupVerb;
 pub use diagnostics::DiagnosticsVerb;
 pub use nodetool::{nodetool_equivalent, nodetool_syntax};
-pub use staleness::{ReportArgs, StalenessArgs, WhatIfArgs, staleness_json, what_if_json};
+pub use staleness::{ReportArgs, StalenessArgs, WhatIfArgs};
 pub use verify::VerifyArgs;
 
 use anyhow::Context;

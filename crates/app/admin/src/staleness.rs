@@ -1,8 +1,7 @@
 //! The `staleness` and `whatif` commands.
 //!
-//! `text.rs` and `json.rs` format their reports. `plot.rs` draws the curves in the terminal, and `svg.rs` in a file.
+//! `text.rs` and [`json`] format their reports. `plot.rs` draws the curves in the terminal, and `svg.rs` in a file.
 
-mod json;
 mod plot;
 mod svg;
 mod text;
@@ -10,14 +9,12 @@ mod text;
 #[cfg(test)]
 mod tests;
 
-pub use json::{staleness as staleness_json, what_if as what_if_json};
-
 use crate::backup::parse_seconds;
 use crate::{Output, REFUSED, Tables, rpc};
 use anyhow::Context;
 use clap::Args;
 use plot::Plot;
-use quorate_cli::terminal;
+use quorate_cli::{json, terminal};
 use quorate_client::{Access, proto};
 use quorate_types::ConsistencyLevel;
 use std::path::PathBuf;

@@ -27,7 +27,7 @@ pub(crate) async fn staleness<W: World>(node: Node<W>, query: String) -> Result<
         window_secs: parsed.window_secs,
     };
     let response = admin_api(node).staleness(request).await?;
-    Ok(quorate_admin::staleness_json(&response).to_string())
+    Ok(quorate_cli::json::staleness(&response).to_string())
 }
 
 pub(crate) async fn what_if<W: World>(node: Node<W>, query: String) -> Result<String, ApiError> {
@@ -36,7 +36,7 @@ pub(crate) async fn what_if<W: World>(node: Node<W>, query: String) -> Result<St
         return Err(invalid("table", "expected KEYSPACE.TABLE"));
     }
     let response = admin_api(node).what_if(request).await?;
-    Ok(quorate_admin::what_if_json(&response).to_string())
+    Ok(quorate_cli::json::what_if(&response).to_string())
 }
 
 /// Returns an API that cannot drain or restart the process, because nothing receives its commands.

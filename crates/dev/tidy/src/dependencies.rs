@@ -228,7 +228,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-proto",
             "quorate-node",
             "quorate-management",
-            "quorate-admin",
+            "quorate-cli",
         ],
     ),
     (
