@@ -5,7 +5,6 @@ use quorate_management::AdminApi;
 use quorate_node::{Node, World};
 use quorate_proto::v1 as proto;
 use quorate_types::ConsistencyLevel;
-use tokio::sync::mpsc;
 
 const STALENESS_PARAMETERS: &[&str] = &["keyspace", "table", "window"];
 const WHAT_IF_PARAMETERS: &[&str] = &[
@@ -26,7 +25,7 @@ pub(crate) async fn staleness<W: World>(node: Node<W>, query: String) -> Result<
         table: parsed.table,
         window_secs: parsed.window_secs,
     };
-    let response = admin_api(node).staleness(request).await?;
+    let response = AdminApi::new(node).staleness(request).await?;
     Ok(quorate_cli::json::staleness(&response).to_string())
 }
 
@@ -35,13 +34,8 @@ pub(crate) async fn what_if<W: World>(node: Node<W>, query: String) -> Result<St
     if request.table.is_empty() {
         return Err(invalid("table", "expected KEYSPACE.TABLE"));
     }
-    let response = admin_api(node).what_if(request).await?;
+    let response = AdminApi::new(node).what_if(request).await?;
     Ok(quorate_cli::json::what_if(&response).to_string())
-}
-
-/// Returns an API that cannot drain or restart the process, because nothing receives its commands.
-fn admin_api<W: World>(node: Node<W>) -> AdminApi<W> {
-    AdminApi::new(node, mpsc::unbounded_channel().0)
 }
 
 fn invalid(name: &str, problem: &str) -> ApiError {

@@ -8,33 +8,6 @@ use quorate_node::{ArchiveReader, BackupError, NodeArchive, World};
 use quorate_proto::v1 as proto;
 
 impl<W: World> AdminApi<W> {
-    /// Creates a repository, or rewraps its master key with the configured keys.
-    pub async fn init_repository(
-        &self,
-        request: proto::InitRepositoryRequest,
-    ) -> Result<proto::InitRepositoryResponse, AdminError> {
-        let repository = self
-            .node
-            .backups()
-            .init_repository(&request.repository, !request.no_encryption, request.adopt)
-            .await?;
-        Ok(proto::InitRepositoryResponse {
-            keys: repository.key_count() as u32,
-        })
-    }
-
-    /// Starts a backup job.
-    pub async fn start_backup(
-        &self,
-        request: proto::StartBackupRequest,
-    ) -> Result<proto::StartBackupResponse, AdminError> {
-        let (service, selection) = (self.node.backups(), selection_of(request.selection)?);
-        let (job, backup) = service
-            .start_backup_from(&request.repository, selection, request.datacenters)
-            .await?;
-        Ok(proto::StartBackupResponse { job: job.0, backup })
-    }
-
     /// Lists the complete backups of a repository, oldest first.
     pub async fn list_backups(
         &self,
@@ -89,19 +62,6 @@ impl<W: World> AdminApi<W> {
             backups,
             other_timelines,
         })
-    }
-
-    /// Starts a job that checks a backup.
-    pub async fn verify_backup(
-        &self,
-        request: proto::VerifyBackupRequest,
-    ) -> Result<proto::VerifyBackupResponse, AdminError> {
-        let job = self
-            .node
-            .backups()
-            .start_verify(&request.repository, request.backup, request.deep)
-            .await?;
-        Ok(proto::VerifyBackupResponse { job: job.0 })
     }
 
     /// Starts a job that deletes the backups that a retention policy does not keep.

@@ -1,6 +1,6 @@
-//! Commands for the cluster as a whole: reports on its members, upgrades and metadata recovery.
+//! Reports on the members of the cluster, the ring, gossip and hints.
 
-use crate::hosts::{hosts_of, id_bytes};
+use crate::hosts::id_bytes;
 use crate::{AdminApi, AdminError};
 use quorate_cluster::{Level, create_keyspace_cql};
 use quorate_diagnostics::SILENT;
@@ -200,33 +200,6 @@ impl<W: World> AdminApi<W> {
         proto::ListPendingHintsResponse {
             targets: targets.collect(),
         }
-    }
-
-    /// Lets this node's recovery finish without the data that it is waiting for.
-    pub fn accept_data_loss(
-        &self,
-        request: &proto::AcceptDataLossRequest,
-    ) -> Result<(), AdminError> {
-        let lost = hosts_of(&request.host_ids)?;
-        Ok(self.node.accept_data_loss(&lost, request.corrupt_rows)?)
-    }
-
-    /// Raises the cluster's format level to that of this build.
-    pub async fn finalize(&self) -> Result<proto::FinalizeResponse, AdminError> {
-        let level = self.node.finalize().await?;
-        Ok(proto::FinalizeResponse {
-            level: level.0.into(),
-        })
-    }
-
-    /// Forces metadata recovery, which removes permanently lost nodes from the metadata replicas.
-    pub async fn recover(
-        &self,
-        request: proto::RecoverRequest,
-    ) -> Result<proto::DescribeClusterResponse, AdminError> {
-        let lost = hosts_of(&request.host_ids)?;
-        self.node.recover_metadata(&lost).await?;
-        Ok(self.describe_cluster())
     }
 }
 

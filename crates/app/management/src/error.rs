@@ -5,6 +5,7 @@ use quorate_engine::EngineError;
 use quorate_node::BackupError;
 use quorate_types::RequestError;
 use quorate_value::InvalidValue;
+use tonic::{Code, Status};
 
 /// The reason why an admin command failed.
 #[derive(Debug, thiserror::Error)]
@@ -82,4 +83,33 @@ pub enum AdminError {
     /// The process no longer accepts commands.
     #[error("the node is already shutting down")]
     ShuttingDown,
+}
+
+impl From<AdminError> for Status {
+    fn from(error: AdminError) -> Self {
+        let code = match error {
+            AdminError::UnknownKeyspace(_)
+            | AdminError::NoTables(_)
+            | AdminError::UnknownTable { .. }
+            | AdminError::UnknownJob(_)
+            | AdminError::UnknownSnapshot(_)
+            | AdminError::Missing(_) => Code::NotFound,
+            AdminError::NoChange
+            | AdminError::NoSource
+            | AdminError::NoKeyspace
+            | AdminError::InvalidRetention(_)
+            | AdminError::InvalidHostId
+            | AdminError::WindowTooLong
+            | AdminError::UnknownLevel(_)
+            | AdminError::InvalidChange(_)
+            | AdminError::InvalidReport(_)
+            | AdminError::KeyComponents { .. }
+            | AdminError::InvalidKey(_) => Code::InvalidArgument,
+            // Not `Unavailable`, which clients and proxies retry: a job may have started.
+            AdminError::Rejected(_) | AdminError::Backup(_) => Code::FailedPrecondition,
+            AdminError::Engine(_) => Code::Internal,
+            AdminError::ShuttingDown => Code::Unavailable,
+        };
+        Self::new(code, error.to_string())
+    }
 }

@@ -1,4 +1,4 @@
-//! Commands that report, pause and cancel jobs.
+//! Reports the progress and the results of jobs.
 
 use crate::convert::millis;
 use crate::{AdminApi, AdminError};
@@ -38,27 +38,6 @@ impl<W: World> AdminApi<W> {
         let statuses = self.node.backups().running_jobs(&metadata).await;
         let status = statuses.into_iter().find(|status| status.id.0 == id);
         status.map(running).ok_or(AdminError::UnknownJob(id))
-    }
-
-    /// Pauses or resumes a job.
-    pub async fn pause_job(
-        &self,
-        request: proto::PauseJobRequest,
-    ) -> Result<proto::Job, AdminError> {
-        self.node
-            .backups()
-            .pause_job(Epoch(request.id), request.is_paused)
-            .await?;
-        self.get_job(request.id).await
-    }
-
-    /// Cancels a job.
-    pub async fn cancel_job(
-        &self,
-        request: proto::CancelJobRequest,
-    ) -> Result<proto::Job, AdminError> {
-        self.node.backups().cancel_job(Epoch(request.id)).await?;
-        self.get_job(request.id).await
     }
 }
 

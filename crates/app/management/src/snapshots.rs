@@ -1,6 +1,6 @@
-//! Commands that take, list and drop snapshots.
+//! Reports on snapshots.
 
-use crate::convert::{millis, selection_of};
+use crate::convert::millis;
 use crate::{AdminApi, AdminError};
 use quorate_cluster::{SavedTable, SnapshotCause};
 use quorate_node::{SnapshotState, SnapshotStatus, World};
@@ -8,36 +8,12 @@ use quorate_proto::v1 as proto;
 use quorate_types::HostId;
 
 impl<W: World> AdminApi<W> {
-    /// Takes a snapshot on all nodes.
-    pub async fn create_snapshot(
-        &self,
-        request: proto::CreateSnapshotRequest,
-    ) -> Result<proto::Snapshot, AdminError> {
-        let (name, selection) = (request.name, selection_of(request.selection)?);
-        self.node
-            .backups()
-            .create_snapshot(name.clone(), selection, request.ttl_secs)
-            .await?;
-        let mut snapshots = self.list_snapshots().await?.snapshots.into_iter();
-        let created = snapshots.find(|snapshot| snapshot.name == name);
-        created.ok_or(AdminError::UnknownSnapshot(name))
-    }
-
     /// Lists the snapshots, oldest first.
     pub async fn list_snapshots(&self) -> Result<proto::ListSnapshotsResponse, AdminError> {
         let statuses = self.node.backups().snapshots(&[]).await?;
         Ok(proto::ListSnapshotsResponse {
             snapshots: statuses.iter().map(describe).collect(),
         })
-    }
-
-    /// Deletes a snapshot on all nodes.
-    pub async fn drop_snapshot(
-        &self,
-        request: proto::DropSnapshotRequest,
-    ) -> Result<proto::DropSnapshotResponse, AdminError> {
-        self.node.backups().drop_snapshot(&request.name).await?;
-        Ok(proto::DropSnapshotResponse {})
     }
 
     /// Returns the names of the snapshots that would become partial without these nodes.

@@ -1,11 +1,10 @@
-//! Commands for tables: statistics, flush, compaction, repair and the replicas of a key.
+//! Commands for tables: statistics, compaction, repair status and the replicas of a key.
 //!
 //! Except in [`AdminApi::endpoints`], an empty name in a request selects every keyspace or table.
 
 use crate::hosts::id_bytes;
 use crate::{AdminApi, AdminError};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
 use quorate_cluster::TableSchema;
 use quorate_engine::EngineError;
 use quorate_node::World;
@@ -80,20 +79,6 @@ impl<W: World> AdminApi<W> {
         Ok(proto::TableStatsResponse { tables })
     }
 
-    /// Flushes the memtables of the selected tables to disk.
-    pub async fn flush(
-        &self,
-        request: proto::FlushRequest,
-    ) -> Result<proto::FlushResponse, AdminError> {
-        let tables = self.tables(&request.keyspace, &request.table)?;
-        for table in &tables {
-            self.node.flush(table).await?;
-        }
-        Ok(proto::FlushResponse {
-            tables: tables.len() as u32,
-        })
-    }
-
     /// Runs tombstone GC and compaction on the selected tables.
     pub async fn compact(
         &self,
@@ -120,25 +105,6 @@ impl<W: World> AdminApi<W> {
             sum.bytes_after += done.bytes_after;
         }
         first_failure.map_or(Ok(sum), |error| Err(error.into()))
-    }
-
-    /// Repairs the selected tables and their views for as long as the stream of running totals is polled.
-    pub fn repair(
-        &self,
-        request: &proto::RepairRequest,
-    ) -> Result<impl Stream<Item = proto::RepairResponse> + Send + 'static + use<W>, AdminError>
-    {
-        let tables = self.tables(&request.keyspace, &request.table)?;
-        let count = tables.len() as u32;
-        let (ranges_total, repaired) = self.node.repair_with_views(&tables);
-        Ok(repaired.map(move |repaired| proto::RepairResponse {
-            tables: count,
-            ranges: repaired.ranges,
-            incomplete: repaired.incomplete,
-            failed: repaired.failed,
-            partitions: repaired.partitions,
-            ranges_total,
-        }))
     }
 
     /// Returns when the replicas of the selected tables were last known to be consistent.

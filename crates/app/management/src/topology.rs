@@ -1,4 +1,4 @@
-//! Commands that plan, start, observe, pause and abort topology changes.
+//! Validates and plans topology changes, and reports their progress.
 
 use crate::hosts::hosts_of;
 use crate::{AdminApi, AdminError};
@@ -6,7 +6,6 @@ use quorate_cluster::NodeState;
 use quorate_gossip::ApplicationState;
 use quorate_node::{CopyProgress, LayoutChange, World};
 use quorate_proto::v1 as proto;
-use quorate_types::Epoch;
 
 impl<W: World> AdminApi<W> {
     /// Returns the state of the current range movement.
@@ -98,35 +97,11 @@ impl<W: World> AdminApi<W> {
         })
     }
 
-    /// Starts a topology change.
-    pub async fn apply(
-        &self,
-        request: proto::ApplyRequest,
-    ) -> Result<proto::MovementResponse, AdminError> {
-        let change = self.layout_change(request.change.unwrap_or_default())?;
-        self.node
-            .change_layout(&change, request.epoch.map(Epoch))
-            .await?;
-        Ok(self.movement())
-    }
-
-    /// Pauses or resumes the current range movement.
-    pub async fn pause_movement(
-        &self,
-        is_paused: bool,
-    ) -> Result<proto::MovementResponse, AdminError> {
-        self.node.pause_movement(is_paused).await?;
-        Ok(self.movement())
-    }
-
-    /// Aborts the current range movement.
-    pub async fn abort_movement(&self) -> Result<proto::MovementResponse, AdminError> {
-        self.node.abort_movement().await?;
-        Ok(self.movement())
-    }
-
     /// Validates a requested change. Hosts and racks that it omits default to those of this node.
-    fn layout_change(&self, change: proto::LayoutChange) -> Result<LayoutChange, AdminError> {
+    pub(crate) fn layout_change(
+        &self,
+        change: proto::LayoutChange,
+    ) -> Result<LayoutChange, AdminError> {
         use proto::layout_change::Change;
         let me = self.node.identity();
         let change = change.change.ok_or(AdminError::NoChange)?;

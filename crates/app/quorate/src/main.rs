@@ -15,7 +15,6 @@ mod memory_guard;
 mod metadata_renewal;
 mod monitor;
 mod monitoring;
-mod operator;
 mod permissions;
 #[cfg(test)]
 mod reference;

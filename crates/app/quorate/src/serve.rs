@@ -7,7 +7,6 @@ use crate::limits::FileBudget;
 use crate::logs::{LineWriter, Logs};
 use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
-use crate::operator::NodeOperator;
 use crate::permissions::keep_new_files_private;
 use crate::settings::{Identities, Settings};
 use crate::telemetry::ProcessLog;
@@ -19,7 +18,7 @@ use clap::Args;
 use quorate_cluster::Level;
 use quorate_engine::EngineError;
 use quorate_internode::{Peers, PeersConfig, Suspicion};
-use quorate_management::{AdminApi, ProcessCommand};
+use quorate_management::{AdminService, ProcessCommand};
 use quorate_native::NativeConfig;
 use quorate_node::{Identity, Node, NodeConfig, critical_job};
 use quorate_request::Memory;
@@ -166,10 +165,6 @@ async fn serve(
         connections_max: files.client as usize,
         memory: Arc::clone(&memory),
         cores: threads.cores.clone(),
-        admin_access: quorate_grpc::AdminAccess {
-            monitor_role: node.config().monitor_role.clone(),
-            audit_log: node.world().logs().audit.clone(),
-        },
     };
     let (commands, mut command_rx) = mpsc::unbounded_channel();
     // Start gRPC early: until the node serves, callers get an error that states what it is waiting
@@ -180,7 +175,7 @@ async fn serve(
         quorate_grpc::serve(
             listener,
             node.clone(),
-            NodeOperator(AdminApi::new(node.clone(), commands)),
+            AdminService::new(node.clone(), node.world().logs().audit.clone(), commands),
             until(stopped),
         ),
     ));

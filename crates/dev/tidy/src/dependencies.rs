@@ -192,7 +192,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "quorate-management",
-        &["core/*", "quorate-proto", "quorate-node"],
+        &["core/*", "quorate-proto", "quorate-grpc", "quorate-node"],
     ),
     ("quorate-cli", &["quorate-diagnostics", "quorate-client"]),
     ("quorate-derive", &[]),

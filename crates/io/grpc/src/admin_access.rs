@@ -1,6 +1,5 @@
 //! Authorizes and audits the calls of the admin services.
 
-use crate::admin::AdminService;
 use crate::admission::Caller;
 use crate::errors;
 use quorate_diagnostics::audit::{AuditLog, AuditRecord, Category, Outcome};
@@ -13,30 +12,31 @@ use tonic::{Request, Response, Status};
 /// Longer arguments are truncated in the audit log.
 const ARGUMENT_BYTES_MAX: usize = 1 << 10;
 
-/// The settings for access to the admin services.
-#[derive(Debug, Clone, Default)]
-pub struct AdminAccess {
+/// Controls access to the admin services.
+pub struct AdminGuard<F> {
+    /// The node, whose metadata has the roles.
+    pub frontend: F,
     /// The role whose members may call the read-only methods. All other calls require a superuser.
     pub monitor_role: Option<String>,
     /// The log that records denied calls, and calls of the methods that are not read-only.
     pub audit_log: Option<AuditLog>,
 }
 
-impl<F: Frontend, O> AdminService<F, O> {
+impl<F: Frontend> AdminGuard<F> {
     /// Authorizes a read-only method. Returns the caller's login, or `None` if authentication is disabled.
-    pub(crate) fn admit_monitor<T>(
+    pub fn admit_monitor<T>(
         &self,
         method: &'static str,
         request: &Request<T>,
     ) -> Result<Option<Login>, Status> {
         let caller = Caller::of(request)?;
-        self.authorize(method, &caller, self.access.monitor_role.as_deref())?;
+        self.authorize(method, &caller, self.monitor_role.as_deref())?;
         Ok(caller.login)
     }
 
     /// Runs a method that requires a superuser, and records it in the audit log. The record includes the request
     /// message, which must not contain secrets or keys.
-    pub(crate) async fn audited<T: Debug, R, A: Future<Output = Result<R, Status>>>(
+    pub async fn audited<T: Debug, R, A: Future<Output = Result<R, Status>>>(
         &self,
         method: &'static str,
         request: Request<T>,
@@ -45,7 +45,7 @@ impl<F: Frontend, O> AdminService<F, O> {
         let caller = Caller::of(&request)?;
         self.authorize(method, &caller, None)?;
         let message = request.into_inner();
-        let pending = match &self.access.audit_log {
+        let pending = match &self.audit_log {
             None => None,
             Some(log) => {
                 let record = AuditRecord {
@@ -87,11 +87,16 @@ impl<F: Frontend, O> AdminService<F, O> {
             ),
             None => "Only superusers are allowed to administer nodes".to_owned(),
         });
-        if let Some(log) = &self.access.audit_log {
+        if let Some(log) = &self.audit_log {
             log.note(record_of(method, caller), Some(&error));
         }
         Err(errors::status(&error))
     }
+}
+
+/// Returns the login of a call without authorizing it, or `None` if authentication is disabled.
+pub fn caller_login<T>(request: &Request<T>) -> Result<Option<Login>, Status> {
+    Ok(Caller::of(request)?.login)
 }
 
 fn record_of(method: &'static str, caller: &Caller) -> AuditRecord {

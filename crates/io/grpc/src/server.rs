@@ -1,15 +1,10 @@
 //! The gRPC listener, which serves all services on one port.
 
-use crate::admin::{AdminService, Operator};
-use crate::admin_access::AdminAccess;
 use crate::admission::{AdmissionLayer, ConnectionState};
-use crate::backup::BackupOperator;
-use crate::consistency_admin::ConsistencyOperator;
-use crate::diagnostics::DiagnosticsOperator;
-use crate::proto::admin_server::AdminServer;
-use crate::proto::backup_admin_server::BackupAdminServer;
-use crate::proto::consistency_admin_server::ConsistencyAdminServer;
-use crate::proto::diagnostics_admin_server::DiagnosticsAdminServer;
+use crate::proto::admin_server::{Admin, AdminServer};
+use crate::proto::backup_admin_server::{BackupAdmin, BackupAdminServer};
+use crate::proto::consistency_admin_server::{ConsistencyAdmin, ConsistencyAdminServer};
+use crate::proto::diagnostics_admin_server::{DiagnosticsAdmin, DiagnosticsAdminServer};
 use crate::proto::quorate_server::QuorateServer;
 use crate::service::Service;
 use quorate_net::{ConnectionLimiter, Cores, Identity, incoming};
@@ -50,8 +45,6 @@ pub struct Listener {
     pub memory: Arc<Memory>,
     /// The worker threads that serve the connections.
     pub cores: Cores,
-    /// The settings for access to the admin services.
-    pub admin_access: AdminAccess,
 }
 
 /// The server failed or could not start.
@@ -78,13 +71,10 @@ async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
 ///
 /// # Errors
 /// [`ServeError`].
-pub async fn serve<
-    F: Frontend,
-    O: Operator + BackupOperator + ConsistencyOperator + DiagnosticsOperator,
->(
+pub async fn serve<F: Frontend, A: Admin + BackupAdmin + ConsistencyAdmin + DiagnosticsAdmin>(
     listener: Listener,
     frontend: F,
-    operator: O,
+    admin: A,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), ServeError> {
     let (health_reporter, health) = tonic_health::server::health_reporter();
@@ -131,21 +121,17 @@ pub async fn serve<
         stopping.send_replace(true);
         std::future::pending::<()>().await;
     };
-    let admin = AdminService {
-        frontend: frontend.clone(),
-        operator,
-        access: listener.admin_access,
-    };
+    let admin = Arc::new(admin);
     let mut services = RoutesBuilder::default();
     services
         .add_service(health)
         .add_service(reflection)
         .add_service(older_reflection)
         .add_service(quorate)
-        .add_service(BackupAdminServer::new(admin.clone()))
-        .add_service(ConsistencyAdminServer::new(admin.clone()))
-        .add_service(DiagnosticsAdminServer::new(admin.clone()))
-        .add_service(AdminServer::new(admin));
+        .add_service(BackupAdminServer::from_arc(Arc::clone(&admin)))
+        .add_service(ConsistencyAdminServer::from_arc(Arc::clone(&admin)))
+        .add_service(DiagnosticsAdminServer::from_arc(Arc::clone(&admin)))
+        .add_service(AdminServer::from_arc(admin));
     let services = services.routes();
     let server = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(30)))
