@@ -23,7 +23,7 @@ pub(crate) fn json_lines(path: &Path) -> anyhow::Result<Vec<Value>> {
 }
 
 /// Checks that `count` records have all of `fields`.
-fn expect(records: &[Value], count: usize, fields: &Value) -> anyhow::Result<()> {
+pub(crate) fn expect(records: &[Value], count: usize, fields: &Value) -> anyhow::Result<()> {
     let wanted = fields.as_object().context("expected an object")?;
     let found = records
         .iter()

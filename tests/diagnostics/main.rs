@@ -1,5 +1,6 @@
 //! Tests of the diagnostics with real nodes: reports, health checks, logs, guardrails and the console server.
 
+mod admin_access;
 mod audit;
 mod cli;
 mod console_server;
