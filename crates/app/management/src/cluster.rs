@@ -22,6 +22,7 @@ impl<W: World> AdminApi<W> {
         Ok(proto::StatusResponse {
             nodes: self
                 .node
+                .admin()
                 .statuses(wanted)
                 .into_iter()
                 .map(|status| self.status_node(status))
@@ -183,7 +184,7 @@ impl<W: World> AdminApi<W> {
     /// Returns the hints stored on this node, by target.
     pub fn pending_hints(&self) -> proto::ListPendingHintsResponse {
         let metadata = self.node.current_metadata();
-        let targets = self.node.pending_hints().into_iter().map(|target| {
+        let targets = self.node.admin().pending_hints().into_iter().map(|target| {
             let node = metadata.nodes.get(&target.backlog.target);
             proto::list_pending_hints_response::Target {
                 host_id: id_bytes(target.backlog.target),

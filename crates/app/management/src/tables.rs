@@ -91,7 +91,7 @@ impl<W: World> AdminApi<W> {
         };
         let mut first_failure = None;
         for table in &tables {
-            let done = match self.node.compact(table).await {
+            let done = match self.node.tombstone_gc().compact(table).await {
                 // The remaining tables may fit, and free the space that this one needs.
                 Err(error @ EngineError::DiskFull(_)) => {
                     first_failure.get_or_insert(error);
@@ -114,7 +114,7 @@ impl<W: World> AdminApi<W> {
     ) -> Result<proto::RepairStatusResponse, AdminError> {
         let tables = self.tables(&request.keyspace, &request.table)?;
         let tables = tables.iter().map(|table| {
-            let known = self.node.repair_status(table);
+            let known = self.node.repairer().status(table);
             proto::repair_status_response::Table {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),

@@ -59,7 +59,7 @@ impl<W: World> AdminApi<W> {
                 .filter_map(|id| metadata.table_by_id(*id))
                 .map(|table| format!("{}.{}", table.keyspace, table.name))
                 .collect(),
-            state: if self.node.has_retired() {
+            state: if self.node.movements().has_retired() {
                 "Retired".to_owned()
             } else {
                 let me = metadata.nodes.get(&self.node.identity().host_id);
@@ -74,7 +74,7 @@ impl<W: World> AdminApi<W> {
         change: proto::LayoutChange,
     ) -> Result<proto::PlanResponse, AdminError> {
         let change = self.layout_change(change)?;
-        let plan = self.node.plan_layout(&change)?;
+        let plan = self.node.movements().plan_layout(&change)?;
         let partial_snapshots = match change {
             LayoutChange::TakeOut { hosts, .. } => {
                 self.snapshots_that_need(&Vec::from_iter(hosts)).await?

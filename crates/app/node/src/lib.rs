@@ -22,7 +22,7 @@ mod statements;
 mod testing;
 
 pub use admin::consistency::{Collected, ConsistencyAdmin};
-pub use admin::operations::{HintTarget, NodeStatus};
+pub use admin::operations::{Admin, HintTarget, NodeStatus};
 pub use admin::reports::ReportService;
 pub use context::Identity;
 pub use context::conditions::Condition;
@@ -31,9 +31,9 @@ pub use context::liveness::Liveness;
 pub use context::world::{BlobError, World};
 pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
-    CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat,
-    Renewal, RenewalError, check_format, engine_snapshots, engine_tables, knows_cluster,
-    recorded_metadata,
+    CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, MetadataService,
+    NewerFormat, Renewal, RenewalError, check_format, engine_snapshots, engine_tables,
+    knows_cluster, recorded_metadata,
 };
 pub use membership::readiness::NotReady;
 pub use node::startup::{StartError, check_membership};
@@ -42,8 +42,9 @@ pub use services::backup::{
     ArchiveReader, BackupError, BackupService, JobStatus, NodeArchive, Provenance, RestoreFrom,
     RestorePreview, RestoreRequest, SnapshotState, SnapshotStatus, UsedBackup,
 };
-pub use services::movement::{LayoutChange, MovementPlan, NodePlan};
+pub use services::movement::{LayoutChange, MovementPlan, MovementService, NodePlan};
 pub use services::movement_progress::CopyProgress;
+pub use services::repair::{RepairService, RepairStatus};
 pub use services::reports::{ProcessSample, ProcessSource};
-pub use services::tombstone_gc::CompactReport;
+pub use services::tombstone_gc::{CompactReport, TombstoneGc};
 pub use services::verify::{TableVerification, Verification, Verifier, VerifyOptions};

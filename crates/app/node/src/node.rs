@@ -10,37 +10,35 @@ mod peer_handler;
 pub(crate) mod startup;
 
 use crate::admin::consistency::ConsistencyAdmin;
-use crate::admin::operations::{HintTarget, NodeStatus};
+use crate::admin::operations::Admin;
 use crate::admin::reports::ReportService;
 use crate::context::Identity;
 use crate::context::conditions::Condition;
 use crate::context::fence::Fence;
 use crate::membership::gossip::peer_progress::PeerProgress;
-use crate::membership::metadata_log::{CommitError, MetadataLog};
+use crate::membership::metadata_log::{CommitError, MetadataLog, MetadataService};
 use crate::membership::readiness::NotReady;
 use crate::metrics::samples::Samples;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
 use crate::services::counters::Counters;
-use crate::services::movement::{LayoutChange, MovementPlan};
-use crate::services::repair::RepairStatus;
-use crate::services::tombstone_gc::CompactReport;
+use crate::services::movement::MovementService;
+use crate::services::repair::RepairService;
+use crate::services::tombstone_gc::TombstoneGc;
 use crate::{BackupService, NodeConfig, World};
 use assembly::Services;
-use futures_util::Stream;
-use quorate_cluster::{Change, Level, Metadata, TableSchema, Transformation};
+use quorate_cluster::{Change, Metadata, TableSchema, Transformation};
 use quorate_engine::{EngineError, TableStats};
 use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
     AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
-use quorate_repair::RepairTotals;
 use quorate_request::{
     Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, PreparedStatement,
     Response,
 };
 use quorate_system::IndexView;
-use quorate_types::{ClusterId, Endpoint, Epoch, HostId, RequestError};
+use quorate_types::{ClusterId, Endpoint, HostId, RequestError};
 use startup::StartError;
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -100,6 +98,31 @@ impl<W: World> Node<W> {
     /// Returns the service that builds reports.
     pub fn reports(&self) -> &Arc<ReportService<W>> {
         &self.0.reports
+    }
+
+    /// Returns the service that replicates the metadata log.
+    pub fn metadata_service(&self) -> &Arc<MetadataService<W>> {
+        &self.0.base.metadata_service
+    }
+
+    /// Returns the service that changes the topology.
+    pub fn movements(&self) -> &Arc<MovementService<W>> {
+        &self.0.data.movements
+    }
+
+    /// Returns the service that runs anti-entropy repair.
+    pub fn repairer(&self) -> &Arc<RepairService<W>> {
+        &self.0.data.repairer
+    }
+
+    /// Returns the service that runs tombstone GC and manual compactions.
+    pub fn tombstone_gc(&self) -> &Arc<TombstoneGc<W>> {
+        &self.0.data.tombstone_gc
+    }
+
+    /// Returns the service that executes the admin commands that belong to no other service.
+    pub fn admin(&self) -> &Arc<Admin<W>> {
+        &self.0.admin
     }
 
     /// Returns the node's environment.
@@ -179,18 +202,6 @@ impl<W: World> Node<W> {
         self.0.base.metadata_service.commit(transformation)
     }
 
-    /// Removes permanently lost nodes from the metadata replicas. Entries that only they know are lost.
-    ///
-    /// # Errors
-    /// If a majority of the metadata replicas is up, if one of the lost nodes is up, or if another node has
-    /// newer metadata.
-    pub fn recover_metadata(
-        &self,
-        lost: &BTreeSet<HostId>,
-    ) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.base.metadata_service.recover_metadata(lost)
-    }
-
     /// Lets the current recovery finish without the `lost` nodes and, if `corrupt_rows`, without the rows that several
     /// replicas cannot read.
     ///
@@ -228,95 +239,6 @@ impl<W: World> Node<W> {
         self.0.base.readiness_probe.announce_shutdown();
     }
 
-    /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
-    /// and a stream of running totals.
-    pub fn repair(
-        &self,
-        tables: &[Arc<TableSchema>],
-    ) -> (
-        u64,
-        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
-    ) {
-        self.0.data.repairer.repair(tables)
-    }
-
-    /// Like [`Node::repair`], and then restores missing entries in the views of these tables.
-    pub fn repair_with_views(
-        &self,
-        tables: &[Arc<TableSchema>],
-    ) -> (
-        u64,
-        impl Stream<Item = RepairTotals> + Send + 'static + use<W>,
-    ) {
-        self.0.data.repairer.repair_with_views(tables)
-    }
-
-    /// Returns the repair status of the ranges of a table that this node shares with other replicas.
-    pub fn repair_status(&self, table: &TableSchema) -> RepairStatus {
-        self.0.data.repairer.status(table)
-    }
-
-    /// Runs tombstone GC on a table on this node, and then compacts the table.
-    ///
-    /// # Errors
-    /// The engine's error.
-    pub fn compact(
-        &self,
-        table: &Arc<TableSchema>,
-    ) -> impl Future<Output = Result<CompactReport, EngineError>> {
-        self.0.data.tombstone_gc.compact(table)
-    }
-
-    /// Aborts the current range movement. The previous replicas keep their ranges, and joining nodes are
-    /// removed.
-    ///
-    /// # Errors
-    /// If no movement is in progress, or if the change cannot be committed.
-    pub fn abort_movement(&self) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.data.movements.abort_movement()
-    }
-
-    /// Pauses or resumes the current range movement.
-    ///
-    /// # Errors
-    /// If no movement is in progress, or if the change cannot be committed.
-    pub fn pause_movement(
-        &self,
-        is_paused: bool,
-    ) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.data.movements.pause_movement(is_paused)
-    }
-
-    /// Returns whether this node has left the cluster and delivered all its hints and batches.
-    pub fn has_retired(&self) -> bool {
-        self.0.data.movements.has_retired()
-    }
-
-    /// Completes when this node has left the cluster. Drivers should then move to other nodes.
-    pub fn left(&self) -> impl Future<Output = ()> {
-        self.0.data.movements.left()
-    }
-
-    /// Returns the data movement that a change would cause.
-    ///
-    /// # Errors
-    /// The reason why the change would be rejected.
-    pub fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
-        self.0.data.movements.plan_layout(change)
-    }
-
-    /// Starts a topology change. It is rejected if replica placement has changed since the epoch `planned`.
-    ///
-    /// # Errors
-    /// If the change is rejected or cannot be committed.
-    pub fn change_layout(
-        &self,
-        change: &LayoutChange,
-        planned: Option<Epoch>,
-    ) -> impl Future<Output = Result<(), RequestError>> {
-        self.0.data.movements.change_layout(change, planned)
-    }
-
     /// Authenticates a role by its password. The error does not reveal whether the name or the password is
     /// wrong.
     ///
@@ -339,34 +261,6 @@ impl<W: World> Node<W> {
     /// Returns the indexes of a table, with their build progress on this node.
     pub fn indexes_of(&self, table: &TableSchema) -> Vec<IndexView> {
         self.0.system_tables.indexes_of(table)
-    }
-
-    /// Returns the status of every node that has not left, with its share of the ring or of `keyspace`'s
-    /// replicas.
-    pub fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
-        self.0.admin.statuses(keyspace)
-    }
-
-    /// Returns the hints stored on this node, by target.
-    pub fn pending_hints(&self) -> Vec<HintTarget> {
-        self.0.admin.pending_hints()
-    }
-
-    /// Flushes the memtables of a table to disk.
-    ///
-    /// # Errors
-    /// The engine's error.
-    pub fn flush(&self, table: &TableSchema) -> impl Future<Output = Result<(), EngineError>> {
-        self.0.admin.flush(table)
-    }
-
-    /// Finalizes an upgrade, so that the cluster writes the formats of this build. Returns the format level.
-    ///
-    /// # Errors
-    /// If a node runs an older build, if a node is down (it might be rolling back), or if the change cannot
-    /// be committed.
-    pub fn finalize(&self) -> impl Future<Output = Result<Level, RequestError>> {
-        self.0.admin.finalize()
     }
 
     /// Waits until the engine or a critical job has failed, and returns the reason. By then this node has stopped

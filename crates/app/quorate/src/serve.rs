@@ -288,7 +288,7 @@ fn start_native_server(
 /// Closes the native protocol server once this node has left the cluster, so that drivers move to
 /// other nodes.
 async fn stop_drivers_after_leaving(node: Node<RealWorld>, stop_drivers: watch::Sender<bool>) {
-    node.left().await;
+    node.movements().left().await;
     let _ = stop_drivers.send(true);
 }
 

@@ -500,7 +500,8 @@ impl ScenarioRunner {
 
     async fn repair_table(&self, by: NodeIndex, keyspace: &str, table: &str) -> Result<(), String> {
         let repaired = self.0.request(by, CLIENT_TIMEOUT, |node| {
-            node.repair(&node.tables(keyspace, table))
+            node.repairer()
+                .repair(&node.tables(keyspace, table))
                 .1
                 .collect::<Vec<_>>()
         });

@@ -62,7 +62,7 @@ impl<W: World> Admin for AdminService<W> {
         self.audited("Flush", request, |request| async move {
             let tables = self.api.tables(&request.keyspace, &request.table)?;
             for table in &tables {
-                self.node().flush(table).await?;
+                self.node().admin().flush(table).await?;
             }
             Ok(proto::FlushResponse {
                 tables: tables.len() as u32,
@@ -94,7 +94,7 @@ impl<W: World> Admin for AdminService<W> {
         request: Request<proto::FinalizeRequest>,
     ) -> Reply<proto::FinalizeResponse> {
         self.audited("Finalize", request, |_| async move {
-            let level = self.node().finalize().await?;
+            let level = self.node().admin().finalize().await?;
             Ok(proto::FinalizeResponse {
                 level: level.0.into(),
             })
@@ -129,7 +129,7 @@ impl<W: World> Admin for AdminService<W> {
         self.audited("Repair", request, |request| async move {
             let tables = self.api.tables(&request.keyspace, &request.table)?;
             let count = tables.len() as u32;
-            let (ranges_total, repaired) = self.node().repair_with_views(&tables);
+            let (ranges_total, repaired) = self.node().repairer().repair_with_views(&tables);
             let progress = repaired.map(move |repaired| proto::RepairResponse {
                 tables: count,
                 ranges: repaired.ranges,
@@ -168,6 +168,7 @@ impl<W: World> Admin for AdminService<W> {
         self.audited("Apply", request, |request| async move {
             let change = self.api.layout_change(request.change.unwrap_or_default())?;
             self.node()
+                .movements()
                 .change_layout(&change, request.epoch.map(Epoch))
                 .await?;
             Ok(self.api.movement())
@@ -181,7 +182,10 @@ impl<W: World> Admin for AdminService<W> {
     ) -> Reply<proto::DescribeClusterResponse> {
         self.audited("Recover", request, |request| async move {
             let lost = hosts_of(&request.host_ids)?;
-            self.node().recover_metadata(&lost).await?;
+            self.node()
+                .metadata_service()
+                .recover_metadata(&lost)
+                .await?;
             Ok(self.api.describe_cluster())
         })
         .await
@@ -192,7 +196,10 @@ impl<W: World> Admin for AdminService<W> {
         request: Request<proto::PauseMovementRequest>,
     ) -> Reply<proto::MovementResponse> {
         self.audited("PauseMovement", request, |request| async move {
-            self.node().pause_movement(request.is_paused).await?;
+            self.node()
+                .movements()
+                .pause_movement(request.is_paused)
+                .await?;
             Ok(self.api.movement())
         })
         .await
@@ -215,7 +222,7 @@ impl<W: World> Admin for AdminService<W> {
         request: Request<proto::AbortMovementRequest>,
     ) -> Reply<proto::MovementResponse> {
         self.audited("AbortMovement", request, |_| async move {
-            self.node().abort_movement().await?;
+            self.node().movements().abort_movement().await?;
             Ok(self.api.movement())
         })
         .await

@@ -42,7 +42,7 @@ pub struct HintTarget {
 }
 
 /// Executes the admin commands that belong to no other service.
-pub(crate) struct Admin<W: World> {
+pub struct Admin<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
     gossiper: Arc<Gossiper<W>>,
@@ -66,7 +66,7 @@ impl<W: World> Admin<W> {
 
     /// Returns the status of every node that has not left, with its share of the ring or of `keyspace`'s
     /// replicas.
-    pub(crate) fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
+    pub fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
         let metadata = self.context.current_metadata();
         let keyspace = keyspace.and_then(|name| metadata.keyspaces.get(name));
         let shares = metadata.ownership(keyspace.map(Arc::as_ref));
@@ -103,7 +103,7 @@ impl<W: World> Admin<W> {
     }
 
     /// Returns the hints stored on this node, by target.
-    pub(crate) fn pending_hints(&self) -> Vec<HintTarget> {
+    pub fn pending_hints(&self) -> Vec<HintTarget> {
         let backlogs = self.context.engine().hint_summary().into_iter();
         backlogs
             .map(|backlog| HintTarget {
@@ -117,7 +117,7 @@ impl<W: World> Admin<W> {
     ///
     /// # Errors
     /// The engine's error.
-    pub(crate) async fn flush(&self, table: &TableSchema) -> Result<(), EngineError> {
+    pub async fn flush(&self, table: &TableSchema) -> Result<(), EngineError> {
         self.context.engine().flush(Some(table.id)).await
     }
 
@@ -126,7 +126,7 @@ impl<W: World> Admin<W> {
     /// # Errors
     /// If a node runs an older build, if a node is down (it might be rolling back), or if the change cannot
     /// be committed.
-    pub(crate) async fn finalize(&self) -> Result<Level, RequestError> {
+    pub async fn finalize(&self) -> Result<Level, RequestError> {
         let context = &self.context;
         let (level, metadata) = (
             Level::of_build(&context.identity().build),

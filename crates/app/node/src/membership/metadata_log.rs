@@ -340,7 +340,7 @@ impl<W: World> EpochListener for MetadataService<W> {
 }
 
 /// The service that replicates the metadata log and publishes each new epoch.
-pub(crate) struct MetadataService<W: World> {
+pub struct MetadataService<W: World> {
     pub(super) context: Arc<NodeContext<W>>,
     departure_tracker: Arc<DepartureTracker<W>>,
     log: MetadataLog,

@@ -7,18 +7,14 @@ use crate::coordinator::hints::HintStore;
 use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::gossip::Gossiper;
-use crate::membership::metadata_log::MetadataService;
 use crate::node::startup::Startup;
 use crate::replica::LocalReplica;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
-use crate::services::movement::MovementService;
 use crate::services::recovery::RecoveryService;
-use crate::services::repair::RepairService;
 use crate::services::repair::session::RangeComparer;
 use crate::services::request_monitor::RequestMonitor;
-use crate::services::tombstone_gc::TombstoneGc;
 use crate::services::views::ViewService;
 use crate::{Node, World};
 use quorate_types::{HostId, Monotonic};
@@ -35,10 +31,6 @@ impl<W: World> Node<W> {
 
     pub(crate) fn gossiper(&self) -> &Arc<Gossiper<W>> {
         &self.0.base.gossiper
-    }
-
-    pub(crate) fn metadata_service(&self) -> &Arc<MetadataService<W>> {
-        &self.0.base.metadata_service
     }
 
     pub(crate) fn replica(&self) -> &Arc<LocalReplica<W>> {
@@ -81,20 +73,8 @@ impl<W: World> Node<W> {
         &self.0.data.barriers
     }
 
-    pub(crate) fn repairer(&self) -> &Arc<RepairService<W>> {
-        &self.0.data.repairer
-    }
-
-    pub(crate) fn tombstone_gc(&self) -> &Arc<TombstoneGc<W>> {
-        &self.0.data.tombstone_gc
-    }
-
     pub(crate) fn recovery(&self) -> &Arc<RecoveryService<W>> {
         &self.0.data.recovery
-    }
-
-    pub(crate) fn movements(&self) -> &Arc<MovementService<W>> {
-        &self.0.data.movements
     }
 
     pub(crate) fn request_monitor(&self) -> &Arc<RequestMonitor<W>> {

@@ -51,7 +51,7 @@ const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Plans range movements and performs this node's part of them.
-pub(crate) struct MovementService<W: World> {
+pub struct MovementService<W: World> {
     context: Arc<NodeContext<W>>,
     departure_tracker: Arc<DepartureTracker<W>>,
     metadata_service: Arc<MetadataService<W>>,
@@ -137,7 +137,7 @@ impl<W: World> MovementService<W> {
     ///
     /// # Errors
     /// If no movement is in progress, or if the change cannot be committed.
-    pub(crate) async fn abort_movement(&self) -> Result<(), RequestError> {
+    pub async fn abort_movement(&self) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
             return Err(RequestError::Invalid(
@@ -153,7 +153,7 @@ impl<W: World> MovementService<W> {
     ///
     /// # Errors
     /// If no movement is in progress, or if the change cannot be committed.
-    pub(crate) async fn pause_movement(&self, is_paused: bool) -> Result<(), RequestError> {
+    pub async fn pause_movement(&self, is_paused: bool) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
             return Err(RequestError::Invalid(
@@ -184,12 +184,12 @@ impl<W: World> MovementService<W> {
     }
 
     /// Returns whether this node has left the cluster and delivered all its hints and batches.
-    pub(crate) fn has_retired(&self) -> bool {
+    pub fn has_retired(&self) -> bool {
         self.has_retired.load(Ordering::Acquire)
     }
 
     /// Completes when this node has left the cluster. Drivers should then move to other nodes.
-    pub(crate) async fn left(&self) {
+    pub async fn left(&self) {
         let mut seen = self.context.last_change();
         while !self.context.cluster.has_left(self.context.me()) {
             seen = self.context.change_after(seen).await;

@@ -7,7 +7,7 @@ mod gaps;
 pub(crate) mod session;
 mod status;
 
-pub(crate) use status::RepairStatus;
+pub use status::RepairStatus;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Schedules and runs anti-entropy repair.
-pub(crate) struct RepairService<W: World> {
+pub struct RepairService<W: World> {
     context: Arc<NodeContext<W>>,
     replica: Arc<LocalReplica<W>>,
     views: Arc<ViewService<W>>,
@@ -116,7 +116,7 @@ impl<W: World> RepairService<W> {
 
     /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
     /// and a stream of running totals.
-    pub(crate) fn repair(
+    pub fn repair(
         self: &Arc<Self>,
         tables: &[Arc<TableSchema>],
     ) -> (
@@ -138,7 +138,7 @@ impl<W: World> RepairService<W> {
 
     /// Like [`Self::repair`], and then restores missing entries in the views of these tables. The repair is
     /// listed as a task, and the stream ends early if that is cancelled.
-    pub(crate) fn repair_with_views(
+    pub fn repair_with_views(
         self: &Arc<Self>,
         tables: &[Arc<TableSchema>],
     ) -> (

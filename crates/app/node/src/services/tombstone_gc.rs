@@ -22,7 +22,7 @@ pub struct CompactReport {
 }
 
 /// Schedules tombstone GC and runs manual compactions.
-pub(crate) struct TombstoneGc<W: World> {
+pub struct TombstoneGc<W: World> {
     context: Arc<NodeContext<W>>,
     replica: Arc<LocalReplica<W>>,
 }
@@ -101,7 +101,7 @@ impl<W: World> TombstoneGc<W> {
     ///
     /// # Errors
     /// The engine's error.
-    pub(crate) async fn compact(
+    pub async fn compact(
         self: &Arc<Self>,
         table: &Arc<TableSchema>,
     ) -> Result<CompactReport, EngineError> {

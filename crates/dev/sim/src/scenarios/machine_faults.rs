@@ -91,7 +91,7 @@ impl ScenarioRunner {
             .0
             .request(LAGGING_NODE, CLIENT_TIMEOUT, |node| async move {
                 for table in node.tables("ks", "t") {
-                    drop(node.compact(&table).await);
+                    drop(node.tombstone_gc().compact(&table).await);
                 }
             });
         compacted

@@ -170,7 +170,9 @@ async fn remove_node(cluster: &Cluster, asked: NodeIndex, node: NodeIndex, is_de
 
 async fn change_layout(cluster: &Cluster, asked: NodeIndex, change: LayoutChange) {
     let wanted = format!("{change:?}");
-    let ask = |at: quorate_node::Node<_>| async move { at.change_layout(&change, None).await };
+    let ask = |at: quorate_node::Node<_>| async move {
+        at.movements().change_layout(&change, None).await
+    };
     let answer = cluster.request(asked, CLIENT_TIMEOUT, ask).await;
     let executor = cluster.executor();
     executor.note(format_args!("{wanted}: {answer:?}"));
@@ -187,7 +189,7 @@ fn can_lose(cluster: &Cluster, node: NodeIndex) -> bool {
 }
 
 async fn abort(cluster: &Cluster, asked: NodeIndex) {
-    let ask = |at: quorate_node::Node<_>| async move { at.abort_movement().await };
+    let ask = |at: quorate_node::Node<_>| async move { at.movements().abort_movement().await };
     let answer = cluster.request(asked, CLIENT_TIMEOUT, ask).await;
     let executor = cluster.executor();
     executor.note(format_args!("a movement is taken back: {answer:?}"));

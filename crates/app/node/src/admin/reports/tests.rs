@@ -396,7 +396,7 @@ fn repair_is_listed_and_cancelled_from_another_node() {
         cluster.finalize();
         let (first, second) = (cluster.node(1), cluster.node(2));
         let _automatic = second.context().tasks.begin("tombstone_gc", None, 0);
-        let (ranges, repair) = second.repair_with_views(&[table]);
+        let (ranges, repair) = second.repairer().repair_with_views(&[table]);
         {
             let mut repair = pin!(repair);
             assert!(repair.next().await.unwrap().ranges < ranges);

@@ -153,12 +153,16 @@ fn repair_follows_a_new_interval_without_finishing_its_pause() {
             }
             cluster.sleep(Duration::from_hours(25)).await;
             assert!(
-                cluster.node(1).repair_status(&table).unproved > 0,
+                cluster.node(1).repairer().status(&table).unproved > 0,
                 "{first}"
             );
             set(cluster, "repair_interval_ms", Some("1h"));
             cluster.sleep(Duration::from_hours(2)).await;
-            assert_eq!(cluster.node(1).repair_status(&table).unproved, 0, "{first}");
+            assert_eq!(
+                cluster.node(1).repairer().status(&table).unproved,
+                0,
+                "{first}"
+            );
         });
     }
 }

@@ -22,7 +22,7 @@ impl<W: World> MetadataService<W> {
     /// # Errors
     /// If a majority of the metadata replicas is up, if one of the lost nodes is up, or if another node has
     /// newer metadata.
-    pub(crate) async fn recover_metadata(
+    pub async fn recover_metadata(
         self: &Arc<Self>,
         lost: &BTreeSet<HostId>,
     ) -> Result<(), RequestError> {

@@ -79,7 +79,13 @@ async fn lose_write(cluster: &TestCluster) {
 }
 
 async fn repair(cluster: &TestCluster) {
-    cluster.node(2).repair(&[cluster.table()]).1.count().await;
+    cluster
+        .node(2)
+        .repairer()
+        .repair(&[cluster.table()])
+        .1
+        .count()
+        .await;
 }
 
 async fn restart_cleanly(cluster: &TestCluster, number: u32) {

@@ -13,7 +13,7 @@ impl<W: World> MovementService<W> {
     ///
     /// # Errors
     /// The reason why the change would be rejected.
-    pub(crate) fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
+    pub fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
         let metadata = self.context.current_metadata();
         let next = self.plan_movement(&metadata, change)?.next;
         let mut plan = self.estimate(&next.map_err(PlanError::Refused)?)?;
@@ -25,7 +25,7 @@ impl<W: World> MovementService<W> {
     ///
     /// # Errors
     /// If the change is rejected or cannot be committed.
-    pub(crate) async fn change_layout(
+    pub async fn change_layout(
         &self,
         change: &LayoutChange,
         planned: Option<Epoch>,

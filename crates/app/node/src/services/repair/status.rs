@@ -21,7 +21,7 @@ pub struct RepairStatus {
 
 impl<W: World> RepairService<W> {
     /// Returns the repair status of the ranges of a table that this node shares with other replicas.
-    pub(crate) fn status(&self, table: &TableSchema) -> RepairStatus {
+    pub fn status(&self, table: &TableSchema) -> RepairStatus {
         let context = &self.context;
         let metadata = context.current_metadata();
         let ranges = metadata.ranges_of(table).into_iter();

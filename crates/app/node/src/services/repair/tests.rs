@@ -25,7 +25,10 @@ async fn execute(cluster: &TestCluster, text: &str, level: quorate_types::Consis
 }
 
 async fn repair(cluster: &TestCluster, number: u32, table: &Arc<TableSchema>) -> RepairTotals {
-    let (count, sums) = cluster.node(number).repair(std::slice::from_ref(table));
+    let (count, sums) = cluster
+        .node(number)
+        .repairer()
+        .repair(std::slice::from_ref(table));
     let sums: Vec<RepairTotals> = sums.collect().await;
     let last = sums.last().copied().unwrap();
     assert_eq!(last.ranges, count);
@@ -37,7 +40,7 @@ async fn left_after_sweeps(cluster: &TestCluster, table: &Arc<TableSchema>) -> V
     cluster.sleep(Duration::from_mins(2)).await;
     let mut left = Vec::new();
     for node in cluster.nodes() {
-        node.compact(table).await.unwrap();
+        node.tombstone_gc().compact(table).await.unwrap();
         left.push(node.engine().count(table.id));
     }
     left
@@ -68,7 +71,7 @@ fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
         cluster.sleep(48 * HOUR).await;
         let repaired = repair(cluster, 1, &table).await;
         assert!(repaired.incomplete > 0);
-        let status = cluster.node(1).repair_status(&table);
+        let status = cluster.node(1).repairer().status(&table);
         assert_eq!(status.unproved, status.ranges);
         assert_eq!(status.why, ["10.0.0.3:7000 is down"]);
         assert_eq!(left_after_sweeps(cluster, &table).await, [1, 1, 1]);
@@ -76,7 +79,7 @@ fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
         cluster.set_up(3, true);
         repair(cluster, 2, &table).await;
         assert_eq!(left_after_sweeps(cluster, &table).await, [0, 0, 0]);
-        let status = cluster.node(1).repair_status(&table);
+        let status = cluster.node(1).repairer().status(&table);
         assert_eq!((status.unproved, status.oldest_secs), (0, Some(120)));
         // A late write is rejected on every path.
         let node = cluster.node(3);
@@ -182,7 +185,7 @@ fn tombstone_is_kept_until_gc_grace_and_the_purge_delay_have_passed() {
         assert_eq!(left_after_sweeps(cluster, &table).await, [1, 1, 1]);
         repair(cluster, 1, &table).await;
         for node in cluster.nodes() {
-            node.compact(&table).await.unwrap();
+            node.tombstone_gc().compact(&table).await.unwrap();
             assert_eq!(node.engine().count(table.id), 1, "PF1");
         }
         assert_eq!(left_after_sweeps(cluster, &table).await, [0, 0, 0]);
@@ -266,7 +269,7 @@ fn moving_range_gets_no_watermark() {
             "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         ));
         assert_eq!(repair(cluster, 1, &table).await.failed, 0);
-        let status = cluster.node(1).repair_status(&table);
+        let status = cluster.node(1).repairer().status(&table);
         assert!(status.ranges > 0 && status.unproved == status.ranges, "PF2");
     });
 }
@@ -298,7 +301,7 @@ fn every_range_is_repaired_about_once_per_interval() {
         let interval = cluster.node(1).config().repair_interval.unwrap();
         cluster.sleep(interval + HOUR).await;
         for hour in 0..100 {
-            let status = cluster.node(1).repair_status(&table);
+            let status = cluster.node(1).repairer().status(&table);
             let oldest = Duration::from_secs(status.oldest_secs.unwrap().into());
             assert!(
                 status.unproved == 0 && oldest < interval + 2 * HOUR,
@@ -315,7 +318,7 @@ fn repair_failure_names_the_live_replica_that_failed() {
         let table = cluster.create_table(3, GRACE_SECS);
         cluster.silence(3, true);
         repair(cluster, 1, &table).await;
-        let why = || cluster.node(1).repair_status(&table).why.concat();
+        let why = || cluster.node(1).repairer().status(&table).why.concat();
         assert!(why().contains("10.0.0.3"), "{}", why());
         cluster.silence(3, false);
         repair(cluster, 2, &table).await;

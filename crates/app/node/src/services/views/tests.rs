@@ -489,7 +489,7 @@ fn repair_of_the_base_restores_a_lost_view_entry() {
     with_base(async |cluster| {
         lose_entry(cluster).await;
         let node = cluster.node(1);
-        let (ranges, sums) = node.repair_with_views(&node.tables("ks", "r"));
+        let (ranges, sums) = node.repairer().repair_with_views(&node.tables("ks", "r"));
         let sum = *sums.collect::<Vec<_>>().await.last().unwrap();
         assert_eq!((sum.ranges, sum.failed, sum.incomplete), (ranges, 0, 0));
         assert_eq!(under(cluster, 1).await, [7]);

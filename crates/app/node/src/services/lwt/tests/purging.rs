@@ -24,14 +24,20 @@ fn with_table(nodes: u32, test: impl AsyncFnOnce(&TestCluster)) {
 
 /// Repairs the table, and waits until the watermark is in effect.
 async fn repair(cluster: &TestCluster) {
-    cluster.node(1).repair(&[cluster.table()]).1.count().await;
+    cluster
+        .node(1)
+        .repairer()
+        .repair(&[cluster.table()])
+        .1
+        .count()
+        .await;
     cluster.sleep(Duration::from_mins(2)).await;
 }
 
 /// Runs tombstone GC on a node, and returns the number of entries that remain.
 async fn sweep(cluster: &TestCluster, number: u32) -> usize {
     let (node, table) = (cluster.node(number), cluster.table());
-    node.compact(&table).await.unwrap();
+    node.tombstone_gc().compact(&table).await.unwrap();
     node.engine().count(table.id)
 }
 
