@@ -4,7 +4,7 @@
 //! `untrusted` (hostile clients), `limits`, `compatibility`, `diagnostics`, `migration` and `console`.
 //! A test describes its nodes with a [`Setup`]
 //! and receives a [`Cluster`] whose nodes see each other as up. It then stops, kills, pauses or moves nodes,
-//! and sends requests through the Rust driver or, to address one node, through [`Direct`].
+//! and sends requests through the Rust driver or, to address one node, through [`Direct`] or [`native`].
 //!
 //! Clusters are isolated: each has its own loopback addresses (127.0.X.1 and up). Instead of sleeping for a
 //! fixed time, tests use [`until`] to poll a condition. When a test fails, the logs of its nodes are printed.
@@ -17,6 +17,7 @@ mod cluster;
 mod direct;
 mod files;
 pub mod http;
+pub mod native;
 mod preload;
 mod releases;
 mod security;

@@ -1,9 +1,10 @@
 //! Tests connection limits and timeouts with clients that send nothing or invalid data.
 
 use crate::harness::{MIB, with_abuse};
-use crate::native::{Native, OPTIONS, PORT, RESULT, frame, query, startup};
 use anyhow::ensure;
 use quorate_client::Access;
+use quorate_harness::NATIVE_PORT;
+use quorate_tests::native::{Native, OPTIONS, RESULT, frame, query, startup};
 use quorate_tests::{Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -19,7 +20,7 @@ fn unauthenticated_connections_do_not_exhaust_files_or_connection_slots() -> any
     with_abuse(setup, async |cluster| {
         let client = cluster.client_address(1)?;
         let internode = cluster.internode_address(1)?;
-        let native = format!("{}:{PORT}", cluster.host(1));
+        let native = format!("{}:{NATIVE_PORT}", cluster.host(1));
         let mut held = Vec::new();
         // Keep this up for longer than the handshake timeout.
         for _ in 0..2 {
@@ -63,7 +64,7 @@ fn endless_headers() -> Vec<u8> {
 #[test]
 fn grpc_on_the_native_port_gets_an_error_and_is_not_buffered() -> anyhow::Result<()> {
     with_abuse(Setup::nodes(1), async |cluster| {
-        let native = format!("{}:{PORT}", cluster.host(1));
+        let native = format!("{}:{NATIVE_PORT}", cluster.host(1));
         let refused = Direct::new(&native, Access::default())?.status().await;
         let refused = refused.err().map(|error| format!("{error:#}"));
         let refused = refused.unwrap_or_default();
@@ -123,7 +124,7 @@ fn unauthenticated_connections_are_limited_in_memory_and_time() -> anyhow::Resul
         };
         let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);
         for number in 0..400 {
-            let mut native = Native::connect(cluster).await?;
+            let mut native = Native::connect(&cluster.host(1)).await?;
             let bytes = match number % 4 {
                 // Many requests whose responses are never read.
                 0 => frame(1, OPTIONS, &[]).repeat(20_000),

@@ -1,9 +1,9 @@
 //! Tests requests that build values much larger than themselves, or that take long to evaluate.
 
-use crate::native::{Native, RESULT, query};
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use quorate_client::proto::{self, Consistency};
+use quorate_tests::native::{Native, RESULT, query};
 use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, wire, with_cluster};
 
 const MEMORY_BYTES: u64 = 512 << 20;

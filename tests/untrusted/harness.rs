@@ -1,9 +1,9 @@
 //! Runs an abusive workload against a node, while a well-behaved client checks that it is still served.
 
-use crate::native::{Native, RESULT, query};
 use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_client::proto::Consistency;
+use quorate_tests::native::{Native, RESULT, query};
 use quorate_tests::{
     Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, rows_of, until, with_cluster,
 };

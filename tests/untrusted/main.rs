@@ -8,7 +8,6 @@ mod evaluation;
 mod files;
 mod harness;
 mod internode;
-mod native;
 mod passwords;
 mod requests;
 mod statements;

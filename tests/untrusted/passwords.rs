@@ -1,9 +1,9 @@
 //! Tests floods of wrong passwords, and roles that are dropped and recreated.
 
 use crate::harness::{EVE, EVES_PASSWORD, with_abuse};
-use crate::native::{ERROR, Native, RESULT, query};
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
+use quorate_tests::native::{ERROR, Native, RESULT, query};
 use quorate_tests::{Cluster, Setup, until};
 use std::time::Duration;
 use tokio::task::JoinSet;

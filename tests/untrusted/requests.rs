@@ -1,9 +1,11 @@
 //! Tests the memory limits for the requests and responses of authenticated clients.
 
 use crate::harness::{EVE, EVES_PASSWORD, MIB, with_abuse};
-use crate::native::{ERROR, Native, QUERY, REGISTER, RESULT, Response, frame, query, startup};
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
+use quorate_tests::native::{
+    ERROR, Native, QUERY, REGISTER, RESULT, Response, frame, query, startup,
+};
 use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, wire};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -145,11 +147,11 @@ fn compressed_frames_are_limited_by_their_uncompressed_size() -> anyhow::Result<
             ensure!(last.answer().await?.opcode == ERROR);
         }
         // Before authentication, a frame may not decompress to more than a login needs.
-        let mut unauthenticated = Native::connect_to(&host).await?;
+        let mut unauthenticated = Native::connect(&host).await?;
         let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);
         ensure!(unauthenticated.ask(&hello).await?.opcode == 3);
         let mut login = bomb.clone();
-        login[4] = crate::native::AUTH_RESPONSE;
+        login[4] = quorate_tests::native::AUTH_RESPONSE;
         let refused = unauthenticated.ask(&login).await?;
         ensure!(refused.opcode == ERROR, "{refused:?}");
         held.push(unauthenticated);

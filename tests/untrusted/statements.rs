@@ -1,9 +1,9 @@
 //! Tests statements that are cheap to send but expensive to parse, execute or cache.
 
 use crate::harness::{EVE, EVES_PASSWORD, with_abuse};
-use crate::native::{ERROR, Native, prepare, query};
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
+use quorate_tests::native::{ERROR, Native, prepare, query};
 use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, Setup};
 
 /// `'0', '1', …`

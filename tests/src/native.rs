@@ -1,37 +1,45 @@
 //! A minimal native protocol client that can also send invalid frames.
 
 use anyhow::{Context, bail, ensure};
-use quorate_tests::Cluster;
+use quorate_harness::NATIVE_PORT;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// The port of the CQL native protocol.
-pub(crate) const PORT: u16 = 9042;
 /// Timeout for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) const ERROR: u8 = 0;
-pub(crate) const STARTUP: u8 = 1;
-pub(crate) const OPTIONS: u8 = 5;
-pub(crate) const QUERY: u8 = 7;
-pub(crate) const RESULT: u8 = 8;
-pub(crate) const PREPARE: u8 = 9;
-pub(crate) const REGISTER: u8 = 11;
-pub(crate) const AUTH_RESPONSE: u8 = 15;
+/// The opcode of `ERROR`.
+pub const ERROR: u8 = 0;
+const STARTUP: u8 = 1;
+/// The opcode of `OPTIONS`.
+pub const OPTIONS: u8 = 5;
+/// The opcode of `QUERY`.
+pub const QUERY: u8 = 7;
+/// The opcode of `RESULT`.
+pub const RESULT: u8 = 8;
+const PREPARE: u8 = 9;
+/// The opcode of `REGISTER`.
+pub const REGISTER: u8 = 11;
+/// The opcode of `AUTH_RESPONSE`.
+pub const AUTH_RESPONSE: u8 = 15;
 
 /// A connection that uses protocol version 4.
-pub(crate) struct Native(pub(crate) TcpStream);
+#[derive(Debug)]
+pub struct Native(pub TcpStream);
 
 /// A response frame.
 #[derive(Debug)]
-pub(crate) struct Response {
-    pub(crate) opcode: u8,
-    pub(crate) body: Vec<u8>,
+pub struct Response {
+    /// The type of the message.
+    pub opcode: u8,
+    /// The encoded message.
+    pub body: Vec<u8>,
 }
 
 impl Response {
-    pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<Self> {
+    /// Waits for the next frame.
+    pub async fn read(from: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<Self> {
         let reading = async {
             let mut header = [0; 9];
             from.read_exact(&mut header).await?;
@@ -47,7 +55,7 @@ impl Response {
     }
 
     /// Returns the code and message if this is an ERROR frame.
-    pub(crate) fn error(&self) -> Option<(u32, String)> {
+    pub fn error(&self) -> Option<(u32, String)> {
         let (code, rest) = self.body.split_first_chunk::<4>()?;
         let text = String::from_utf8_lossy(rest.get(2..)?);
         (self.opcode == ERROR).then(|| (u32::from_be_bytes(*code), text.into_owned()))
@@ -55,7 +63,7 @@ impl Response {
 }
 
 /// Encodes a version 4 frame.
-pub(crate) fn frame(stream: i16, opcode: u8, body: &[u8]) -> Vec<u8> {
+pub fn frame(stream: i16, opcode: u8, body: &[u8]) -> Vec<u8> {
     let [high, low] = stream.to_be_bytes();
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
     [&[4, 0, high, low, opcode][..], &length.to_be_bytes(), body].concat()
@@ -67,17 +75,17 @@ fn long(text: &str) -> Vec<u8> {
 }
 
 /// Encodes a QUERY frame at ONE, without values or paging.
-pub(crate) fn query(stream: i16, text: &str) -> Vec<u8> {
+pub fn query(stream: i16, text: &str) -> Vec<u8> {
     frame(stream, QUERY, &[&long(text)[..], &[0, 1, 0]].concat())
 }
 
 /// Encodes a PREPARE frame.
-pub(crate) fn prepare(stream: i16, text: &str) -> Vec<u8> {
+pub fn prepare(stream: i16, text: &str) -> Vec<u8> {
     frame(stream, PREPARE, &long(text))
 }
 
 /// Encodes a STARTUP frame with the given options.
-pub(crate) fn startup(options: &[(&str, &str)]) -> Vec<u8> {
+pub fn startup(options: &[(&str, &str)]) -> Vec<u8> {
     let string = |text: &str| {
         let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
         [&length.to_be_bytes(), text.as_bytes()].concat()
@@ -94,47 +102,47 @@ pub(crate) fn startup(options: &[(&str, &str)]) -> Vec<u8> {
 }
 
 /// Encodes an `AUTH_RESPONSE` frame for SASL PLAIN.
-pub(crate) fn credentials(name: &str, password: &str) -> Vec<u8> {
+fn credentials(name: &str, password: &str) -> Vec<u8> {
     frame(0, AUTH_RESPONSE, &long(&format!("\0{name}\0{password}")))
 }
 
 impl Native {
-    pub(crate) async fn connect(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::connect_to(&cluster.host(1)).await
-    }
-
-    pub(crate) async fn connect_to(host: &str) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect((host, PORT)).await?;
+    /// Connects without a handshake.
+    pub async fn connect(host: &str) -> anyhow::Result<Self> {
+        let stream = TcpStream::connect((host, NATIVE_PORT)).await?;
         stream.set_nodelay(true)?;
         Ok(Self(stream))
     }
 
-    pub(crate) async fn send(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+    /// Sends bytes, which need not be a whole frame.
+    pub async fn send(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         Ok(self.0.write_all(bytes).await?)
     }
 
-    pub(crate) async fn answer(&mut self) -> anyhow::Result<Response> {
+    /// Waits for the next response.
+    pub async fn answer(&mut self) -> anyhow::Result<Response> {
         Response::read(&mut self.0).await
     }
 
     /// Sends one frame and waits for its response.
-    pub(crate) async fn ask(&mut self, frame: &[u8]) -> anyhow::Result<Response> {
+    pub async fn ask(&mut self, frame: &[u8]) -> anyhow::Result<Response> {
         self.send(frame).await?;
         self.answer().await
     }
 
     /// Connects and logs in.
-    pub(crate) async fn log_in(host: &str, name: &str, password: &str) -> anyhow::Result<Self> {
+    pub async fn log_in(host: &str, name: &str, password: &str) -> anyhow::Result<Self> {
         Self::log_in_with(host, name, password, &[]).await
     }
 
-    pub(crate) async fn log_in_with(
+    /// Connects with additional STARTUP options, and logs in.
+    pub async fn log_in_with(
         host: &str,
         name: &str,
         password: &str,
         options: &[(&str, &str)],
     ) -> anyhow::Result<Self> {
-        let mut native = Self::connect_to(host).await?;
+        let mut native = Self::connect(host).await?;
         let options = [&[("CQL_VERSION", "3.0.0")], options].concat();
         let asked = native.ask(&startup(&options)).await?;
         ensure!(asked.opcode == 3, "no AUTHENTICATE: {asked:?}");
@@ -147,7 +155,7 @@ impl Native {
     }
 
     /// Returns true if the node closes the connection in time. Discards anything that it sends.
-    pub(crate) async fn is_closed_within(&mut self, within: Duration) -> bool {
+    pub async fn is_closed_within(&mut self, within: Duration) -> bool {
         let mut bytes = [0; 4_096];
         let reading = async { while self.0.read(&mut bytes).await.is_ok_and(|read| read > 0) {} };
         tokio::time::timeout(within, reading).await.is_ok()
