@@ -2,16 +2,12 @@
 
 use crate::audit::json_lines;
 use anyhow::{Context, ensure};
-use bytes::{Bytes, BytesMut};
 use quorate_client::{Access, Batch, ConsistencyLevel, Query};
-use quorate_frame::{QueryParameters, Request, RequestFrame, Response, Version};
-use quorate_harness::NATIVE_PORT;
+use quorate_frame::RequestFrame;
+use quorate_tests::native::{self, Native};
 use quorate_tests::{Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup, proto, with_cluster};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 /// The marker, which is also part of the superuser's password.
 const MARKER: &str = "canary";
@@ -73,73 +69,22 @@ fn with_all_logs(nodes: u8) -> Setup {
         .set("span_log=spans.jsonl")
 }
 
-/// A native protocol connection of the superuser.
-struct NativeConnection(TcpStream);
-
-impl NativeConnection {
-    async fn open(cluster: &Cluster, number: u8) -> anyhow::Result<Self> {
-        let mut connection = Self(TcpStream::connect((cluster.host(number), NATIVE_PORT)).await?);
-        let options = BTreeMap::from([("CQL_VERSION".to_owned(), "3.0.0".to_owned())]);
-        let token = Bytes::from(format!("\0{SUPERUSER}\0{SUPERUSER_PASSWORD}"));
-        for request in [
-            Request::Startup(options),
-            Request::AuthResponse(Some(token)),
-        ] {
-            connection.exchange(request, BTreeMap::new()).await?;
-        }
-        Ok(connection)
-    }
-
-    async fn query(&mut self, cql: &str, traceparent: String) -> anyhow::Result<()> {
-        let request = Request::Query {
-            text: cql.to_owned(),
-            parameters: QueryParameters::at(ConsistencyLevel::Quorum),
-        };
-        self.exchange(
-            request,
-            BTreeMap::from([("traceparent".to_owned(), traceparent.into())]),
-        )
-        .await
-    }
-
-    async fn exchange(
-        &mut self,
-        request: Request,
-        custom_payload: BTreeMap<String, Bytes>,
-    ) -> anyhow::Result<()> {
-        let frame = RequestFrame {
-            tracing: false,
-            custom_payload,
-            request,
-        };
-        let mut buffer = BytesMut::new();
-        quorate_frame::encode_request(Version::V4, 0, &frame, None, &mut buffer)?;
-        self.0.write_all_buf(&mut buffer).await?;
-        loop {
-            if let Some((header, body)) = quorate_frame::split_envelope(&mut buffer, 1 << 20)? {
-                let reply = quorate_frame::decode_response(Version::V4, &header, body)?;
-                ensure!(!matches!(reply.response, Response::Error(_)), "{reply:?}");
-                return Ok(());
-            }
-            ensure!(
-                self.0.read_buf(&mut buffer).await? > 0,
-                "the node closed the connection"
-            );
-        }
-    }
+fn traced(cql: &str, traceparent: &str) -> RequestFrame {
+    let payload = [("traceparent", traceparent.as_bytes())];
+    native::statement(cql, ConsistencyLevel::Quorum, &payload)
 }
 
 /// Sends the marker as a password, a literal, a bound value and a key, through gRPC and the native protocol.
 async fn send_markers(cluster: &mut Cluster) -> anyhow::Result<()> {
     let (client, header) = (cluster.client().await?, traceparent(1, true));
-    let mut native = NativeConnection::open(cluster, 2).await?;
+    let mut native = Native::log_in(&cluster.host(2), SUPERUSER, SUPERUSER_PASSWORD).await?;
     for statement in VALID {
         client
             .send(Query::new(statement).traceparent(&header))
             .await
             .context(statement)?;
         native
-            .query(statement, header.clone())
+            .execute(&traced(statement, &header))
             .await
             .context(statement)?;
     }
@@ -152,7 +97,7 @@ async fn send_markers(cluster: &mut Cluster) -> anyhow::Result<()> {
             "{statement}"
         );
         ensure!(
-            native.query(statement, header.clone()).await.is_err(),
+            native.execute(&traced(statement, &header)).await.is_err(),
             "{statement}"
         );
     }
@@ -257,13 +202,13 @@ fn trace_context_of_every_protocol_reaches_spans_and_audit_records() -> anyhow::
         call.metadata_mut()
             .insert("traceparent", traceparent(2, true).parse()?);
         cluster.direct(1)?.service.execute(call).await?;
-        let mut native = NativeConnection::open(cluster, 1).await?;
+        let mut native = Native::log_in(&cluster.host(1), SUPERUSER, SUPERUSER_PASSWORD).await?;
         for header in [
             traceparent(3, true),
             traceparent(4, false),
             "invalid".to_owned(),
         ] {
-            native.query(INSERT, header).await?;
+            native.execute(&traced(INSERT, &header)).await?;
         }
         drop(native);
         cluster.stop(1).await?;

@@ -1,51 +1,17 @@
 //! Tests that idle, slow and non-reading clients use little of a node's memory, and are eventually
 //! disconnected.
 
-use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use crate::clients::wait_for_native_port;
 use anyhow::{Context, ensure};
-use quorate_tests::{Cluster, Setup, integer, proto, until, with_cluster};
+use quorate_tests::native::{Native, OPTIONS, RESULT, frame, query, startup};
+use quorate_tests::{Setup, integer, proto, until, with_cluster};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 /// The number of half-open connections of each kind.
 const HALF_OPEN: usize = 500;
 /// The handshake timeout is ten seconds, and a busy machine adds to that.
 const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 const MIB: u64 = 1 << 20;
-
-/// Version 4, opcode STARTUP, CQL_VERSION 3.0.0.
-const STARTUP: &[u8] =
-    b"\x04\x00\x00\x00\x01\x00\x00\x00\x16\x00\x01\x00\x0bCQL_VERSION\x00\x053.0.0";
-
-async fn connect(cluster: &Cluster) -> anyhow::Result<TcpStream> {
-    Ok(TcpStream::connect((host(cluster, 1)?, NATIVE_PORT)).await?)
-}
-
-async fn ready(cluster: &Cluster) -> anyhow::Result<TcpStream> {
-    let mut stream = connect(cluster).await?;
-    stream.write_all(STARTUP).await?;
-    let mut answer = [0; 9];
-    stream.read_exact(&mut answer).await?;
-    ensure!(answer[4] == 2, "no READY: {answer:?}");
-    Ok(stream)
-}
-
-/// Waits until the node closes the connection, discarding anything that it sends.
-async fn closed(stream: &mut TcpStream) -> anyhow::Result<()> {
-    let mut bytes = [0; 1_024];
-    let reading = async { while stream.read(&mut bytes).await.is_ok_and(|read| read > 0) {} };
-    tokio::time::timeout(CLOSED_WITHIN, reading)
-        .await
-        .context("the connection stays open")
-}
-
-/// Encodes a QUERY frame at ONE without values.
-fn query(stream: u8, text: &str) -> Vec<u8> {
-    let length = |bytes: usize| u32::try_from(bytes).unwrap_or(0).to_be_bytes();
-    let body = [&length(text.len())[..], text.as_bytes(), &[0, 1, 0]].concat();
-    [&[4, 0, 0, stream, 7][..], &length(body.len()), &body].concat()
-}
 
 #[test]
 fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
@@ -68,8 +34,8 @@ fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
         let before = cluster.resident_bytes(1)?;
         let mut streams = Vec::new();
         for _ in 0..5 {
-            let mut stream = ready(cluster).await?;
-            stream.write_all(&select.repeat(asked)).await?;
+            let mut stream = Native::open(&cluster.host(1)).await?;
+            stream.send(&select.repeat(asked)).await?;
             streams.push(stream);
         }
         // The clients have requested 1,000 MiB. Wait until memory stops growing.
@@ -87,15 +53,12 @@ fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
         // A client that starts reading receives every response.
         let stream = streams.first_mut().context("no stream")?;
         for number in 0..asked {
-            let mut header = [0; 9];
-            stream.read_exact(&mut header).await?;
-            let length = u32::from_be_bytes([header[5], header[6], header[7], header[8]]);
+            let answer = stream.answer().await?;
             ensure!(
-                header[4] == 8 && u64::from(length) > MIB,
-                "answer {number}: {header:?}"
+                answer.opcode == RESULT && answer.body.len() as u64 > MIB,
+                "answer {number}: {:?}",
+                answer.error()
             );
-            let mut body = vec![0; usize::try_from(length)?];
-            stream.read_exact(&mut body).await?;
         }
         Ok(())
     })
@@ -114,10 +77,10 @@ mod real_time {
             let mut streams = Vec::new();
             // Send nothing, half a header, or the beginning of the largest allowed frame.
             let large = [&[4, 0, 0, 0, 1, 0, 1, 0, 0][..], &[b'x'; 100]].concat();
-            for prefix in [&[][..], &STARTUP[..5], &large] {
+            for prefix in [&[][..], &startup(&[])[..5], &large] {
                 for _ in 0..HALF_OPEN {
-                    let mut stream = connect(cluster).await?;
-                    stream.write_all(prefix).await?;
+                    let mut stream = Native::connect(&cluster.host(1)).await?;
+                    stream.send(prefix).await?;
                     streams.push(stream);
                 }
             }
@@ -129,11 +92,11 @@ mod real_time {
             );
             let begun = Instant::now();
             for stream in &mut streams {
-                closed(stream).await?;
+                ensure!(stream.is_closed_within(CLOSED_WITHIN).await);
             }
             ensure!(begun.elapsed() < CLOSED_WITHIN);
             // A new client can still connect.
-            ready(cluster).await.map(drop)
+            Native::open(&cluster.host(1)).await.map(drop)
         })
     }
 
@@ -142,22 +105,16 @@ mod real_time {
         let setup = Setup::nodes(1).set("native_idle_timeout_ms=1500");
         with_cluster(setup, async |cluster| {
             wait_for_native_port(cluster, 1).await?;
-            let mut silent = ready(cluster).await?;
-            let mut active = ready(cluster).await?;
+            let mut silent = Native::open(&cluster.host(1)).await?;
+            let mut active = Native::open(&cluster.host(1)).await?;
             let begun = Instant::now();
             while begun.elapsed() < Duration::from_secs(3) {
-                // OPTIONS.
-                active.write_all(&[4, 0, 0, 0, 5, 0, 0, 0, 0]).await?;
-                let mut header = [0; 9];
-                active
-                    .read_exact(&mut header)
-                    .await
-                    .context("who talks was cut off")?;
-                let mut body = vec![0; usize::from(header[7]) << 8 | usize::from(header[8])];
-                active.read_exact(&mut body).await?;
+                let answer = active.ask(&frame(0, OPTIONS, &[])).await;
+                answer.context("the active connection was closed")?;
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
-            closed(&mut silent).await
+            ensure!(silent.is_closed_within(CLOSED_WITHIN).await);
+            Ok(())
         })
     }
 }

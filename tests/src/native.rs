@@ -1,7 +1,10 @@
 //! A minimal native protocol client that can also send invalid frames.
 
 use anyhow::{Context, bail, ensure};
+use bytes::{Bytes, BytesMut};
+use quorate_frame::{Header, QueryParameters, Request, RequestFrame, ResponseFrame, Version};
 use quorate_harness::NATIVE_PORT;
+use quorate_types::ConsistencyLevel;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -12,6 +15,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The opcode of `ERROR`.
 pub const ERROR: u8 = 0;
 const STARTUP: u8 = 1;
+const READY: u8 = 2;
 /// The opcode of `OPTIONS`.
 pub const OPTIONS: u8 = 5;
 /// The opcode of `QUERY`.
@@ -35,6 +39,7 @@ pub struct Response {
     pub opcode: u8,
     /// The encoded message.
     pub body: Vec<u8>,
+    header: Header,
 }
 
 impl Response {
@@ -46,7 +51,11 @@ impl Response {
             let [_, _, _, _, opcode, length @ ..] = header;
             let mut body = vec![0; u32::from_be_bytes(length) as usize];
             from.read_exact(&mut body).await?;
-            Ok(Self { opcode, body })
+            Ok(Self {
+                opcode,
+                body,
+                header: Header::decode(&header),
+            })
         };
         let read: std::io::Result<Self> = tokio::time::timeout(RESPONSE_TIMEOUT, reading)
             .await
@@ -79,13 +88,29 @@ pub fn query(stream: i16, text: &str) -> Vec<u8> {
     frame(stream, QUERY, &[&long(text)[..], &[0, 1, 0]].concat())
 }
 
+/// Returns a QUERY request with a custom payload.
+pub fn statement(cql: &str, level: ConsistencyLevel, payload: &[(&str, &[u8])]) -> RequestFrame {
+    RequestFrame {
+        tracing: false,
+        custom_payload: payload
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), Bytes::copy_from_slice(value)))
+            .collect(),
+        request: Request::Query {
+            text: cql.to_owned(),
+            parameters: QueryParameters::at(level),
+        },
+    }
+}
+
 /// Encodes a PREPARE frame.
 pub fn prepare(stream: i16, text: &str) -> Vec<u8> {
     frame(stream, PREPARE, &long(text))
 }
 
-/// Encodes a STARTUP frame with the given options.
+/// Encodes a STARTUP frame with the CQL version and the given options.
 pub fn startup(options: &[(&str, &str)]) -> Vec<u8> {
+    let options = [&[("CQL_VERSION", "3.0.0")], options].concat();
     let string = |text: &str| {
         let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
         [&length.to_be_bytes(), text.as_bytes()].concat()
@@ -130,6 +155,35 @@ impl Native {
         self.answer().await
     }
 
+    /// Sends a request and returns its response, which may be an ERROR frame.
+    pub async fn exchange(&mut self, request: &RequestFrame) -> anyhow::Result<ResponseFrame> {
+        let mut buffer = BytesMut::new();
+        quorate_frame::encode_request(Version::V4, 0, request, None, &mut buffer)?;
+        let Response { header, body, .. } = self.ask(&buffer).await?;
+        Ok(quorate_frame::decode_response(
+            Version::V4,
+            &header,
+            body.into(),
+        )?)
+    }
+
+    /// Like [`Self::exchange`], but fails on an ERROR frame.
+    pub async fn execute(&mut self, request: &RequestFrame) -> anyhow::Result<ResponseFrame> {
+        let frame = self.exchange(request).await?;
+        if let quorate_frame::Response::Error(error) = &frame.response {
+            bail!("{:?}: {}", error.detail, error.message);
+        }
+        Ok(frame)
+    }
+
+    /// Connects to a node that requires no login, and completes the handshake.
+    pub async fn open(host: &str) -> anyhow::Result<Self> {
+        let mut native = Self::connect(host).await?;
+        let answer = native.ask(&startup(&[])).await?;
+        ensure!(answer.opcode == READY, "no READY: {answer:?}");
+        Ok(native)
+    }
+
     /// Connects and logs in.
     pub async fn log_in(host: &str, name: &str, password: &str) -> anyhow::Result<Self> {
         Self::log_in_with(host, name, password, &[]).await
@@ -143,8 +197,7 @@ impl Native {
         options: &[(&str, &str)],
     ) -> anyhow::Result<Self> {
         let mut native = Self::connect(host).await?;
-        let options = [&[("CQL_VERSION", "3.0.0")], options].concat();
-        let asked = native.ask(&startup(&options)).await?;
+        let asked = native.ask(&startup(options)).await?;
         ensure!(asked.opcode == 3, "no AUTHENTICATE: {asked:?}");
         let answer = native.ask(&credentials(name, password)).await?;
         if let Some((code, text)) = answer.error() {

@@ -122,7 +122,7 @@ fn unauthenticated_connections_are_limited_in_memory_and_time() -> anyhow::Resul
             frame[0] = 5;
             frame
         };
-        let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);
+        let hello = startup(&[("COMPRESSION", "lz4")]);
         for number in 0..400 {
             let mut native = Native::connect(&cluster.host(1)).await?;
             let bytes = match number % 4 {

@@ -148,7 +148,7 @@ fn compressed_frames_are_limited_by_their_uncompressed_size() -> anyhow::Result<
         }
         // Before authentication, a frame may not decompress to more than a login needs.
         let mut unauthenticated = Native::connect(&host).await?;
-        let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);
+        let hello = startup(&[("COMPRESSION", "lz4")]);
         ensure!(unauthenticated.ask(&hello).await?.opcode == 3);
         let mut login = bomb.clone();
         login[4] = quorate_tests::native::AUTH_RESPONSE;

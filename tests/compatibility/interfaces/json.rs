@@ -3,15 +3,11 @@
 use super::baseline;
 use super::baseline::Facts;
 use super::json_shape::shape;
-use anyhow::{Context, bail, ensure};
-use bytes::{Bytes, BytesMut};
+use anyhow::{Context, ensure};
 use quorate_client::ConsistencyLevel;
-use quorate_frame::{QueryParameters, Request, RequestFrame, Response, ResponseFrame, Version};
+use quorate_tests::native::{self, Native};
 use quorate_tests::{Cluster, Setup, program, until, with_cluster};
-use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::process::Command;
 
 const RECEIPT_KEY: &str = "quorate-receipt";
@@ -96,46 +92,11 @@ async fn shell(cluster: &Cluster, statement: &str) -> anyhow::Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Sends one request of the native protocol and waits for its response.
-async fn exchange(
-    socket: &mut TcpStream,
-    request: Request,
-    custom_payload: BTreeMap<String, Bytes>,
-) -> anyhow::Result<ResponseFrame> {
-    let frame = RequestFrame {
-        tracing: false,
-        custom_payload,
-        request,
-    };
-    let mut buffer = BytesMut::new();
-    quorate_frame::encode_request(Version::V4, 0, &frame, None, &mut buffer)?;
-    socket.write_all_buf(&mut buffer).await?;
-    loop {
-        if let Some((header, body)) = quorate_frame::split_envelope(&mut buffer, 1 << 20)? {
-            let frame = quorate_frame::decode_response(Version::V4, &header, body)?;
-            if let Response::Error(error) = frame.response {
-                bail!("the request failed: {error:?}");
-            }
-            return Ok(frame);
-        }
-        ensure!(
-            socket.read_buf(&mut buffer).await? > 0,
-            "the node closed the connection"
-        );
-    }
-}
-
 /// Runs a statement over the native protocol and returns the receipt from the custom payload.
 async fn native_receipt(cluster: &Cluster, statement: &str) -> anyhow::Result<String> {
-    let mut socket = TcpStream::connect((cluster.host(1), 9042)).await?;
-    let options = BTreeMap::from([("CQL_VERSION".to_owned(), "3.0.0".to_owned())]);
-    exchange(&mut socket, Request::Startup(options), BTreeMap::new()).await?;
-    let query = Request::Query {
-        text: statement.to_owned(),
-        parameters: QueryParameters::at(ConsistencyLevel::All),
-    };
-    let payload = BTreeMap::from([(RECEIPT_KEY.to_owned(), Bytes::new())]);
-    let response = exchange(&mut socket, query, payload).await?;
+    let request = native::statement(statement, ConsistencyLevel::All, &[(RECEIPT_KEY, b"")]);
+    let mut connection = Native::open(&cluster.host(1)).await?;
+    let response = connection.execute(&request).await?;
     let receipt = response
         .custom_payload
         .get(RECEIPT_KEY)

@@ -2,76 +2,23 @@
 
 use super::{INSERT, INVALID, SELECT};
 use anyhow::{Context, bail, ensure};
-use bytes::{Bytes, BytesMut};
 use quorate_client::ConsistencyLevel::{All, One};
 use quorate_client::{Client, ConsistencyLevel, Query, SessionToken};
-use quorate_frame::{
-    ErrorDetail, QueryParameters, Request, RequestFrame, Response, ResponseFrame, Version,
-};
+use quorate_frame::{ErrorDetail, RequestFrame, Response, ResponseFrame};
 use quorate_tests::Cluster;
+use quorate_tests::native::{self, Native};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use std::collections::BTreeSet;
 
 const RECEIPT: &str = "quorate-receipt";
 const SESSION: &str = "quorate-session";
 const BOUND: &str = "quorate-max-staleness";
 
-/// A connection that uses protocol version 4.
-struct Connection(TcpStream);
-
-impl Connection {
-    async fn open(cluster: &Cluster, number: u8) -> anyhow::Result<Self> {
-        let mut connection = Self(TcpStream::connect((cluster.host(number), 9042)).await?);
-        let options = BTreeMap::from([("CQL_VERSION".to_owned(), "3.0.0".to_owned())]);
-        connection
-            .exchange(Request::Startup(options), BTreeMap::new())
-            .await?;
-        Ok(connection)
-    }
-
-    /// Runs a statement with one payload entry, and requests a receipt.
-    async fn query(
-        &mut self,
-        cql: &str,
-        level: ConsistencyLevel,
-        key: &str,
-        value: &[u8],
-    ) -> anyhow::Result<ResponseFrame> {
-        let payload = BTreeMap::from([
-            (RECEIPT.to_owned(), Bytes::new()),
-            (key.to_owned(), Bytes::copy_from_slice(value)),
-        ]);
-        let request = Request::Query {
-            text: cql.to_owned(),
-            parameters: QueryParameters::at(level),
-        };
-        self.exchange(request, payload).await
-    }
-
-    async fn exchange(
-        &mut self,
-        request: Request,
-        custom_payload: BTreeMap<String, Bytes>,
-    ) -> anyhow::Result<ResponseFrame> {
-        let frame = RequestFrame {
-            tracing: matches!(request, Request::Query { .. }),
-            custom_payload,
-            request,
-        };
-        let mut buffer = BytesMut::new();
-        quorate_frame::encode_request(Version::V4, 0, &frame, None, &mut buffer)?;
-        self.0.write_all_buf(&mut buffer).await?;
-        loop {
-            if let Some((header, body)) = quorate_frame::split_envelope(&mut buffer, 1 << 20)? {
-                return Ok(quorate_frame::decode_response(Version::V4, &header, body)?);
-            }
-            ensure!(
-                self.0.read_buf(&mut buffer).await? > 0,
-                "the node closed the connection"
-            );
-        }
+/// Returns a statement with one payload entry, which also requests a receipt and a trace.
+fn query(cql: &str, level: ConsistencyLevel, key: &str, value: &[u8]) -> RequestFrame {
+    RequestFrame {
+        tracing: true,
+        ..native::statement(cql, level, &[(RECEIPT, b""), (key, value)])
     }
 }
 
@@ -116,19 +63,19 @@ fn shape(path: &str, value: &Value) -> BTreeSet<String> {
 }
 
 pub(super) async fn check_session_and_bound(cluster: &Cluster) -> anyhow::Result<()> {
-    let written = Connection::open(cluster, 1)
+    let written = Native::open(&cluster.host(1))
         .await?
-        .query(INSERT, One, SESSION, b"")
+        .exchange(&query(INSERT, One, SESSION, b""))
         .await?;
     let token = written
         .custom_payload
         .get(SESSION)
         .with_context(|| format!("no token: {written:?}"))?;
-    let mut other = Connection::open(cluster, 2).await?;
-    let read = other.query(SELECT, One, SESSION, token).await?;
+    let mut other = Native::open(&cluster.host(2)).await?;
+    let read = other.exchange(&query(SELECT, One, SESSION, token)).await?;
     expect_in_receipt(&read, r#""name":"read_your_writes""#)?;
     ensure!(read.custom_payload.contains_key(SESSION), "{read:?}");
-    let bounded = other.query(SELECT, One, BOUND, b"200ms").await?;
+    let bounded = other.exchange(&query(SELECT, One, BOUND, b"200ms")).await?;
     expect_in_receipt(&bounded, r#""name":"bounded_staleness""#)
 }
 
@@ -137,7 +84,7 @@ pub(super) async fn check_json_matches_driver(
     cluster: &Cluster,
     client: &Client,
 ) -> anyhow::Result<()> {
-    let mut connection = Connection::open(cluster, 1).await?;
+    let mut connection = Native::open(&cluster.host(1)).await?;
     let conditional = "UPDATE shop.items SET v = 10 WHERE p = 1 AND c = 1 IF EXISTS";
     for (cql, has_history) in [
         (INSERT, true),
@@ -145,7 +92,7 @@ pub(super) async fn check_json_matches_driver(
         (conditional, false),
         ("SELEC \"", false),
     ] {
-        let mut native = receipt(&connection.query(cql, All, RECEIPT, b"").await?)?;
+        let mut native = receipt(&connection.exchange(&query(cql, All, RECEIPT, b"")).await?)?;
         let result = client
             .send(Query::new(cql).consistency(All).with_receipt())
             .await;
@@ -177,9 +124,9 @@ pub(super) async fn check_json_matches_driver(
 
 /// Expects one node to be down.
 pub(super) async fn check_unavailable(cluster: &Cluster) -> anyhow::Result<()> {
-    let frame = Connection::open(cluster, 1)
+    let frame = Native::open(&cluster.host(1))
         .await?
-        .query(INSERT, All, RECEIPT, b"")
+        .exchange(&query(INSERT, All, RECEIPT, b""))
         .await?;
     ensure!(matches!(frame.response, Response::Error(_)), "{frame:?}");
     ensure!(frame.tracing_id.is_some(), "no trace: {frame:?}");
@@ -192,17 +139,17 @@ pub(super) async fn check_bad_token(
     token: &SessionToken,
     cause: &str,
 ) -> anyhow::Result<()> {
-    let mut connection = Connection::open(cluster, 1).await?;
+    let mut connection = Native::open(&cluster.host(1)).await?;
     expect_invalid(
         &connection
-            .query(SELECT, One, SESSION, token.as_bytes())
+            .exchange(&query(SELECT, One, SESSION, token.as_bytes()))
             .await?,
         cause,
     )
 }
 
 pub(super) async fn check_bad_bounds(cluster: &Cluster) -> anyhow::Result<()> {
-    let mut connection = Connection::open(cluster, 1).await?;
+    let mut connection = Native::open(&cluster.host(1)).await?;
     for (bound, cause) in [
         ("soon", BOUND),
         ("-1s", BOUND),
@@ -211,11 +158,13 @@ pub(super) async fn check_bad_bounds(cluster: &Cluster) -> anyhow::Result<()> {
     ] {
         expect_invalid(
             &connection
-                .query(SELECT, One, BOUND, bound.as_bytes())
+                .exchange(&query(SELECT, One, BOUND, bound.as_bytes()))
                 .await?,
             cause,
         )?;
     }
-    let valid = connection.query(SELECT, One, BOUND, b"1s").await?;
+    let valid = connection
+        .exchange(&query(SELECT, One, BOUND, b"1s"))
+        .await?;
     expect_in_receipt(&valid, r#""outcome":"ok""#)
 }
