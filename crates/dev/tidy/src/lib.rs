@@ -3,6 +3,7 @@
 //! | Module | Reports |
 //! |---|---|
 //! | [`dependencies`] | a dependency on a higher layer, RocksDB outside its crate, a crate without the shared lints |
+//! | [`bugs`] | a `ProtocolBug` that no test turns on |
 //! | [`features`] | a Cargo feature that could change the server |
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
 //! | [`methods`] | too many methods on a type of the node, or a `Deref` to its context |
@@ -16,6 +17,7 @@
 //! them, so start reading there. The binary prints the findings, and the test `tests/repository.rs` runs the same
 //! checks, so `cargo test` and `cargo run -p quorate-tidy` always agree.
 
+pub mod bugs;
 pub mod dependencies;
 pub mod documents;
 pub mod features;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::bugs::Bugs;
 use crate::invariants::Invariants;
 use crate::{Finding, dependencies, documents, features, layers, lengths, methods, sources, steps};
 
@@ -38,6 +39,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     check_packages(top, &mut report)?;
     let mut in_code: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut in_document = BTreeSet::new();
+    let mut bugs = Bugs::default();
     let mut invariants = Invariants::default();
     let mut lengths = Lengths::default();
     let mut methods = methods::Methods::default();
@@ -63,11 +65,13 @@ pub fn check(top: &Path) -> Result<Report, String> {
             for step in steps::marked_in_code(&text) {
                 in_code.entry(step).or_default().push(place.clone());
             }
+            bugs.add(&place, &text);
             invariants.add(&place, &text);
             lengths.add(&place, &text);
             methods.add(&place, &text);
         }
     }
+    report.findings.extend(bugs.check());
     report.findings.extend(invariants.check());
     report.findings.extend(methods.check());
     report.notes.extend(steps::compare(&in_code, &in_document));
