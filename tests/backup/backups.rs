@@ -4,7 +4,7 @@ use crate::repository::TestRepository;
 use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency::{All, One, Quorum};
-use quorate_tests::{copy_directory, old_release, until, with_cluster};
+use quorate_tests::{copy_directory, fails_with, old_release, until, with_cluster};
 use std::fs;
 use std::path::Path;
 
@@ -76,7 +76,10 @@ fn a_bad_object_or_key_fails_by_name_and_publishes_nothing() -> anyhow::Result<(
         fs::write(&path, bytes)?;
         admin_fails(cluster, "backup verify main --deep", &name).await?;
         admin_fails(cluster, "restore main shop --as copy", &name).await?;
-        ensure!(cql(cluster, "SELECT * FROM copy.items").await.is_err());
+        fails_with(
+            cql(cluster, "SELECT * FROM copy.items").await,
+            "does not exist",
+        )?;
         ensure!(
             cluster
                 .metric(

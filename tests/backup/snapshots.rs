@@ -3,7 +3,7 @@
 use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
 use anyhow::ensure;
 use quorate_client::proto::Consistency::{One, Quorum};
-use quorate_tests::{until, with_cluster};
+use quorate_tests::{fails_with, until, with_cluster};
 
 #[test]
 fn a_dropped_keyspace_returns_after_a_node_has_joined_and_another_has_left() -> anyhow::Result<()> {
@@ -50,7 +50,10 @@ fn a_restore_waits_for_a_node_that_missed_the_rows_and_the_drop() -> anyhow::Res
                 .to_string()
                 .contains("which is down")
         );
-        ensure!(cql(cluster, "SELECT * FROM shop.hits").await.is_err());
+        fails_with(
+            cql(cluster, "SELECT * FROM shop.hits").await,
+            "does not exist",
+        )?;
 
         cluster.kill_all()?;
         (1..=3).try_for_each(|number| cluster.start(number))?;
@@ -85,7 +88,10 @@ fn a_snapshot_restores_under_another_name_or_replaces_the_live_table() -> anyhow
             "restore --snapshot nightly shop --as copy --dry-run",
         )
         .await?;
-        ensure!(cql(cluster, "SELECT * FROM copy.hits").await.is_err());
+        fails_with(
+            cql(cluster, "SELECT * FROM copy.hits").await,
+            "does not exist",
+        )?;
         admin(cluster, "restore --snapshot nightly shop --as copy").await?;
         admin_fails(cluster, "undrop shop.items", "--replace").await?;
         admin(cluster, "undrop shop.items --replace").await?;

@@ -5,7 +5,7 @@ use anyhow::{Context, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::Consistency;
 use quorate_client::{Client, RequestOptions};
-use quorate_tests::{Cluster, Setup, integer, text, until, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with, integer, text, until, with_cluster};
 use std::time::Duration;
 
 const WRITES: i32 = 10_000;
@@ -153,7 +153,7 @@ fn oversized_write_does_not_block_later_hints() -> anyhow::Result<()> {
         let huge = "INSERT INTO shop.carts (user, note) VALUES (?, ?)";
         let values = vec![integer(1), text("x".repeat(20 << 20))];
         let refused = coordinator.execute(huge, values, Consistency::Quorum).await;
-        ensure!(refused.is_err(), "20 MiB were written");
+        fails_with(refused, "oversized mutation")?;
 
         cluster.kill(3)?;
         cluster.wait_until_ready().await?;

@@ -3,7 +3,7 @@
 use crate::KEYSPACE;
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency::{Any, One, Quorum};
-use quorate_tests::{Cluster, Setup, integer, rows_of, until, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with, integer, rows_of, until, with_cluster};
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -91,15 +91,8 @@ fn smaller_read_quorum_finds_writes_that_one_replica_acknowledged() -> anyhow::R
             let first = cluster.direct(1)?;
             cluster.kill(3)?;
             cluster.wait_until_ready().await?;
-            let refused = first
-                .execute(&alter(1), vec![], One)
-                .await
-                .err()
-                .context("ALTER succeeded")?;
-            ensure!(
-                refused.to_string().contains("must be repaired first"),
-                "{refused}"
-            );
+            let refused = first.execute(&alter(1), vec![], One).await;
+            fails_with(refused, "must be repaired first")?;
             for text in [
                 SELECT,
                 "TRUNCATE shop.carts",

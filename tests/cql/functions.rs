@@ -8,7 +8,8 @@ use futures_util::future::join_all;
 use quorate_client::proto::Consistency;
 use quorate_client::{Operation, Query, RequestOptions};
 use quorate_tests::{
-    Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, rows_of, with_cluster,
+    Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, fails_with_any, integer, rows_of,
+    with_cluster,
 };
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
@@ -48,17 +49,6 @@ fn function(code: &str) -> anyhow::Result<String> {
 async fn session(cluster: &Cluster, role: &str, password: &str) -> anyhow::Result<Session> {
     let builder = SessionBuilder::new().known_node(format!("{}:9042", cluster.host(1)));
     Ok(Box::pin(builder.user(role, password).build()).await?)
-}
-
-#[track_caller]
-fn is_refused<T, E: std::fmt::Display>(answer: Result<T, E>, why: &str) {
-    let message = answer.err().map(|error| error.to_string());
-    assert!(
-        message
-            .as_ref()
-            .is_some_and(|message| message.contains(why)),
-        "{message:?}"
-    );
 }
 
 #[test]
@@ -101,7 +91,7 @@ fn functions_run_on_the_coordinator_and_survive_a_restart() -> anyhow::Result<()
             "DELETE FROM shop.t WHERE k = f(1, 1)",
             &function(ADDS)?,
         ] {
-            is_refused(ask(2, text).await, "user_functions = true");
+            fails_with(ask(2, text).await, "user_functions = true")?;
         }
         ask(2, "DROP AGGREGATE shop.total").await?;
         Ok(())
@@ -167,10 +157,10 @@ fn prepared_calls_use_current_permissions_and_function_definition() -> anyhow::R
             anyhow::Ok(rows.into_rows_result()?.single_row::<(i32,)>()?.0)
         };
         assert_eq!(ask().await?, 15);
-        is_refused(
+        fails_with(
             ann.query_unpaged(function(MULTIPLIES)?, ()).await,
             "no ALTER permission",
-        );
+        )?;
         root.query_unpaged(function(MULTIPLIES)?, ()).await?;
         assert_eq!(ask().await?, 30);
         let local = "SELECT shop.f(6, 7) FROM system.local";
@@ -179,13 +169,13 @@ fn prepared_calls_use_current_permissions_and_function_definition() -> anyhow::R
 
         root.query_unpaged("REVOKE EXECUTE ON FUNCTION shop.f (int, int) FROM ann", ())
             .await?;
-        is_refused(ask().await, "no EXECUTE permission");
-        is_refused(
+        fails_with(ask().await, "no EXECUTE permission")?;
+        fails_with(
             ann.batch(&batch, ((1, 2), (2, 4))).await,
             "no EXECUTE permission",
-        );
+        )?;
         root.query_unpaged("DROP FUNCTION shop.f", ()).await?;
-        is_refused(ask().await, "Unknown function");
+        fails_with(ask().await, "Unknown function")?;
         Ok(())
     })
 }
@@ -205,17 +195,18 @@ fn endless_functions_fail_without_blocking_other_requests() -> anyhow::Result<()
             client.execute(text, ()).await?;
         }
         let broken = function(ADDS)?.replace("shop.f ", "shop.g ");
-        is_refused(client.execute(&broken, ()).await, "does not export `g(");
+        fails_with(client.execute(&broken, ()).await, "does not export `g(")?;
         let direct = cluster.direct(1)?;
         let ask = async |text: &str| direct.execute(text, Vec::new(), Consistency::One).await;
         let endless = "SELECT f(v, v) FROM shop.t WHERE k = 1";
-        is_refused(ask(endless).await, "instruction limit for one call");
+        fails_with(ask(endless).await, "instruction limit for one call")?;
 
         // If functions ran on the request thread, only one plain request would complete per round of function
         // calls.
         let (failed, mut plain) = (Cell::new(0), 0);
         let flood = join_all((0..16).map(async |_| {
-            assert!(ask(endless).await.is_err());
+            let expected = ["instruction limit", "timed out"];
+            fails_with_any(ask(endless).await, &expected).unwrap();
             failed.set(failed.get() + 1);
         }));
         let meanwhile = async {

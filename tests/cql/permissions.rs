@@ -4,12 +4,11 @@ use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_tests::proto::load_cell::{Element, ExpectedCounter};
 use quorate_tests::proto::{Consistency, LoadCell, LoadRequest, LoadRow};
-use quorate_tests::{Cluster, Direct, Setup, integer, text, with_cluster};
+use quorate_tests::{Cluster, Direct, Setup, fails_with, integer, text, with_cluster};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Statement;
 use scylla::statement::batch::Batch;
-use std::fmt::{Debug, Display};
 
 const PASSWORD: &str = "differential";
 /// The password's hash at bcrypt's lowest cost.
@@ -47,15 +46,6 @@ fn direct_as(cluster: &Cluster, number: u8, role: &str) -> anyhow::Result<Direct
         &cluster.client_address(number)?,
         Access::default().credentials(role, PASSWORD)?,
     )
-}
-
-fn fails_with(result: Result<impl Debug, impl Display>, expected: &str) -> anyhow::Result<()> {
-    let result = result.map_err(|error| error.to_string());
-    ensure!(
-        result.as_ref().is_err_and(|error| error.contains(expected)),
-        "expected {expected}: {result:?}"
-    );
-    Ok(())
 }
 
 #[test]

@@ -3,7 +3,9 @@
 use anyhow::{Context, ensure};
 use quorate_client::{Access, Batch};
 use quorate_tests::proto::{Consistency, FlushRequest};
-use quorate_tests::{Cluster, Direct, Refusal, SUPERUSER, Setup, rows_of, until, with_cluster};
+use quorate_tests::{
+    Cluster, Direct, Refusal, SUPERUSER, Setup, fails_with, rows_of, until, with_cluster,
+};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -81,13 +83,15 @@ fn audit_log_shows_who_dropped_a_table() -> anyhow::Result<()> {
         client
             .batch(batch.prepared(&insert, (1,)).prepared(&insert, (2,)))
             .await?;
-        ensure!(client.execute("CREATE ROLE deploy", ()).await.is_err());
+        fails_with(
+            client.execute("CREATE ROLE deploy", ()).await,
+            "deploy already exists",
+        )?;
         for role in ["deploy", "unknown"] {
-            ensure!(
-                run(&connect(cluster, role, "wrong")?, "USE shop")
-                    .await
-                    .is_err()
-            );
+            fails_with(
+                run(&connect(cluster, role, "wrong")?, "USE shop").await,
+                "password are incorrect",
+            )?;
         }
         let deploy = connect(cluster, "deploy", "secret")?;
         run(&deploy, "DROP TABLE shop.items").await?;
@@ -95,7 +99,7 @@ fn audit_log_shows_who_dropped_a_table() -> anyhow::Result<()> {
             "DROP TABLE shop.orders",
             &format!("LIST ROLES OF {SUPERUSER}"),
         ] {
-            ensure!(run(&deploy, denied).await.is_err(), "{denied}");
+            fails_with(run(&deploy, denied).await, "PermissionDenied")?;
         }
         cluster.stop(1).await?;
 
@@ -158,7 +162,7 @@ fn monitor_role_gets_only_the_read_only_admin_methods() -> anyhow::Result<()> {
         run(&superuser, KEYSPACE).await?;
         run(&superuser, "CREATE TABLE shop.items (id int PRIMARY KEY)").await?;
         let mut oncall = connect(cluster, "oncall", "secret")?;
-        ensure!(oncall.status().await.is_err());
+        fails_with(oncall.status().await, "Only superusers")?;
         run(&superuser, "GRANT monitors TO oncall").await?;
         oncall.status().await?;
         let flushed = oncall.admin.flush(FlushRequest::default()).await;
@@ -173,7 +177,7 @@ fn monitor_role_gets_only_the_read_only_admin_methods() -> anyhow::Result<()> {
                 .contains(&format!(r#"slow_query_ms to 100" role="{SUPERUSER}""#))
         );
         run(&superuser, "REVOKE monitors FROM oncall").await?;
-        ensure!(oncall.status().await.is_err());
+        fails_with(oncall.status().await, "Only superusers")?;
         cluster.stop(1).await?;
 
         let records = json_lines(&cluster.data_directory(1)?.join("audit.jsonl"))?;
@@ -250,14 +254,8 @@ fn audited_statements_are_refused_while_the_audit_log_cannot_be_written() -> any
         })
         .await?;
 
-        let refusal = run(&node, "DROP TABLE shop.items")
-            .await
-            .err()
-            .context("the table was dropped")?;
-        ensure!(
-            refusal.message.contains("cannot write its audit log"),
-            "{refusal}"
-        );
+        let refused = run(&node, "DROP TABLE shop.items").await;
+        fails_with(refused, "cannot write its audit log")?;
         run(&node, "SELECT * FROM shop.items").await?;
         ensure!(
             cluster

@@ -2,7 +2,9 @@
 
 use anyhow::ensure;
 use quorate_tests::proto::Consistency;
-use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program, until, with_cluster};
+use quorate_tests::{
+    Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, program, until, with_cluster,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -151,7 +153,7 @@ fn bundle_and_monitor_role_get_no_keys_literals_or_passwords() -> anyhow::Result
         )
         .await?;
         let invalid = execute(cluster, &format!("SELECT '{MARKER}' '{MARKER}'")).await;
-        ensure!(invalid.is_err());
+        fails_with(invalid, "InvalidArgument 0x2000")?;
 
         let watcher = ("watcher", MARKER);
         let directory = tempfile::tempdir()?;

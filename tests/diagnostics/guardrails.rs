@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Direct, Setup, until, with_cluster};
+use quorate_tests::{Cluster, Direct, Setup, fails_with, until, with_cluster};
 use std::time::Duration;
 
 const KEYSPACE: &str =
@@ -23,14 +23,6 @@ async fn run(cluster: &Cluster, number: u8, cql: &str) -> anyhow::Result<String>
 
 async fn set(cluster: &Cluster, name: &str, value: &str) -> anyhow::Result<String> {
     cluster.admin(1, &["settings", "set", name, value]).await
-}
-
-fn fails_with(answer: anyhow::Result<String>, expected: &str) -> anyhow::Result<()> {
-    let error = answer
-        .err()
-        .with_context(|| format!("no error: {expected}"))?;
-    ensure!(format!("{error:#}").contains(expected), "{error:#}");
-    Ok(())
 }
 
 #[test]

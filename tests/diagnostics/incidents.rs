@@ -7,7 +7,7 @@ use quorate_diagnostics::Report;
 use quorate_diagnostics::doctor::{self, Finding};
 use quorate_node::metrics::catalogue::ALERTS;
 use quorate_tests::proto::Consistency;
-use quorate_tests::{Cluster, Setup, preloading_program, program, until, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with, preloading_program, program, until, with_cluster};
 use std::fs;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -290,10 +290,7 @@ fn paused_node_is_healthy_in_no_view_and_reports_its_pause() -> anyhow::Result<(
                     == 0
             );
             let doctor = cluster.admin(2, &["doctor"]).await;
-            ensure!(
-                format!("{doctor:?}").contains("[node_silent]") && doctor.is_err(),
-                "{doctor:?}"
-            );
+            fails_with(doctor, "[node_silent]")?;
             until("status marks the node", TWO_MINUTES, async || {
                 let status = cluster.admin(1, &["status"]).await?;
                 ensure!(

@@ -1,11 +1,13 @@
 //! The contents of the logs: no client data, no control characters, and the client's trace context.
 
 use crate::audit::json_lines;
-use anyhow::{Context, ensure};
-use quorate_client::{Access, Batch, ConsistencyLevel, Query};
+use anyhow::{Context, bail, ensure};
+use quorate_client::{Access, Batch, ClientError, ConsistencyLevel, Failure, Query, RequestError};
 use quorate_frame::RequestFrame;
 use quorate_tests::native::{self, Native};
-use quorate_tests::{Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup, proto, with_cluster};
+use quorate_tests::{
+    Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, proto, with_cluster,
+};
 use serde_json::Value;
 use std::fs;
 
@@ -89,17 +91,16 @@ async fn send_markers(cluster: &mut Cluster) -> anyhow::Result<()> {
             .context(statement)?;
     }
     for statement in INVALID {
-        ensure!(
-            client
-                .send(Query::new(statement).traceparent(&header))
-                .await
-                .is_err(),
-            "{statement}"
-        );
-        ensure!(
-            native.execute(&traced(statement, &header)).await.is_err(),
-            "{statement}"
-        );
+        let result = client
+            .send(Query::new(statement).traceparent(&header))
+            .await;
+        let Err(ClientError::Request(
+            RequestError::Syntax(message) | RequestError::Invalid(message),
+        )) = result.as_ref().map_err(Failure::error)
+        else {
+            bail!("{statement}: {result:?}");
+        };
+        fails_with(native.execute(&traced(statement, &header)).await, message)?;
     }
     let insert = client
         .prepare("INSERT INTO shop.t (k, c) VALUES (?, 'canary')")
@@ -114,7 +115,11 @@ async fn send_markers(cluster: &mut Cluster) -> anyhow::Result<()> {
         .statement("DELETE FROM shop.t WHERE k = 'canary3'", ());
     client.send(batch.traceparent(&header)).await?;
     // A role without permissions, a wrong password, and a password in place of the name.
-    for (role, password) in [("app", MARKER), ("app", "canary2"), (MARKER, "app")] {
+    for (role, password, expected) in [
+        ("app", MARKER, "PermissionDenied"),
+        ("app", "canary2", "Unauthenticated"),
+        (MARKER, "app", "Unauthenticated"),
+    ] {
         let node = Direct::new(
             &cluster.client_address(1)?,
             Access::default().credentials(role, password)?,
@@ -124,13 +129,13 @@ async fn send_markers(cluster: &mut Cluster) -> anyhow::Result<()> {
             Vec::new(),
             proto::Consistency::One,
         );
-        ensure!(denied.await.is_err());
+        fails_with(denied.await, expected)?;
     }
     cluster
         .admin(1, &["getendpoints", "shop", "t", MARKER])
         .await?;
     let not_live = ["settings", "set", "internode_secret", MARKER];
-    ensure!(cluster.admin(1, &not_live).await.is_err());
+    fails_with(cluster.admin(1, &not_live).await, "is not a live setting")?;
     Ok(())
 }
 

@@ -4,7 +4,9 @@ use crate::fencing::{host_id, until_logged};
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
 use quorate_client::proto::Consistency::{All, One, Quorum};
-use quorate_tests::{Cluster, Random, Setup, paths_below, preloading_program, until, with_cluster};
+use quorate_tests::{
+    Cluster, Random, Setup, fails_with, paths_below, preloading_program, until, with_cluster,
+};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -214,16 +216,7 @@ fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
 
 async fn expect_no_quorum(cluster: &Cluster, number: u8) -> anyhow::Result<()> {
     let read = run(cluster, number, "SELECT k FROM shop.logs", Quorum).await;
-    let error = format!(
-        "{:#}",
-        read.err()
-            .context("a fenced replica counted towards a quorum")?
-    );
-    ensure!(
-        error.contains("Cannot achieve consistency level"),
-        "{error}"
-    );
-    Ok(())
+    fails_with(read, "Cannot achieve consistency level")
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Random, Setup, copy_directory, until, with_cluster};
+use quorate_tests::{
+    Cluster, Random, Setup, copy_directory, fails_with, fails_with_any, until, with_cluster,
+};
 use std::fs;
 use std::time::Duration;
 use uuid::Uuid;
@@ -10,6 +12,26 @@ use uuid::Uuid;
 const ROWS: usize = 100;
 const WITHIN: Duration = Duration::from_mins(1);
 const FENCED: &str = "quorate_condition{condition=\"fenced\"}";
+
+/// The errors of a request that lacks replicas. They depend on how much its coordinator knows yet.
+const NO_QUORUM: [&str; 6] = [
+    "Cannot achieve consistency level",
+    "Operation failed",
+    "Operation timed out",
+    "CAS operation",
+    STARTING,
+    BOOTSTRAPPING,
+];
+/// The same for a schema change.
+const NO_METADATA_MAJORITY: [&str; 5] = [
+    "has no majority",
+    "has just restarted",
+    "the change timed out",
+    STARTING,
+    BOOTSTRAPPING,
+];
+const STARTING: &str = "cannot serve requests yet";
+const BOOTSTRAPPING: &str = "Unavailable 0x1002";
 
 /// Three nodes without hints, so that only recovery can restore a write.
 fn setup() -> Setup {
@@ -78,16 +100,15 @@ async fn expect_no_quorum(cluster: &Cluster) -> anyhow::Result<()> {
     })
     .await?;
     let stale = count(cluster, 2, Consistency::Quorum).await;
-    ensure!(stale.is_err(), "a quorum read returned {stale:?} rows");
+    fails_with_any(stale, &NO_QUORUM)?;
     let (node, steal) = (
         cluster.direct(2)?,
         "INSERT INTO shop.locks (k, owner) VALUES (0, 'bob') IF NOT EXISTS",
     );
-    ensure!(
-        node.execute(steal, Vec::new(), Consistency::Quorum)
-            .await
-            .is_err()
-    );
+    fails_with_any(
+        node.execute(steal, Vec::new(), Consistency::Quorum).await,
+        &NO_QUORUM,
+    )?;
     let (status, reason) = cluster.page(3, "/ready").await?;
     ensure!(status == 503 && reason.contains("fenced"), "{reason}");
     ensure!(cluster.metric(3, FENCED).await? > 0.0);
@@ -141,7 +162,7 @@ fn a_restored_copy_is_fenced_until_it_has_repaired_itself() -> anyhow::Result<()
             "CREATE TABLE shop.second (k int PRIMARY KEY)",
         );
         let forked = node.execute(create, Vec::new(), Consistency::One).await;
-        ensure!(forked.is_err(), "two entries were decided for one epoch");
+        fails_with_any(forked, &NO_METADATA_MAJORITY)?;
 
         cluster.start(1)?;
         cluster.wait_until_ready().await?;
@@ -322,7 +343,7 @@ fn a_table_with_a_corrupt_file_is_rebuilt_from_the_other_replicas() -> anyhow::R
         cluster.start(3)?;
         cluster.wait_until_ready().await?;
 
-        ensure!(count(cluster, 1, Consistency::All).await.is_err());
+        fails_with_any(count(cluster, 1, Consistency::All).await, &NO_QUORUM)?;
         expect_recovery(cluster).await?;
         assert_eq!(
             fs::read_dir(cluster.data_directory(3)?.join("quarantine"))?.count(),
@@ -422,16 +443,7 @@ fn a_joining_node_answers_operators_but_not_applications() -> anyhow::Result<()>
                 .await?
                 .contains(&running)
         );
-        let refusal = cluster
-            .direct(joining)?
-            .snapshot()
-            .await
-            .err()
-            .context("the node serves drivers")?;
-        ensure!(
-            format!("{refusal:#}").contains("cannot serve requests yet"),
-            "{refusal:#}"
-        );
+        fails_with(cluster.direct(joining)?.snapshot().await, STARTING)?;
         cluster.kill(joining)
     })
 }

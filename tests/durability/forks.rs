@@ -2,8 +2,7 @@
 
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, copy_directory, paths_below, until, with_cluster};
-use std::fmt::Debug;
+use quorate_tests::{Cluster, Setup, copy_directory, fails_with, paths_below, until, with_cluster};
 use std::fs;
 use std::time::Duration;
 use uuid::Uuid;
@@ -36,15 +35,6 @@ async fn count(cluster: &Cluster, rows: &str) -> anyhow::Result<usize> {
         .read_all_pages(&select, Consistency::All, 100)
         .await?
         .len())
-}
-
-fn fails_with(outcome: anyhow::Result<impl Debug>, text: &str) -> anyhow::Result<()> {
-    let outcome = outcome.map_err(|error| format!("{error:#}"));
-    ensure!(
-        outcome.as_ref().is_err_and(|error| error.contains(text)),
-        "expected '{text}', got {outcome:?}"
-    );
-    Ok(())
 }
 
 /// Leaves all nodes stopped, and nodes 2 and 3 with copies that lack a column and some rows. Returns the host id of node 1.

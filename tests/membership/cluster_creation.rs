@@ -3,7 +3,7 @@
 use crate::KEYSPACE;
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, integer, until, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with, integer, until, with_cluster};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -58,7 +58,10 @@ fn seed_that_lost_its_disk_does_not_create_a_second_cluster() -> anyhow::Result<
         std::fs::remove_dir_all(cluster.data_directory(1)?)?;
         cluster.start(1)?;
         wait_for_log(cluster, 1, "no cluster found yet").await?;
-        ensure!(cluster.direct(1)?.status().await.is_err(), "it serves");
+        fails_with(
+            cluster.direct(1)?.status().await,
+            "cannot serve requests yet",
+        )?;
 
         cluster.start(2)?;
         cluster.start(3)?;

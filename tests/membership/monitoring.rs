@@ -5,7 +5,8 @@ use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
 use quorate_node::metrics::catalogue::{ALERTS, CATALOGUE};
 use quorate_tests::{
-    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster,
+    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, until,
+    with_cluster,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -210,7 +211,7 @@ async fn exercise_backups(
     )
     .await?;
     std::fs::remove_dir_all(repository.join("data"))?;
-    ensure!(admin(cluster, "backup verify main").await.is_err());
+    fails_with(admin(cluster, "backup verify main").await, "is missing")?;
     seen.until(
         cluster,
         1,
@@ -483,7 +484,7 @@ mod real_time {
             let node = cluster.direct(1)?;
             let write = "INSERT INTO shop.log (k, v) VALUES (-1, -1)";
             let refused = node.execute(write, Vec::new(), Consistency::Quorum).await;
-            ensure!(refused.is_err(), "two of three replicas are down");
+            fails_with(refused, "Cannot achieve consistency level")?;
             let unavailable = "operation=\"write\",level=\"QUORUM\",result=\"unavailable\"} 1";
             seen.until(cluster, 1, unavailable).await?;
             for number in [2, 3] {

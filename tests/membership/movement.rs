@@ -4,7 +4,7 @@ use crate::KEYSPACE;
 use crate::load::Load;
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, until, wire, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with, fails_with_any, until, wire, with_cluster};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use uuid::Uuid;
@@ -276,7 +276,7 @@ fn movement_can_be_paused_and_resumed() -> anyhow::Result<()> {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let plan = cluster.admin(1, &["plan", "leave"]).await;
-        ensure!(plan.is_err(), "three replicas need three nodes");
+        fails_with(plan, "only 2 nodes would remain")?;
         let new = cluster.add()?;
         pause_at_once(cluster, 1).await?;
         load.wait_for_requests(300).await?;
@@ -314,9 +314,9 @@ fn rebalance_and_rack_change_succeed_under_load() -> anyhow::Result<()> {
         let begin: Vec<&str> = begin.context("it says how")?.split_whitespace().collect();
         cluster.admin(1, &begin).await?;
         let again = cluster.admin(1, &begin).await;
-        ensure!(again.is_err(), "the layout has changed since");
+        fails_with(again, "the plan is out of date")?;
         let even = cluster.admin(3, &["plan", "rebalance"]).await;
-        ensure!(even.is_err(), "it is even now");
+        fails_with(even, "already as balanced")?;
         cluster.admin(3, &["apply", "rack", "cellar"]).await?;
         cluster.wait_until_ready().await?;
         let status = cluster.admin(1, &["status"]).await?;
@@ -389,7 +389,7 @@ fn recover_restores_metadata_after_losing_a_majority() -> anyhow::Result<()> {
         ];
         let recover = ["recover", ids[0].as_str(), ids[1].as_str()];
         let refused = cluster.admin(left, &recover).await;
-        ensure!(refused.is_err(), "they are up");
+        fails_with(refused, "cannot be declared lost")?;
         for number in lost {
             cluster.kill(number)?;
         }
@@ -400,7 +400,10 @@ fn recover_restores_metadata_after_losing_a_majority() -> anyhow::Result<()> {
             );
             asked.execute(&create, Vec::new(), Consistency::One).await
         };
-        ensure!(create("before").await.is_err(), "nobody can decide");
+        fails_with_any(
+            create("before").await,
+            &["has no majority", "the change timed out"],
+        )?;
         until(
             "they are thought dead",
             Duration::from_mins(4),

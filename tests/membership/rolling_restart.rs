@@ -2,7 +2,7 @@
 
 use crate::load::Load;
 use anyhow::ensure;
-use quorate_tests::{Cluster, Setup, until, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with_any, until, with_cluster};
 use std::time::Duration;
 
 /// Keeps the cluster under load while each node in turn is taken down by `leave` and restarted.
@@ -74,7 +74,7 @@ fn admin_rolling_restart_restarts_every_node() -> anyhow::Result<()> {
         // A drained node still responds to admin commands and exits cleanly.
         cluster.admin(3, &["drain"]).await?;
         let refused = cluster.admin(1, &["restart", "--rolling"]).await;
-        ensure!(refused.is_err(), "one is down");
+        fails_with_any(refused, &["if another node stops", "is not ready"])?;
         cluster.stop(3).await?;
         load.end().await?;
         Ok(())

@@ -1,10 +1,10 @@
 //! Tests node startup. A node that cannot start reports the reason and does not affect the cluster.
 
 use crate::KEYSPACE;
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use quorate_client::proto::Consistency;
 use quorate_client::{Access, Client, ClientError, RequestError};
-use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster};
+use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, until, with_cluster};
 use std::time::{Duration, Instant};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -30,9 +30,7 @@ fn unreachable_node_does_not_join_and_reports_why() -> anyhow::Result<()> {
             let begun = Instant::now();
             let refused = cluster.direct(number)?.status().await;
             ensure!(begun.elapsed() < Duration::from_secs(2), "it answers late");
-            let refused = refused.err().context("it serves")?;
-            ensure!(format!("{refused:#}").contains(reason), "{refused:#}");
-            Ok(())
+            fails_with(refused, reason)
         })
         .await?;
         for service in ["", "quorate.v1.Quorate"] {

@@ -5,10 +5,11 @@ mod proxy;
 pub(crate) use proxy::{Fault, Proxy};
 
 use crate::support::{Importer, TIMEOUT, execute, native_address, with_pair};
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use quorate_cassandra::{Config, ErrorKind, PageRequest, Session, Statement};
 use quorate_tests::{
-    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster,
+    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, until,
+    with_cluster,
 };
 use quorate_types::{ConsistencyLevel, Token};
 use tokio::net::TcpStream;
@@ -96,12 +97,7 @@ fn source_errors_are_classified_and_the_session_recovers() -> anyhow::Result<()>
         proxy.redirect(native_address(other).parse()?);
         proxy.script(|_| Fault::Cut);
         assert_eq!(count(&request).await, Err(ErrorKind::Connection));
-        let error = session
-            .page(&statement, &request)
-            .await
-            .err()
-            .context("read another cluster")?;
-        ensure!(error.message.contains("not a member"), "{error}");
+        fails_with(session.page(&statement, &request).await, "not a member")?;
         assert_eq!(proxy.executions(), 1);
         Ok(())
     })
@@ -127,7 +123,10 @@ fn reads_use_discovered_replicas_and_outlive_the_contact_point() -> anyhow::Resu
             Ok(())
         })
         .await?;
-        assert!(confined.query_node(1, "SELECT k FROM ks.t").await.is_err());
+        fails_with(
+            confined.query_node(1, "SELECT k FROM ks.t").await,
+            "not a contact point",
+        )?;
         source.kill(1)?;
         assert_eq!(session.execute(&statement, Vec::new()).await?.rows.len(), 2);
         Ok(())

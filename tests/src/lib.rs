@@ -15,6 +15,7 @@
 mod admission;
 mod cluster;
 mod direct;
+mod errors;
 mod files;
 pub mod http;
 pub mod native;
@@ -24,6 +25,7 @@ mod security;
 
 pub use cluster::{Cluster, Setup, with_cluster};
 pub use direct::{Direct, Refusal, integer, rows_of, text, wire};
+pub use errors::{fails_with, fails_with_any};
 pub use files::{copy_directory, paths_below};
 pub use preload::preloading_program;
 pub use quorate_client::proto;

@@ -5,7 +5,7 @@ use anyhow::ensure;
 use quorate_client::Access;
 use quorate_harness::NATIVE_PORT;
 use quorate_tests::native::{Native, OPTIONS, RESULT, frame, query, startup};
-use quorate_tests::{Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup};
+use quorate_tests::{Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -66,12 +66,7 @@ fn grpc_on_the_native_port_gets_an_error_and_is_not_buffered() -> anyhow::Result
     with_abuse(Setup::nodes(1), async |cluster| {
         let native = format!("{}:{NATIVE_PORT}", cluster.host(1));
         let refused = Direct::new(&native, Access::default())?.status().await;
-        let refused = refused.err().map(|error| format!("{error:#}"));
-        let refused = refused.unwrap_or_default();
-        ensure!(
-            refused.contains("serves the CQL native protocol"),
-            "{refused}"
-        );
+        fails_with(refused, "serves the CQL native protocol")?;
         let before = cluster.resident_bytes(1)?;
         let (bytes, mut held) = (endless_headers(), Vec::new());
         let mut most = before;

@@ -13,6 +13,8 @@ use uuid::Uuid;
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
 /// Requests the metadata snapshot, as a joining node would. It contains all password hashes.
+///
+/// The inner error is a rejection. A timeout or a lost connection is an outer error.
 async fn request_metadata_snapshot(
     cluster: &Cluster,
     secret: Option<&str>,
@@ -38,9 +40,17 @@ async fn request_metadata_snapshot(
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };
+    let mut suspicions = peers.suspicions();
     let timeout = Duration::from_secs(10);
     let asked = peers.call(&to, header, timeout, PeerRequest::MetadataSnapshot);
-    Ok(asked.await.map(|answer| answer.reply))
+    let answer = asked.await.map(|answer| answer.reply);
+    if let Err(error) = &answer {
+        ensure!(*error != CallError::TimedOut, "{error}");
+        // The channel closes when the stream has ended. Only a rejection raises no suspicion.
+        drop(peers);
+        ensure!(suspicions.recv().await.is_none(), "not rejected: {error}");
+    }
+    Ok(answer)
 }
 
 #[test]

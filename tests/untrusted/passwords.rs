@@ -4,7 +4,7 @@ use crate::harness::{EVE, EVES_PASSWORD, with_abuse};
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
 use quorate_tests::native::{ERROR, Native, RESULT, query};
-use quorate_tests::{Cluster, Setup, until};
+use quorate_tests::{Cluster, Setup, fails_with, until};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -73,7 +73,10 @@ fn recreated_role_does_not_inherit_old_connections() -> anyhow::Result<()> {
         ensure!(!may_read(&mut old).await?, "the dropped role reads on");
         let mut new = Native::log_in(&host, EVE, "a pear").await?;
         ensure!(may_read(&mut new).await?);
-        ensure!(Native::log_in(&host, EVE, EVES_PASSWORD).await.is_err());
+        fails_with(
+            Native::log_in(&host, EVE, EVES_PASSWORD).await,
+            "password are incorrect",
+        )?;
         Ok((old, new))
     })
 }

@@ -106,6 +106,7 @@ pub(super) async fn check_unavailable(cluster: &mut Cluster) -> anyhow::Result<(
         .await;
     let failure = result.err().context("a write at ALL succeeded")?;
     ensure!(failure.outcome() == Outcome::Failed, "{failure:?}");
+    ensure!(failure.to_string().contains("Cannot achieve"), "{failure}");
 
     let bounded = Query::new(SELECT)
         .consistency(One)

@@ -221,7 +221,11 @@ async fn mismatched_secret_is_rejected() {
         [None, Some("open sesame")],
     ] {
         let (node, to, peers) = start_with(secrets).await;
-        assert!(read(&peers, &to, 5).await.is_err(), "{secrets:?}");
+        let mut suspicions = peers.suspicions();
+        let outcome = read(&peers, &to, 5).await;
+        assert_eq!(outcome, Err(CallError::Unreachable), "{secrets:?}");
+        // Unlike a lost connection, a rejection raises no suspicion.
+        assert_eq!(suspicions.try_recv().ok(), None, "{secrets:?}");
         assert_eq!(node.handled.load(Ordering::Relaxed), 0, "{secrets:?}");
     }
 }

@@ -193,7 +193,8 @@ async fn changed_files_are_used_by_new_connections_only() {
     issue(directory.path(), &theirs, "127.0.0.1", false);
     reload().await;
     assert_eq!(handshake(&server, &untrusted).await, (Ok(()), Ok(())));
-    assert!(handshake(&server, &trusted).await.1.is_err());
+    let refused = handshake(&server, &trusted).await.1.unwrap_err();
+    assert!(refused.contains("UnknownIssuer"), "{refused}");
     // The existing connection still works: the HTTP/2 preface arrives.
     let mut preface = [0; 24];
     before.read_exact(&mut preface).await.unwrap();
