@@ -53,7 +53,7 @@ pub enum AdmissionError {
     )]
     ClientCertificate,
     /// The caller's certificate lacks the name that every node certificate must have.
-    #[error("the connecting node's certificate is not valid for {name} (node_certificate_name)")]
+    #[error("the connecting node's certificate is not valid for {name} (internode_tls_name)")]
     CertificateName {
         /// The required name.
         name: String,
