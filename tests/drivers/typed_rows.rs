@@ -152,7 +152,7 @@ fn node_refuses_values_that_were_bound_before_two_fields_swapped_names() -> anyh
             };
             [
                 service.clone().execute(execute).await,
-                service.clone().batch(batch).await,
+                service.clone().execute_batch(batch).await,
             ]
             .map(|result| result.err().map(|status| status.code()))
         };
