@@ -93,7 +93,8 @@ compare: rocksdb ## Quorate and Cassandra under the same requests (about 90 minu
 	@scripts/setup.sh latte
 	@$(RELEASE_STEP) cargo build --release -p quorate
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
-		cargo bench --profile dev -p quorate-benches --bench compare'
+		cargo bench --profile dev --config profile.dev.package.quorate-benches.opt-level=2 \
+		--workspace --bench compare -- $(SECTIONS)'
 
 soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to
 	@$(IN_ENV) scripts/soak.sh $(or $(SEEDS),10000..20000)

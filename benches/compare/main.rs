@@ -21,9 +21,10 @@ use charts::Bar;
 use quorate_benches::cassandra::Cassandra;
 use quorate_benches::native::{Connection, OpenLoopResult, until};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::{Run, Table, cpu, per_second};
+use quorate_benches::{Run, Table, cpu};
 use quorate_types::ConsistencyLevel;
 use slow_disk::SlowDisk;
+use std::iter::once;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
@@ -69,8 +70,8 @@ struct Server {
     client: Client,
 }
 
-/// CPU microseconds per request, requests per second, and p50, p99 and p99.9 latency in milliseconds.
-type RoundStats = [f64; 5];
+/// CPU microseconds per request, requests per second, and p99 latency in milliseconds.
+type RoundStats = [f64; 3];
 
 fn main() -> anyhow::Result<()> {
     let Some(run) = Run::begin("compare") else {
@@ -211,15 +212,9 @@ impl Server {
             .with_context(|| format!("{}: {}", self.name, workload.name))?;
         let cpu = cpu::of_process(self.process)?.saturating_sub(before);
         let count = seen.latencies.len().max(1) as f64;
-        let at = |quantile| seen.latencies.value_at_quantile(quantile) as f64 / 1e3;
+        let p99 = seen.latencies.value_at_quantile(0.99) as f64 / 1e3;
         let rate = count / seen.elapsed.as_secs_f64();
-        Ok([
-            cpu.as_secs_f64() * 1e6 / count,
-            rate,
-            at(0.5),
-            at(0.99),
-            at(0.999),
-        ])
+        Ok([cpu.as_secs_f64() * 1e6 / count, rate, p99])
     }
 }
 
@@ -235,6 +230,24 @@ fn medians<const N: usize>(rounds: &[[f64; N]]) -> [f64; N] {
     })
 }
 
+/// Formats one figure of each server as `Quorate / Cassandra`, with a decimal place for small ones.
+fn pair_of(figures: impl IntoIterator<Item = f64>) -> String {
+    let texts: Vec<_> = figures
+        .into_iter()
+        .map(|figure| match figure.round() as u64 {
+            0..10 => format!("{figure:.1}"),
+            whole @ 10..1_000 => whole.to_string(),
+            whole => format!("{},{:03}", whole / 1_000, whole % 1_000),
+        })
+        .collect();
+    texts.join(" / ")
+}
+
+/// Applies [`pair_of`] to each of the servers' statistics.
+fn pairs<const N: usize>(servers: &[[f64; N]]) -> [String; N] {
+    std::array::from_fn(|place| pair_of(servers.iter().filter_map(|one| one.get(place).copied())))
+}
+
 fn requests(
     servers: &mut [Server],
     run: &Run,
@@ -242,17 +255,8 @@ fn requests(
     charts: &Path,
 ) -> anyhow::Result<()> {
     let mut table = Table::new(
-        "Requests to one node, at ONE: medians of alternating rounds",
-        &[
-            "request",
-            "in flight",
-            "server",
-            "CPU µs",
-            "requests/s",
-            "p50 ms",
-            "p99 ms",
-            "p99.9 ms",
-        ],
+        "Requests",
+        &["Workload", "In flight", "CPU, µs", "Requests/s", "p99, ms"],
     );
     let (mut costs, mut tails) = (Vec::new(), Vec::new());
     for workload in &WORKLOADS {
@@ -266,18 +270,11 @@ fn requests(
             }
         }
         let found: Vec<RoundStats> = rounds.iter().map(|rounds| medians(rounds)).collect();
-        for (server, [cpu, rate, p50, p99, p999]) in servers.iter().zip(&found) {
-            table.row([
-                workload.name.to_owned(),
-                workload.in_flight.to_string(),
-                server.name.to_owned(),
-                format!("{cpu:.1}"),
-                per_second(*rate as u64, Duration::from_secs(1)),
-                format!("{p50:.2}"),
-                format!("{p99:.2}"),
-                format!("{p999:.2}"),
-            ]);
-        }
+        table.row(
+            [workload.name.to_owned(), workload.in_flight.to_string()]
+                .into_iter()
+                .chain(pairs(&found)),
+        );
         let bar = |place: usize| Bar {
             name: workload.name.to_owned(),
             values: found
@@ -286,9 +283,9 @@ fn requests(
                 .collect(),
         };
         costs.push(bar(0));
-        tails.push(bar(3));
+        tails.push(bar(2));
     }
-    table.print();
+    table.print_for_manual();
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
     charts::bars(
         charts,
@@ -297,22 +294,12 @@ fn requests(
         &names,
         &costs,
     )?;
-    charts::bars(
-        charts,
-        "p99",
-        "99 of 100 answers came within, ms",
-        &names,
-        &tails,
-    )
+    charts::bars(charts, "p99", "p99 latency, ms", &names, &tails)
 }
 
 /// Runs the queue workload on both servers at once, since its load is light.
 fn queue(servers: &mut [Server], interval: Duration, charts: &Path) -> anyhow::Result<()> {
-    let mut table = Table::new(
-        "Queues: write a row, read the oldest, delete it. p99 of the read in ms, one stretch after another",
-        &["server", "first", "median", "last", "slowest"],
-    );
-    let (mut lines, mut names) = (Vec::new(), Vec::new());
+    let mut table = Table::new("Queues", &["Elapsed", "Read p99, ms"]);
     let all = thread::scope(|scope| {
         let work = |server: &mut Server| {
             let queue = server
@@ -327,21 +314,18 @@ fn queue(servers: &mut [Server], interval: Duration, charts: &Path) -> anyhow::R
         let ended = working.into_iter().map(joined);
         ended.collect::<anyhow::Result<Vec<_>>>()
     })?;
-    for (name, slowest) in all {
-        let mut sorted = slowest.clone();
-        sorted.sort_by(f64::total_cmp);
-        let cells = [
-            slowest.first(),
-            sorted.get(sorted.len() / 2),
-            slowest.last(),
-            sorted.last(),
-        ];
-        let cells = cells.map(|value| format!("{:.2}", value.copied().unwrap_or_default()));
-        table.row(std::iter::once(name.to_owned()).chain(cells));
-        lines.push(slowest);
-        names.push(name);
+    let (names, lines): (Vec<_>, Vec<Vec<f64>>) = all.into_iter().unzip();
+    for count in [1, INTERVALS] {
+        table.row([
+            format!("{} s", (interval * count).as_secs()),
+            pair_of(
+                lines
+                    .iter()
+                    .filter_map(|line| line.get(count as usize - 1).copied()),
+            ),
+        ]);
     }
-    table.print();
+    table.print_for_manual();
     let title = "Oldest row of a queue, p99 in ms, while more and more are deleted";
     charts::lines(charts, "queue", title, &names, &lines)
 }
@@ -377,13 +361,17 @@ fn beside(servers: &mut [Server], time: Duration) -> anyhow::Result<()> {
 
 /// Measures whether slow syncs delay reads that need no disk access.
 fn on_a_slow_disk(pair: ServerPair, disk: &SlowDisk, time: Duration) -> anyhow::Result<()> {
-    let mut table = Table::new(
-        "1,000 small reads and 1,000 small writes per second on a slow disk, p99 in ms",
-        &["a sync takes longer by", "server", "reads", "writes"],
-    );
+    let mut table = Table::new("Slow disks", &["Delay", "Read p99, ms", "Write p99, ms"]);
     let ServerPair { mut servers, .. } = pair;
+    for server in &mut servers {
+        // These are the point writes and point reads.
+        for workload in WORKLOADS.iter().take(2) {
+            server.measure(workload, WARM_UP)?;
+        }
+    }
     for slower in SLOW.map(Duration::from_millis) {
         disk.slow_by(slower)?;
+        let mut found = Vec::new();
         for server in &mut servers {
             // Two writers, one for each of two cores.
             let write = |mut connection: Connection, mut writer: Client, time| {
@@ -391,16 +379,11 @@ fn on_a_slow_disk(pair: ServerPair, disk: &SlowDisk, time: Duration) -> anyhow::
                     connection.drive_open_loop(SMALL_READS / 2.0, time, || writer.write(300));
                 Ok(written?.latencies.value_at_quantile(0.99) as f64 / 1e3)
             };
-            let [reads, writes] = server.reads_beside(2, write, time)?;
-            table.row([
-                format!("{} ms", slower.as_millis()),
-                server.name.to_owned(),
-                format!("{reads:.2}"),
-                format!("{writes:.2}"),
-            ]);
+            found.push(server.reads_beside(2, write, time)?);
         }
+        table.row(once(format!("{} ms", slower.as_millis())).chain(pairs(&found)));
     }
-    table.print();
+    table.print_for_manual();
     Ok(())
 }
 
@@ -452,23 +435,21 @@ impl Server {
 /// Sends open-loop writes at one, two and four times the server's capacity.
 fn overload(servers: &mut [Server], time: Duration, charts: &Path) -> anyhow::Result<()> {
     let mut table = Table::new(
-        "Writes at a fixed rate: what came within 100 ms",
+        "Overload",
         &[
-            "server",
-            "times its capacity",
-            "due/s",
-            "in time/s",
-            "refused/s",
-            "late or never/s",
-            "way back, ms",
-            "memory, MiB",
+            "Load",
+            "Offered/s",
+            "Answered within 100 ms",
+            "Rejected",
+            "Recovery, ms",
         ],
     );
-    let (mut bars, mut names) = (Vec::new(), Vec::new());
+    let mut bars = Vec::new();
+    let mut loads = [1.0, 2.0, 4.0].map(|times| (times, Vec::new()));
     for server in servers {
         let workload = WORKLOADS.first().context("no workload")?;
         let [_, capacity, ..] = server.measure(workload, time)?;
-        for times in [1.0, 2.0, 4.0] {
+        for (times, found) in &mut loads {
             let client = &mut server.client;
             let next = || client.write(300);
             let OpenLoopResult {
@@ -479,27 +460,24 @@ fn overload(servers: &mut [Server], time: Duration, charts: &Path) -> anyhow::Re
                 ..
             } = server
                 .connection
-                .drive_open_loop(capacity * times, time, next)?;
-            let resident = cpu::resident_bytes(server.process)? >> 20;
-            let rate = |count: u64| per_second(count, time);
-            table.row([
-                server.name.to_owned(),
-                format!("{times:.0}"),
+                .drive_open_loop(capacity * *times, time, next)?;
+            let rate = |count: u64| count as f64 / time.as_secs_f64();
+            found.push([
                 rate(due),
                 rate(in_time),
                 rate(refused),
-                rate(due.saturating_sub(in_time + refused)),
-                recovery_time.as_millis().to_string(),
-                resident.to_string(),
+                recovery_time.as_secs_f64() * 1e3,
             ]);
             bars.push(Bar {
                 name: format!("{}, {times:.0} times as much", server.name),
                 values: vec![in_time as f64 / (capacity * time.as_secs_f64()) * 100.0],
             });
         }
-        names.push(server.name);
     }
-    table.print();
+    for (times, found) in loads {
+        table.row(once(format!("{times}×")).chain(pairs(&found)));
+    }
+    table.print_for_manual();
     let title = "Writes answered within 100 ms, percent of the capacity";
     charts::bars(charts, "overload", title, &["in time"], &bars)
 }

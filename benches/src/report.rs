@@ -114,6 +114,19 @@ impl Table {
         print(&self.to_markdown());
     }
 
+    /// Writes the table without padding, as the manual has it.
+    pub fn print_for_manual(&self) {
+        let rule = "--:|".repeat(self.columns.len().saturating_sub(1));
+        print(&format!(
+            "\n### {}\n\n| {} |\n|---|{rule}",
+            self.title,
+            self.columns.join(" | ")
+        ));
+        for row in &self.rows {
+            print(&format!("| {} |", row.join(" | ")));
+        }
+    }
+
     fn to_markdown(&self) -> String {
         let table = quorate_cli::table::markdown(&self.columns, &self.rows);
         format!("\n### {}\n\n{table}", self.title)
