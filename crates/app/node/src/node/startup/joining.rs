@@ -27,6 +27,8 @@ use uuid::Uuid;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long a joining node waits for other nodes to join in the same range movement.
 const RANGES_PAUSE: Duration = Duration::from_secs(1);
+/// Operators filter the messages of startup by this target.
+const LOG_TARGET: &str = "quorate_node::node::startup";
 
 impl<W: World> Startup<W> {
     /// Fetches the metadata from a seed, or creates the cluster if this node is the seed that must do so.
@@ -47,7 +49,7 @@ impl<W: World> Startup<W> {
                 match self.metadata_service.install_snapshot(bytes).await {
                     Err(error @ CommitError::Refused(_)) => return Err(start_error(error)),
                     Err(error) => {
-                        tracing::warn!(%error, "failed to install the cluster's metadata from a seed; will retry");
+                        tracing::warn!(target: LOG_TARGET, %error, "failed to install the cluster's metadata from a seed; will retry");
                         self.context.world.sleep(RETRY_PAUSE).await;
                         continue;
                     }
@@ -92,7 +94,7 @@ impl<W: World> Startup<W> {
         }
         let (high, low) = (self.context.world.random(), self.context.world.random());
         let cluster_id = ClusterId(Uuid::from_u64_pair(high, low));
-        tracing::info!(cluster = self.context.config.cluster_name, %cluster_id, "creating a new cluster");
+        tracing::info!(target: LOG_TARGET, cluster = self.context.config.cluster_name, %cluster_id, "creating a new cluster");
         let founding = Transformation::Nodes(NodeChange::Initialize {
             cluster_id,
             cluster_name: self.context.config.cluster_name.clone(),
@@ -126,7 +128,7 @@ impl<W: World> Startup<W> {
 
     pub(super) async fn join(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
         let context = &self.context;
-        tracing::info!(cluster = context.config.cluster_name, "joining the cluster");
+        tracing::info!(target: LOG_TARGET, cluster = context.config.cluster_name, "joining the cluster");
         self.wait_to_be_called().await;
         context.admit_operators();
         heartbeats.begun = context.now();
@@ -202,7 +204,7 @@ impl<W: World> Startup<W> {
                     | CommitError::Unconfirmed(_)
                     | CommitError::Disk(_)),
                 ) => {
-                    tracing::warn!(%error, "failed to join the cluster; will retry");
+                    tracing::warn!(target: LOG_TARGET, %error, "failed to join the cluster; will retry");
                     context.world.sleep(RETRY_PAUSE).await;
                 }
                 Err(_) if context.current_metadata().nodes.contains_key(&context.me()) => {}
@@ -266,7 +268,7 @@ impl<W: World> Startup<W> {
                         are_dead: false,
                     };
                     if let Err(error) = self.movements.change_layout(&out, None).await {
-                        tracing::warn!(%error, "failed to cancel the replacement of a node that is up again; will retry");
+                        tracing::warn!(target: LOG_TARGET, %error, "failed to cancel the replacement of a node that is up again; will retry");
                         continue;
                     }
                     return Err(StartError::Refused(format!(
@@ -296,7 +298,7 @@ impl<W: World> Startup<W> {
         for seed in &self.context.config.seeds {
             if let Some(Some(bytes)) = self.ask_seed(seed).await {
                 if let Err(error) = self.metadata_service.install_snapshot(&bytes).await {
-                    tracing::warn!(%error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");
+                    tracing::warn!(target: LOG_TARGET, %error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");
                 }
                 return;
             }
