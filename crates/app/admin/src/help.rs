@@ -1,34 +1,8 @@
 //! Lays out `quorate admin --help` with the commands in groups, which clap cannot do by itself.
 
-use crate::Verb;
+use crate::{GROUPS, Verb};
 use clap::{Command, Subcommand};
 use std::fmt::Write;
-
-/// The title and the commands of each group.
-const GROUPS: [(&str, &str); 7] = [
-    (
-        "Health and activity",
-        "status doctor events top tasks bundle",
-    ),
-    (
-        "Statistics",
-        "info tpstats tablestats tablehistograms toppartitions",
-    ),
-    (
-        "Topology",
-        "ring describecluster gossipinfo getendpoints plan apply movement leave remove",
-    ),
-    (
-        "Consistency",
-        "repair verify staleness whatif listpendinghints",
-    ),
-    (
-        "Maintenance",
-        "settings log-level flush compact drain restart finalize",
-    ),
-    ("Backup and restore", "snapshot undrop backup restore job"),
-    ("Disaster recovery", "recover accept-data-loss"),
-];
 
 /// Returns the help template.
 pub(crate) fn template() -> String {

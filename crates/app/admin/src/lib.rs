@@ -122,6 +122,32 @@ pub enum Output {
     Json,
 }
 
+/// The title and the commands of each group in `--help`.
+const GROUPS: [(&str, &str); 7] = [
+    (
+        "Health and activity",
+        "status doctor events top tasks bundle",
+    ),
+    (
+        "Statistics",
+        "info tpstats tablestats tablehistograms toppartitions",
+    ),
+    (
+        "Topology",
+        "ring describecluster gossipinfo getendpoints plan apply movement leave remove",
+    ),
+    (
+        "Consistency",
+        "repair verify staleness whatif listpendinghints",
+    ),
+    (
+        "Maintenance",
+        "settings log-level flush compact drain restart finalize",
+    ),
+    ("Backup and restore", "snapshot undrop backup restore job"),
+    ("Disaster recovery", "recover accept-data-loss"),
+];
+
 /// The operator's verbs.
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
