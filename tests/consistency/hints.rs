@@ -151,9 +151,14 @@ fn oversized_write_does_not_block_later_hints() -> anyhow::Result<()> {
         client.execute(table, ()).await?;
         let coordinator = cluster.direct(1)?;
         let huge = "INSERT INTO shop.carts (user, note) VALUES (?, ?)";
-        let values = vec![integer(1), text("x".repeat(20 << 20))];
-        let refused = coordinator.execute(huge, values, Consistency::Quorum).await;
-        fails_with(refused, "oversized mutation")?;
+        for (bytes, error) in [
+            (20 << 20, "Request is too big"),
+            ((16 << 20) + 1, "oversized mutation"),
+        ] {
+            let values = vec![integer(1), text("x".repeat(bytes))];
+            let refused = coordinator.execute(huge, values, Consistency::Quorum).await;
+            fails_with(refused, error)?;
+        }
 
         cluster.kill(3)?;
         cluster.wait_until_ready().await?;
