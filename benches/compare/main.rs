@@ -364,6 +364,12 @@ fn on_a_slow_disk(pair: ServerPair, disk: &SlowDisk, time: Duration) -> anyhow::
     let mut table = Table::new("Slow disks", &["Delay", "Read p99, ms", "Write p99, ms"]);
     let ServerPair { mut servers, .. } = pair;
     for server in &mut servers {
+        let maps = std::fs::read_to_string(format!("/proc/{}/maps", server.process))?;
+        anyhow::ensure!(
+            maps.contains("libc.so"),
+            "{} is linked statically, so its syncs cannot be delayed",
+            server.name
+        );
         // These are the point writes and point reads.
         for workload in WORKLOADS.iter().take(2) {
             server.measure(workload, WARM_UP)?;
