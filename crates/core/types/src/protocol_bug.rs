@@ -65,6 +65,10 @@ pub enum ProtocolBug {
     SaveIndexProgressEarly,
     /// Bulk ingestion does not update the table's summary of versions.
     SkipIngestionSummary,
+    /// The change journal omits a partition that was written.
+    JournalDropsEntry,
+    /// A node acknowledges a write for a replica to which it did not forward it.
+    ForwarderLosesWrite,
 }
 
 impl ProtocolBug {
