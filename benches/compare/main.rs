@@ -12,7 +12,6 @@ mod charts;
 mod curves;
 mod deployment;
 mod runner;
-mod slow_disk;
 mod suites;
 mod workloads;
 
@@ -21,9 +20,9 @@ use charts::Bar;
 use quorate_benches::cassandra::Cassandra;
 use quorate_benches::native::{Connection, OpenLoopResult, until};
 use quorate_benches::nodes::Cluster;
+use quorate_benches::slow_disk::SlowDisk;
 use quorate_benches::{Run, Table, cpu};
 use quorate_types::ConsistencyLevel;
-use slow_disk::SlowDisk;
 use std::iter::once;
 use std::path::Path;
 use std::process::Command;

@@ -15,6 +15,7 @@ pub mod native;
 pub mod nodes;
 mod report;
 pub mod samples;
+pub mod slow_disk;
 pub mod switches;
 pub mod vectors;
 

@@ -123,7 +123,8 @@ impl Cluster {
         Ok(delay)
     }
 
-    fn add_with(&mut self, overrides: &[String]) -> anyhow::Result<u8> {
+    /// Like [`Cluster::add`], with settings for this node only.
+    pub fn add_with(&mut self, overrides: &[String]) -> anyhow::Result<u8> {
         let number = u8::try_from(self.nodes.len() + 1)?;
         let folder = self.directory.path().join(format!("node{number}"));
         let own = [
@@ -144,6 +145,19 @@ impl Cluster {
         node.start_under(&self.launcher, &[])?;
         self.nodes.push(node);
         Ok(number)
+    }
+
+    /// Returns the processes of the nodes, in the order of their numbers.
+    pub fn nodes(&self) -> &[Process] {
+        &self.nodes
+    }
+
+    /// Returns the process of a node, to stop or start it alone.
+    pub fn node(&mut self, number: u8) -> anyhow::Result<&mut Process> {
+        let index = usize::from(number).checked_sub(1);
+        index
+            .and_then(|index| self.nodes.get_mut(index))
+            .with_context(|| format!("there is no node {number}"))
     }
 
     /// Returns a node's IP address.
@@ -241,13 +255,23 @@ impl Cluster {
     /// # Errors
     /// The command fails.
     pub fn admin(&self, number: u8, verb: &str) -> anyhow::Result<()> {
-        let status = Command::new(&self.binary)
+        self.admin_output(number, verb).map(drop)
+    }
+
+    /// Like [`Cluster::admin`], but returns the command's JSON output.
+    pub fn admin_json(&self, number: u8, verb: &str) -> anyhow::Result<serde_json::Value> {
+        let output = self.admin_output(number, &format!("--output json {verb}"))?;
+        Ok(serde_json::from_slice(&output)?)
+    }
+
+    fn admin_output(&self, number: u8, verb: &str) -> anyhow::Result<Vec<u8>> {
+        let output = Command::new(&self.binary)
             .args(["admin", "--host", &self.address(number)])
             .args(verb.split(' '))
-            .stdout(Stdio::null())
-            .status()?;
-        ensure!(status.success(), "node {number} does not {verb}");
-        Ok(())
+            .stderr(Stdio::inherit())
+            .output()?;
+        ensure!(output.status.success(), "node {number} does not {verb}");
+        Ok(output.stdout)
     }
 
     /// Returns the body of a page of a node's HTTP port.
@@ -275,7 +299,7 @@ impl Cluster {
     }
 
     /// Returns the sum of a metric over all nodes.
-    pub(crate) fn total(&self, name: &str) -> anyhow::Result<f64> {
+    pub fn total(&self, name: &str) -> anyhow::Result<f64> {
         let nodes = (1_u8..).zip(&self.nodes);
         nodes.map(|(number, _)| self.metric(number, name)).sum()
     }

@@ -7,11 +7,13 @@ use tempfile::TempDir;
 
 const SOURCE: &str = include_str!("slow_disk.c");
 
-pub(crate) struct SlowDisk(TempDir);
+/// The compiled library, and the file that holds its delay.
+#[derive(Debug)]
+pub struct SlowDisk(TempDir);
 
 impl SlowDisk {
     /// Compiles the library. There is no delay until `slow_by` is called.
-    pub(crate) fn new() -> anyhow::Result<Self> {
+    pub fn new() -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let source = folder.path().join("slow_disk.c");
         std::fs::write(&source, SOURCE)?;
@@ -27,7 +29,7 @@ impl SlowDisk {
     }
 
     /// Returns the command prefix that starts a server with the library.
-    pub(crate) fn launcher(&self) -> Vec<String> {
+    pub fn launcher(&self) -> Vec<String> {
         let folder = self.0.path().display();
         vec![
             "env".to_owned(),
@@ -37,7 +39,7 @@ impl SlowDisk {
     }
 
     /// Sets the delay that is added to each sync.
-    pub(crate) fn slow_by(&self, time: Duration) -> anyhow::Result<()> {
+    pub fn slow_by(&self, time: Duration) -> anyhow::Result<()> {
         let path = self.0.path().join("milliseconds");
         Ok(std::fs::write(path, time.as_millis().to_string())?)
     }
