@@ -5,6 +5,9 @@ will run, so the record is itself a hook, which follows the job.
 It is a Role because an admission policy can query permissions. A ConfigMap would have to be the policy's
 parameter, and while it was missing, the policy would allow or deny every update. The Role grants nothing,
 because no StatefulSet can have the name in it.
+
+If the upgrade fails after the job, the nodes may join again. The record therefore names this revision, and a
+rollback to this revision empties it.
 */ -}}
 {{- define "quorate.recordMetadata" -}}
 name: {{ .name }}-decommission
@@ -24,8 +27,14 @@ metadata:
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
-    resourceNames: ["{{ $set.uid }}:{{ int $set.generation }}:{{ int $.Values.replicas }}"]
+    resourceNames: ["{{ $set.uid }}:job-{{ int $set.generation }}-{{ $.Release.Revision }}:{{ int $.Values.replicas }}"]
     verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "quorate.recordMetadata" $set | replace "hook: pre-upgrade" "hook: pre-rollback" | nindent 2 }}
+rules: []
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -2,7 +2,7 @@
 {{- $policy := printf "%s.%s.scale-guard" .Release.Name .Release.Namespace }}
 # Refuses to lower the replica count unless the same request declares the nodes decommissioned. The declaration
 # is the StatefulSet's generation, so it is valid only once, and a rollback cannot reuse it. The chart declares
-# "job-GENERATION", which counts only with the Role that Helm creates once the decommission job has succeeded.
+# "job-GENERATION-REVISION", which counts only with the Role that Helm creates after the decommission job.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -26,14 +26,14 @@ spec:
       expression: >-
         authorizer.serviceAccount(request.namespace, request.name + '-decommission')
         .group('apps').resource('statefulsets').namespace(request.namespace)
-        .name([string(oldObject.metadata.uid), variables.generation, string(object.spec.replicas)].join(':'))
+        .name([string(oldObject.metadata.uid), variables.declared, string(object.spec.replicas)].join(':'))
         .check('get').allowed()
   validations:
     - expression: >-
         object.?spec.?replicas.orValue(0) >= oldObject.?spec.?replicas.orValue(0) ||
         request.?subResource.orValue('') == '' &&
         (variables.declared == variables.generation ||
-        variables.declared == 'job-' + variables.generation && variables.jobSucceeded)
+        variables.declared.startsWith('job-' + variables.generation + '-') && variables.jobSucceeded)
       message: >-
         deleting these pods would leave their nodes in the cluster as failed replicas. Lower "replicas" with
         helm upgrade, whose hooks decommission them first, or see "Removing nodes" in docs/operate/kubernetes-tasks.md

@@ -14,7 +14,8 @@ metadata:
     quorate/replicas: {{ .Values.replicas | int | quote }}
     {{- with include "quorate.shrinkingSet" . }}
     # Without scaleGuard, the job leaves no record, but a guard that was installed earlier may still be in effect.
-    quorate/decommissioned: "{{ if $.Values.scaleGuard }}job-{{ end }}{{ (fromJson .).metadata.generation | int }}"
+    {{- $generation := (fromJson .).metadata.generation | int }}
+    quorate/decommissioned: "{{ if $.Values.scaleGuard }}job-{{ $generation }}-{{ $.Release.Revision }}{{ else }}{{ $generation }}{{ end }}"
     {{- end }}
 spec:
   replicas: {{ int .Values.replicas }}

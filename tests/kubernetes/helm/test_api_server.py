@@ -5,12 +5,15 @@ The tests run in the order of their names.
 
 import json
 import unittest
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from tools import (
     CHART,
     GUARD_MESSAGE,
     PRODUCTION,
     CommandError,
+    apply,
     get,
     kubectl,
     last_revision,
@@ -28,6 +31,38 @@ def end_job(*conditions: str, **status: object) -> None:
     until("a new job exists", lambda: not get(JOB)["status"])
     status.update(startTime=TIME, conditions=[{"type": condition, "status": "True"} for condition in conditions])
     kubectl("patch", JOB, "--subresource=status", "--type=merge", "--patch", json.dumps({"status": status}))
+
+
+def complete_job() -> None:
+    # Before 1.31, only a job with a success policy may have this condition. Later, every complete job must.
+    is_recent = int(json.loads(kubectl("get", "--raw=/version"))["minor"].rstrip("+")) >= 31
+    conditions = ["SuccessCriteriaMet", "Complete"] if is_recent else ["Complete"]
+    end_job(*conditions, succeeded=1, completionTime=TIME)
+
+
+def is_frozen() -> bool:
+    try:
+        kubectl("annotate", "statefulset/quorate", "probe=1", "--dry-run=server")
+    except CommandError as error:
+        return "freeze" in str(error)
+    return False
+
+
+@contextmanager
+def frozen() -> Iterator[None]:
+    """Makes every update of a StatefulSet fail."""
+    common = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "freeze"}}
+    rule = {"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["statefulsets"]}
+    policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]}
+    binding = {"policyName": "freeze", "validationActions": ["Deny"]}
+    apply(
+        {**common, "kind": "ValidatingAdmissionPolicy", "spec": policy},
+        {**common, "kind": "ValidatingAdmissionPolicyBinding", "spec": binding},
+    )
+    until("updates fail", is_frozen)
+    yield
+    kubectl("delete", "validatingadmissionpolicybinding/freeze")
+    until("updates succeed", lambda: not is_frozen())
 
 
 def is_guarded() -> bool:
@@ -62,11 +97,8 @@ class ApiServer(unittest.TestCase):
         self.assert_replicas(5)
 
     def test_3_successful_job_lowers_the_count_once(self) -> None:
-        # Before 1.31, only a job with a success policy may have this condition. Later, every complete job must.
-        is_recent = int(json.loads(kubectl("get", "--raw=/version"))["minor"].rstrip("+")) >= 31
-        conditions = ["SuccessCriteriaMet", "Complete"] if is_recent else ["Complete"]
         with upgrading("--set=replicas=4"):
-            end_job(*conditions, succeeded=1, completionTime=TIME)
+            complete_job()
         self.assert_replicas(4)
         upgrade("--set=replicas=5")
         with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
@@ -76,7 +108,17 @@ class ApiServer(unittest.TestCase):
             upgrade("--set=replicas=4", "--no-hooks")
         self.assert_replicas(5)
 
-    def test_4_declaration_by_hand_lowers_the_count(self) -> None:
+    def test_4_job_of_a_failed_upgrade_does_not_count_later(self) -> None:
+        with frozen(), self.assertRaisesRegex(CommandError, "freeze"), upgrading("--set=replicas=4"):
+            complete_job()
+        failed = last_revision()
+        with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
+            upgrade("--set=replicas=4", "--no-hooks")
+        with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
+            run("helm", "rollback", "quorate", failed)
+        self.assert_replicas(5)
+
+    def test_5_declaration_by_hand_lowers_the_count(self) -> None:
         annotations = {"quorate/decommissioned": str(get("statefulset/quorate")["metadata"]["generation"])}
         patch = {"metadata": {"annotations": annotations}, "spec": {"replicas": 0}}
         kubectl("patch", "statefulset/quorate", "--patch", json.dumps(patch))
