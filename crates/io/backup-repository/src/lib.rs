@@ -35,7 +35,7 @@ pub use parts::{PartGroup, Parts};
 pub use pipeline::Pipeline;
 pub use prune::{GRACE_SECS, PruneReport};
 pub use read_ahead::ReadAhead;
-pub use repository::{Repository, RepositoryAccess};
+pub use repository::{DESCRIPTOR, Repository, RepositoryAccess};
 pub use search::VerifyTarget;
 pub use store::{InlineRuntime, MemoryStore, Runtime, Store, StoreResult};
 pub use timelines::OtherBranch;

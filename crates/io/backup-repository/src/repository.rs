@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::{Arc, mpsc};
 use uuid::Uuid;
 
-const DESCRIPTOR: &str = "repository.json";
+/// The object that makes a store a repository.
+pub const DESCRIPTOR: &str = "repository.json";
 const FORMAT: u32 = 1;
 pub(crate) const MANIFESTS: &str = "manifests/";
 pub(crate) const PARTS: &str = "parts/";

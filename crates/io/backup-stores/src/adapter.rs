@@ -1,6 +1,6 @@
 //! Implements [`Store`] with an `ObjectStore`: adds timeouts and classifies errors.
 
-use crate::directory;
+use crate::directory::Root;
 use crate::error::{SettingsError, describe, invalid};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -81,7 +81,7 @@ pub(crate) struct Adapter {
     threads: Threads,
     open: Opener,
     /// The directory, unless the store is remote.
-    root: Option<PathBuf>,
+    root: Option<Arc<Root>>,
 }
 
 /// The failure of a request: the store's error, or `None` for a timeout.
@@ -92,7 +92,7 @@ impl Adapter {
         Self {
             threads,
             open,
-            root: Some(root),
+            root: Some(Arc::new(Root::new(root))),
         }
     }
 
@@ -199,12 +199,17 @@ async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Fa
         .map_err(|_| None)
 }
 
-async fn put_file(root: PathBuf, path: &Path, bytes: Bytes, replaces: bool) -> Result<(), Failure> {
+async fn put_file(
+    root: Arc<Root>,
+    path: &Path,
+    bytes: Bytes,
+    replaces: bool,
+) -> Result<(), Failure> {
     let name = path.to_string();
     let size = bytes.len() as u64;
     let write = tokio::task::spawn_blocking(move || {
-        directory::write(&root, &name, &bytes, replaces)
-            .map_err(|error| format!("cannot write in {}: {error}", root.display()))
+        root.write(&name, &bytes, replaces)
+            .map_err(|error| format!("cannot write in {}: {error}", root.path.display()))
     });
     let result = within(size, write).await?.map_err(Error::from)?;
     result.map_err(|error| {
@@ -253,8 +258,12 @@ impl Store for Adapter {
     }
 
     fn get(&self, name: &str) -> StoreResult<Bytes> {
+        let root = self.root.clone();
         self.request(name, |store, path| async move {
             let response = within(0, store.get(&path)).await??;
+            if let Some(root) = root {
+                root.found(path.as_ref());
+            }
             Ok(within(response.meta.size, response.bytes()).await??)
         })
     }

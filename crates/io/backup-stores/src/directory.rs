@@ -9,10 +9,12 @@
 //! another node's concurrent request, or all of them after a crash. Subdirectories do not need the set-group-ID bit,
 //! which systemd may forbid the node to set.
 
+use quorate_repository::DESCRIPTOR;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The set-group-ID bit, and all permissions of the group.
 const SHARED_MODE: u32 = 0o2070;
@@ -24,37 +26,67 @@ fn is_shared(root: &Path) -> bool {
     fs::metadata(root).is_ok_and(|found| found.permissions().mode() & SHARED_MODE == SHARED_MODE)
 }
 
-/// Writes an object atomically and durably. Unless `replaces` is set, an existing object is kept.
-pub(crate) fn write(root: &Path, name: &str, bytes: &[u8], replaces: bool) -> io::Result<()> {
-    let staged = staging_path(root);
-    let mut file = File::create_new(&staged)?;
-    let mut fill_and_publish = || {
-        if is_shared(root) {
-            file.set_permissions(Permissions::from_mode(0o660))?;
+/// The top directory of a store.
+pub(crate) struct Root {
+    pub(crate) path: PathBuf,
+    /// Whether a repository has been opened here. An unmounted one leaves an empty directory at the same path.
+    had_repository: AtomicBool,
+}
+
+impl Root {
+    pub(crate) const fn new(path: PathBuf) -> Self {
+        Self {
+            path,
+            had_repository: AtomicBool::new(false),
         }
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        let mut attempt = 1;
-        loop {
-            match publish(root, &staged, &root.join(name), replaces) {
-                Err(error)
-                    if attempt < ATTEMPTS
-                        && matches!(
-                            error.kind(),
-                            ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle
-                        ) =>
-                {
-                    attempt += 1;
-                }
-                result => return result,
+    }
+
+    /// Records that an object was read.
+    pub(crate) fn found(&self, name: &str) {
+        if name == DESCRIPTOR {
+            self.had_repository.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Writes an object atomically and durably. Unless `replaces` is set, an existing object is kept.
+    pub(crate) fn write(&self, name: &str, bytes: &[u8], replaces: bool) -> io::Result<()> {
+        let root = self.path.as_path();
+        let staged = staging_path(root);
+        let mut file = File::create_new(&staged)?;
+        let mut fill_and_publish = || {
+            // If the directory is exchanged after this check, the staged file is not found.
+            if self.had_repository.load(Ordering::Relaxed) && !root.join(DESCRIPTOR).try_exists()? {
+                return Err(io::Error::other(format!(
+                    "{DESCRIPTOR} is gone; check that the directory is still mounted"
+                )));
             }
-        }
-    };
-    let result = fill_and_publish();
-    drop(file);
-    // After a rename, the file is already gone.
-    let _ = fs::remove_file(&staged);
-    result
+            if is_shared(root) {
+                file.set_permissions(Permissions::from_mode(0o660))?;
+            }
+            file.write_all(bytes)?;
+            file.sync_all()?;
+            let mut attempt = 1;
+            loop {
+                match publish(root, &staged, &root.join(name), replaces) {
+                    Err(error)
+                        if attempt < ATTEMPTS
+                            && matches!(
+                                error.kind(),
+                                ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle
+                            ) =>
+                    {
+                        attempt += 1;
+                    }
+                    result => return result,
+                }
+            }
+        };
+        let result = fill_and_publish();
+        drop(file);
+        // After a rename, the file is already gone.
+        let _ = fs::remove_file(&staged);
+        result
+    }
 }
 
 fn publish(root: &Path, staged: &Path, path: &Path, replaces: bool) -> io::Result<()> {

@@ -4,7 +4,7 @@ use super::server::{KEY_ID, SECRET};
 use super::{TOKEN, assert_fails, open};
 use crate::adapter::{Adapter, Threads};
 use bytes::Bytes;
-use quorate_repository::Store;
+use quorate_repository::{DESCRIPTOR, Store};
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -124,4 +124,29 @@ async fn a_write_does_not_recreate_a_directory_that_has_just_been_moved() {
         assert_fails(write.await, "Refused", "No such file or directory");
     }
     assert!(!root.exists());
+}
+
+#[tokio::test]
+async fn a_write_does_not_land_below_an_unmounted_repository() {
+    let parent = tempfile::tempdir().unwrap();
+    let (root, moved) = (parent.path().join("objects"), parent.path().join("moved"));
+    std::fs::create_dir(&root).unwrap();
+    let opened = Arc::new(object_store::local::LocalFileSystem::new_with_prefix(&root).unwrap());
+    let store = Adapter::local(
+        Threads::get().unwrap(),
+        root.clone(),
+        Arc::new(move || Ok(opened.clone() as _)),
+    );
+    store.put(DESCRIPTOR, "{}".into()).await.unwrap();
+    store.get(DESCRIPTOR).await.unwrap();
+    std::fs::rename(&root, &moved).unwrap();
+    std::fs::create_dir(&root).unwrap();
+    assert_fails(
+        store.put("log/a", "x".into()).await,
+        "Refused",
+        "still mounted",
+    );
+    // This succeeds only if the mount point is empty.
+    std::fs::rename(&moved, &root).unwrap();
+    store.put("log/a", "x".into()).await.unwrap();
 }
