@@ -168,7 +168,7 @@ impl<P: Params + Sync> Cql<'_, P> {
         loop {
             let (statement, spent) = self.take_statement().await?;
             let started = RowStream::start(self.client.clone(), statement, spent).await;
-            if let Some(stream) = self.rebinding.check(self.client, started)? {
+            if let Some(stream) = self.rebinding.check(self.client, [&*self.text], started)? {
                 return Ok(stream);
             }
         }
@@ -179,7 +179,7 @@ impl<P: Params + Sync> Cql<'_, P> {
             let (mut statement, spent) = self.take_statement().await?;
             let mut pager = Pager::new(self.client, &mut statement, spent)?;
             let first = pager.next_response().await;
-            if let Some(mut response) = self.rebinding.check(self.client, first)? {
+            if let Some(mut response) = self.rebinding.check(self.client, [&*self.text], first)? {
                 while all_pages && response.paging_state.is_some() {
                     response.append(pager.next_response().await?);
                 }
@@ -198,13 +198,18 @@ impl<P: Params + Sync> Cql<'_, P> {
             let (mut statement, spent) = self.take_statement().await?;
             let reads = statement.reads();
             let mut pager = Pager::new(self.client, &mut statement, spent)?;
+            let first = pager.next_page().await;
+            let Some(mut page) = self.rebinding.check(self.client, [&*self.text], first)? else {
+                continue;
+            };
             let mut rows = Vec::new();
-            while let Some(page) = self.rebinding.check(self.client, pager.next_page().await)? {
+            loop {
                 page.read(&mut rows)
                     .map_err(|error| Failure::of_result(error, reads))?;
                 if page.paging_state.is_none() || rows.len() > rows_max {
                     return finish(rows).map_err(|error| Failure::of_result(error, reads));
                 }
+                page = pager.next_page().await?;
             }
         }
     }

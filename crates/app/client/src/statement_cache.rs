@@ -76,6 +76,17 @@ impl StatementCache {
         Arc::clone(entry)
     }
 
+    /// Discards a statement in every keyspace.
+    pub(crate) fn remove(&self, cql: &str) {
+        let mut keyspaces = self
+            .keyspaces
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        for statements in keyspaces.values_mut() {
+            statements.remove(cql);
+        }
+    }
+
     pub(crate) fn clear(&self) {
         self.keyspaces
             .write()

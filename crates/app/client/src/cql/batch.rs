@@ -79,7 +79,8 @@ impl<'a> CqlBatch<'a> {
         let mut rebinding = Rebinding::default();
         loop {
             let result = self.bind_and_send(&mut rebinding).await;
-            if let Some(response) = rebinding.check(self.client, result)? {
+            let texts = self.entries.iter().map(|entry| &*entry.text);
+            if let Some(response) = rebinding.check(self.client, texts, result)? {
                 return Ok(response);
             }
         }

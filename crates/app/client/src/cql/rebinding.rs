@@ -34,10 +34,11 @@ impl Rebinding {
         self.0 = (marker_digest != 0).then(|| Instant::now() - spent);
     }
 
-    /// Returns `None` if the node has refused the digest, so that the caller must bind again.
-    pub(super) fn check<T>(
+    /// Returns `None` if the node has refused the digest, so that the caller must bind `texts` again.
+    pub(super) fn check<'a, T>(
         &self,
         client: &Client,
+        texts: impl IntoIterator<Item = &'a str>,
         result: Result<T, Failure>,
     ) -> Result<Option<T>, Failure> {
         if let Err(failure) = &result
@@ -47,7 +48,9 @@ impl Rebinding {
                 ClientError::Request(RequestError::Unprepared(_))
             )
         {
-            client.inner.statements.clear();
+            for text in texts {
+                client.inner.statements.remove(text);
+            }
             // RN2: an earlier attempt that may take effect has fixed the values.
             if failure.outcome() == Outcome::Failed {
                 return Ok(None);

@@ -1,7 +1,7 @@
 //! `Client::cql`: paging, binding and the statement cache.
 
 use super::{ID, Request, Response, answer, builder, client, column, integer, prepared, rows};
-use crate::{FromRow, Outcome, Params, RequestError, proto};
+use crate::{FromRow, Operation, Outcome, Params, RequestError, proto};
 use futures_util::future::try_join_all;
 use quorate_mock::{Action, MockCluster};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -214,8 +214,9 @@ async fn every_call_binds_again_after_an_unannounced_change_of_a_type() {
             panic!("{values:?}")
         };
         VERSION.fetch_add(1, Ordering::SeqCst);
-        let is_right =
-            point.parts[version as usize % 2] == integer(7) && options.timestamp == Some(5);
+        let is_right = point.parts[version as usize % 2] == integer(7)
+            && options.timestamp == Some(5)
+            && !options.operation_repeated;
         rows([is_right.into()], "")
     });
     let client = client(&cluster).await;
@@ -230,4 +231,17 @@ async fn every_call_binds_again_after_an_unannounced_change_of_a_type() {
         .statement("INSERT", (Point { x: 7 },))
         .timestamp(5);
     assert_eq!(batch.execute().await.unwrap().one(), Ok((1,)));
+
+    client
+        .cql("UPDATE")
+        .bind((Point { x: 7 },))
+        .execute()
+        .await
+        .unwrap();
+    let key = Operation::new();
+    let keyed = || call().idempotency_key(key.clone()).execute();
+    assert_eq!(keyed().await.unwrap().one(), Ok((1,)));
+    assert!(client.inner.statements.get("", "UPDATE").is_some());
+    // The first call may have taken effect, so the second must not be sent as a new one.
+    assert_ne!(keyed().await.unwrap_err().outcome(), Outcome::Failed);
 }
