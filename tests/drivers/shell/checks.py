@@ -154,6 +154,7 @@ def check_habits(shell):
 def check_editor_and_watch(shell):
     for lines in [[f"{ONE_ROW};", "EDIT", ""], [ONE_ROW, "\\e", ";"]]:
         assert "102" in [shell.run(line) for line in lines][-1]
+    assert shell.run(f"{ONE_ROW} \\watch 0.05 2").count("(1 rows)") == 2
     shell.type(f"{ONE_ROW} \\watch 0.05\r")
     for _ in range(3):
         shell.expect("(1 rows)")

@@ -122,6 +122,7 @@ pub(crate) async fn run(
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(error).context("cannot read from the terminal"),
         }
+        let mut watched_end = None;
         if !is_complete(&pending)
             && let Some((statement, command)) = split_at_backslash(&pending)
         {
@@ -130,7 +131,10 @@ pub(crate) async fn run(
                 "\\c" | "\\r" => pending.clear(),
                 // A batch has semicolons inside, and so does not end at these by itself.
                 "\\g" | "\\G" => pending.push(';'),
-                "\\watch" => pending = format!("{statement}\n; {command}"),
+                "\\watch" => {
+                    watched_end = Some(statement.len());
+                    pending = format!("{statement}\n; {command}");
+                }
                 "\\e" => {
                     statement.clone_into(&mut draft.last_input);
                     pending = command.to_owned();
@@ -146,7 +150,7 @@ pub(crate) async fn run(
         if is_safe_for_history(&line) && editor.add_history_entry(line.as_str()).unwrap_or(false) {
             save_history(&mut editor, history.as_ref());
         }
-        match run_line(&mut session, &line, &editor, &mut draft).await {
+        match run_line(&mut session, &line, watched_end, &editor, &mut draft).await {
             Ok(Flow::Continue) => {}
             Ok(Flow::Exit) => break,
             Err(error) => return Ok(ExitCode::from(error.exit_code())),
@@ -157,10 +161,11 @@ pub(crate) async fn run(
 }
 
 /// Runs the statements and commands of one input. An error is printed and skips the rest of the input,
-/// but does not end the session.
+/// but does not end the session. The statement that ends at `watched_end` is left to the WATCH after it.
 async fn run_line(
     session: &mut Session,
     line: &str,
+    watched_end: Option<usize>,
     editor: &LineEditor,
     draft: &mut Draft,
 ) -> Result<Flow, ShellError> {
@@ -179,6 +184,12 @@ async fn run_line(
             }
             None if unit.kind == UnitKind::Statement => line.clone_into(&mut draft.last_input),
             _ => {}
+        }
+        if watched_end.is_some_and(|end| unit.range.start < end && end <= unit.range.end)
+            && let Ok((statement, UnitKind::Statement)) = session.expand_unit(line, &unit)
+        {
+            session.last_statement = statement;
+            continue;
         }
         let outcome = tokio::select! {
             outcome = session.run_unit(line, &unit) => outcome,
