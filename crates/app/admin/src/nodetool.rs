@@ -62,7 +62,7 @@ const EQUIVALENTS: &[(&str, &str)] = &[
         "enableautocompaction disableautocompaction statusautocompaction getcompactionthroughput \
          setcompactionthroughput getcompactionthreshold setcompactionthreshold \
          getconcurrentcompactors setconcurrentcompactors",
-        "compaction is automatic and has no settings",
+        "compaction is automatic; the background_threads setting limits its threads",
     ),
     (
         "stop",

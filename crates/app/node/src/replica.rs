@@ -28,7 +28,7 @@ use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
 use quorate_data::paxos_state::outcomes_in;
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget};
-use quorate_engine::{DiskAdmission, Engine, EngineError};
+use quorate_engine::{DiskAdmission, Engine, EngineError, ReadOrigin};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, TokenRange};
 use quorate_verify::RateLimit;
@@ -162,9 +162,18 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
-    /// Reads local data, unless a metadata change has invalidated the plan of the read.
-    pub(crate) async fn read_locally(
+    /// Like [`Self::read_for`], for one of this node's services.
+    pub(crate) fn read_locally(
         &self,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, PeerFailure>> {
+        self.read_for(ReadOrigin::Node, command)
+    }
+
+    /// Reads local data, unless a metadata change has invalidated the plan of the read.
+    pub(crate) async fn read_for(
+        &self,
+        origin: ReadOrigin,
         command: ReadCommand,
     ) -> Result<DataReply, PeerFailure> {
         let range = || command.target.tokens();
@@ -180,7 +189,7 @@ impl<W: World> LocalReplica<W> {
         let reply = self
             .context
             .engine()
-            .read(self.limit_purge_cutoff(command))
+            .read_for(origin, self.limit_purge_cutoff(command))
             .await?;
         self.end_load_sample(sample);
         // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.

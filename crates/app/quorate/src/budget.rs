@@ -14,9 +14,8 @@ const CLIENT_BYTES_MAX: usize = 4 << 30;
 const FIXED_BYTES: usize = 192 << 20;
 /// Minimum size of the cache and of the memtables.
 const PART_BYTES_MIN: usize = 8 << 20;
-/// Upper bound of the default memtable size. The commit log forces a flush before memtables hold
-/// more.
-const WRITE_BUFFER_BYTES_MAX: usize = 256 << 20;
+/// Upper bound of the default size of all memtables, which a stop must flush and a start after a crash must replay.
+const WRITE_BUFFER_BYTES_MAX: usize = 8 << 30;
 /// If neither a setting nor a control group limits the node's memory, the cache and the memtables each get at most this
 /// much or their share of the machine, whichever is more.
 const DEFAULT_PART_BYTES_MAX: usize = 64 << 20;
@@ -49,7 +48,7 @@ impl Budget {
         };
         let clients = clients.unwrap_or((limit / 8).clamp(CLIENT_BYTES_MIN, CLIENT_BYTES_MAX));
         let write_buffer_bytes =
-            write_buffers.unwrap_or(part(planned / 8, machine / 64).min(WRITE_BUFFER_BYTES_MAX));
+            write_buffers.unwrap_or(part(planned / 8, machine / 16).min(WRITE_BUFFER_BYTES_MAX));
         let rest = [clients, write_buffer_bytes, FIXED_BYTES]
             .into_iter()
             .fold(planned, usize::saturating_sub);
@@ -107,9 +106,14 @@ mod tests {
     #[test]
     fn budget_uses_given_limit_or_a_share_of_the_machine() {
         assert_eq!(budget_mib(16_384, Some(512), [0; 3]), [64, 48, 80]);
-        assert_eq!(budget_mib(16_384, Some(4_096), [0; 3]), [512, 256, 2_112]);
-        assert_eq!(budget_mib(16_384, None, [0; 3]), [2_048, 256, 2_048]);
-        assert_eq!(budget_mib(2_048, None, [0; 3]), [256, 64, 256]);
+        assert_eq!(budget_mib(16_384, Some(4_096), [0; 3]), [512, 384, 1_984]);
+        assert_eq!(budget_mib(16_384, None, [0; 3]), [2_048, 1_024, 2_048]);
+        assert_eq!(
+            budget_mib(65_536, Some(65_536), [0; 3]),
+            [4_096, 6_144, 38_720]
+        );
+        assert_eq!(budget_mib(262_144, None, [0; 3]), [4_096, 8_192, 32_768]);
+        assert_eq!(budget_mib(2_048, None, [0; 3]), [256, 128, 256]);
         assert_eq!(budget_mib(256, Some(4_096), [0; 3]), [32, 24, 8]);
         assert_eq!(budget_mib(16_384, Some(512), [0, 8, 0]), [64, 8, 120]);
     }

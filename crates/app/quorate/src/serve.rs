@@ -296,12 +296,18 @@ async fn stop_drivers_after_leaving(node: Node<RealWorld>, stop_drivers: watch::
 /// limit.
 fn allocate_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Result<Arc<Memory>> {
     let budget = settings.budget();
+    let engine = settings.engine()?;
     tracing::info!(
         threads = settings.worker_threads(),
         memory_mib = budget.limit >> 20,
         clients_mib = budget.clients >> 20,
         memtables_mib = budget.engine.write_buffer_bytes >> 20,
         cache_mib = budget.engine.block_cache_bytes >> 20,
+        commit_log_mib = engine.log.bytes_max >> 20,
+        read_threads = engine.read_threads,
+        scan_threads = engine.scan_threads,
+        bulk_read_threads = engine.bulk_read_threads,
+        background_threads = engine.background_threads,
         "resource limits"
     );
     let memory = Memory::new(budget.clients);

@@ -24,7 +24,7 @@ use quorate_coordinator::HintPolicy;
 use quorate_native::NativeConfig;
 use quorate_net::read_config_file;
 use quorate_node::{InitialSuperuser, NodeConfig};
-use quorate_storage::EngineConfig;
+use quorate_storage::{EngineConfig, Machine};
 use quorate_types::{ConsistencyLevel, Endpoint};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -129,7 +129,13 @@ pub(crate) struct Settings {
     pub(crate) memory_bytes: usize,
     pub(crate) block_cache_bytes: usize,
     pub(crate) write_buffer_bytes: usize,
+    pub(crate) memtable_bytes_max: usize,
+    pub(crate) sstable_bytes: u64,
     pub(crate) read_threads: usize,
+    pub(crate) scan_threads: usize,
+    pub(crate) bulk_read_threads: usize,
+    pub(crate) background_threads: usize,
+    pub(crate) subcompactions_max: usize,
     pub(crate) hinted_handoff: bool,
     pub(crate) hint_window_ms: u64,
     pub(crate) hint_bytes_per_host_max: u64,
@@ -225,7 +231,7 @@ impl Default for Settings {
             commit_log_sync: "group".to_owned(),
             commit_log_sync_interval_ms: 10_000,
             commit_log_segment_bytes: engine.log.segment_bytes,
-            commit_log_bytes_max: engine.log.bytes_max,
+            commit_log_bytes_max: 0,
             commit_log_damage: "refuse".to_owned(),
             disk_free_bytes_min: 0,
             disk_preallocation: engine.preallocates,
@@ -233,7 +239,13 @@ impl Default for Settings {
             memory_bytes: 0,
             block_cache_bytes: 0,
             write_buffer_bytes: 0,
+            memtable_bytes_max: 0,
+            sstable_bytes: 0,
             read_threads: 0,
+            scan_threads: 0,
+            bulk_read_threads: 0,
+            background_threads: 0,
+            subcompactions_max: 0,
             hinted_handoff: node.hints.enabled,
             hint_window_ms: millis(node.hints.window),
             hint_bytes_per_host_max: node.hints.bytes_per_host_max,
@@ -372,7 +384,8 @@ impl Settings {
             "hint_bytes_per_second is 0, expected at least 1 byte"
         );
         ensure!(
-            u64::from(self.commit_log_segment_bytes) <= self.commit_log_bytes_max,
+            self.commit_log_bytes_max == 0
+                || u64::from(self.commit_log_segment_bytes) <= self.commit_log_bytes_max,
             "commit_log_segment_bytes ({} bytes) must not exceed commit_log_bytes_max ({} bytes)",
             self.commit_log_segment_bytes,
             self.commit_log_bytes_max
@@ -383,6 +396,7 @@ impl Settings {
             "listen_address is {}, so advertise_address must be set to the address at which other nodes and clients reach this node",
             self.listen_address
         );
+        self.check_engine_sizes()?;
         self.check_superuser()?;
         self.check_tls()?;
         self.check_secret()?;
@@ -420,6 +434,30 @@ impl Settings {
             "log_format is '{}', expected text or json",
             self.log_format
         );
+        Ok(())
+    }
+
+    fn check_engine_sizes(&self) -> anyhow::Result<()> {
+        for (name, count) in [
+            ("scan_threads", self.scan_threads),
+            ("bulk_read_threads", self.bulk_read_threads),
+            ("background_threads", self.background_threads),
+            ("subcompactions_max", self.subcompactions_max),
+        ] {
+            ensure!(
+                count <= 1_024,
+                "{name} is {count}, expected 0 (automatic) to 1024"
+            );
+        }
+        for (name, bytes) in [
+            ("memtable_bytes_max", self.memtable_bytes_max as u64),
+            ("sstable_bytes", self.sstable_bytes),
+        ] {
+            ensure!(
+                bytes == 0 || (1 << 20..=4 << 30).contains(&bytes),
+                "{name} is {bytes} bytes, expected 0 (automatic) or 1 MiB to 4 GiB"
+            );
+        }
         Ok(())
     }
 
@@ -614,13 +652,27 @@ impl Settings {
         engine.log.sync_mode = self.sync_mode()?;
         engine.log.corruption_policy = self.corruption_policy()?;
         engine.log.segment_bytes = self.commit_log_segment_bytes;
-        engine.log.bytes_max = self.commit_log_bytes_max;
-        engine.memory = self.budget().engine;
+        let budget = self.budget();
+        engine.memory = budget.engine;
+        engine.fit(Machine::detect(&self.data_directory, budget.limit));
+        if self.commit_log_bytes_max > 0 {
+            engine.log.bytes_max = self.commit_log_bytes_max;
+        }
+        engine.memtable_bytes_max = Some(self.memtable_bytes_max).filter(|bytes| *bytes > 0);
+        engine.sstable_bytes = Some(self.sstable_bytes).filter(|bytes| *bytes > 0);
         engine.disk_free_bytes_min = Some(self.disk_free_bytes_min).filter(|bytes| *bytes > 0);
         engine.preallocates = self.disk_preallocation;
         engine.hints.file_bytes_max = self.hint_file_bytes;
-        if self.read_threads > 0 {
-            engine.read_threads = self.read_threads;
+        for (count, configured) in [
+            (&mut engine.read_threads, self.read_threads),
+            (&mut engine.scan_threads, self.scan_threads),
+            (&mut engine.bulk_read_threads, self.bulk_read_threads),
+            (&mut engine.background_threads, self.background_threads),
+            (&mut engine.subcompactions_max, self.subcompactions_max),
+        ] {
+            if configured > 0 {
+                *count = configured;
+            }
         }
         Ok(engine)
     }
@@ -650,6 +702,38 @@ mod tests {
     fn load(flags: &[&str]) -> anyhow::Result<Settings> {
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         Settings::load(None, std::iter::empty(), &flags)
+    }
+
+    #[test]
+    fn engine_sizes_can_be_set_within_their_bounds() {
+        let flags = [
+            "read_threads=3",
+            "scan_threads=5",
+            "bulk_read_threads=7",
+            "background_threads=9",
+            "subcompactions_max=11",
+            "commit_log_bytes_max=40MiB",
+            "memtable_bytes_max=2MiB",
+            "sstable_bytes=3MiB",
+        ];
+        let engine = load(&flags).unwrap().engine().unwrap();
+        assert_eq!(
+            [
+                engine.read_threads,
+                engine.scan_threads,
+                engine.bulk_read_threads,
+                engine.background_threads,
+                engine.subcompactions_max
+            ],
+            [3, 5, 7, 9, 11]
+        );
+        assert_eq!(engine.log.bytes_max, 40 << 20);
+        assert_eq!(engine.memtable_bytes_max, Some(2 << 20));
+        assert_eq!(engine.sstable_bytes, Some(3 << 20));
+        for flag in ["sstable_bytes=64", "background_threads=5000"] {
+            let error = format!("{:#}", load(&[flag]).err().unwrap());
+            assert!(error.contains("expected 0 (automatic)"), "{error}");
+        }
     }
 
     #[test]

@@ -47,6 +47,11 @@ pub trait Pairs {
         false
     }
 
+    /// Returns false if the store contains no static row, so that reads need not look for one.
+    fn may_hold_static_rows(&self) -> bool {
+        true
+    }
+
     /// Returns the merged fragment at a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Self::Error>;
 

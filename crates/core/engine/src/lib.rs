@@ -8,6 +8,7 @@ mod ingestion;
 mod large_partition;
 mod latencies;
 mod log_tail;
+mod read_origin;
 mod snapshots;
 
 pub use error::EngineError;
@@ -15,6 +16,7 @@ pub use ingestion::{INGESTION_BYTES, Ingestion};
 pub use large_partition::LargePartition;
 pub use latencies::{Distribution, Latencies};
 pub use log_tail::{LogPage, LogRecord};
+pub use read_origin::ReadOrigin;
 pub use snapshots::{SnapshotRequest, StoredSnapshot};
 
 use bytes::Bytes;
@@ -87,6 +89,15 @@ pub trait Engine: Send + Sync + 'static {
         &self,
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static;
+
+    /// Like [`Engine::read`], but takes turns with the reads of other origins if it must wait for a thread.
+    fn read_for(
+        &self,
+        _origin: ReadOrigin,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
+        self.read(command)
+    }
 
     /// Applies the schema: empties truncated tables, creates new ones, drops absent ones and applies changed options.
     /// Takes milliseconds of disk I/O per changed table.

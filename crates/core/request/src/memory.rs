@@ -122,6 +122,11 @@ impl Memory {
 }
 
 impl Share {
+    /// Returns a number that identifies the connection while it is open. Two connections rarely have the same.
+    pub fn connection_id(&self) -> u32 {
+        (Arc::as_ptr(&self.0).addr() / size_of::<Account>()) as u32
+    }
+
     /// Returns the bytes reserved by the connection.
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::Relaxed)

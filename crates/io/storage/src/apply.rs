@@ -20,6 +20,7 @@ pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::health::Health;
 use crate::index_set::put_all;
+use crate::memtable_filters::BUSY_WRITES;
 use crate::partition_sampler::PartitionSampler;
 use crate::rocks::{POSITION_KEY, position_value, write_options};
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
@@ -351,7 +352,11 @@ impl ApplySink {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
                 touched.table.publish_changes();
                 let counters = &touched.table.counters;
-                counters.writes.fetch_add(touched.writes, Relaxed);
+                let earlier = counters.writes.fetch_add(touched.writes, Relaxed);
+                if earlier % BUSY_WRITES + touched.writes >= BUSY_WRITES {
+                    // The table may now be worth a memtable filter.
+                    self.state.backlog.signal.request();
+                }
             }
         }
         self.batch.clear();

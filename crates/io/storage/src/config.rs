@@ -3,13 +3,12 @@
 use quorate_commitlog::LogConfig;
 use quorate_types::ProtocolBug;
 use std::path::PathBuf;
-use std::thread;
 use std::time::Duration;
 
 pub use quorate_commitlog::{CorruptionPolicy, SyncMode};
 
 /// The engine's location and settings. [`EngineConfig::new`] returns defaults for a small machine: an idle engine stays
-/// far below 100 MB.
+/// far below 100 MB. [`EngineConfig::fit`] adapts them to a larger one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineConfig {
     /// The engine's own directory; created when absent.
@@ -18,8 +17,20 @@ pub struct EngineConfig {
     pub log: LogSettings,
     /// Memory of RocksDB.
     pub memory: MemorySettings,
-    /// The number of threads for reads that may block on the disk.
+    /// The size limit of one memtable. `None` derives it from the memory of all memtables.
+    pub memtable_bytes_max: Option<usize>,
+    /// The size of the files that compactions write. `None` derives it from the disk's size.
+    pub sstable_bytes: Option<u64>,
+    /// The maximum number of threads for short reads that miss the cache.
     pub read_threads: usize,
+    /// The maximum number of threads for the long reads of clients.
+    pub scan_threads: usize,
+    /// The maximum number of threads for the reads of streaming, repair and backups.
+    pub bulk_read_threads: usize,
+    /// The maximum number of concurrent flushes and compactions.
+    pub background_threads: usize,
+    /// The maximum number of threads that share a manual compaction or one of level 0.
+    pub subcompactions_max: usize,
     /// Hints for other nodes.
     pub hints: HintSettings,
     /// The maximum number of open SST files.
@@ -70,7 +81,6 @@ impl EngineConfig {
     /// The defaults: group commit, segments of 32 MiB, at most 256 MiB of log, 64 MiB of block
     /// cache, 64 MiB of memtables, hint files of 16 MiB.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        let cores = thread::available_parallelism().map_or(2, usize::from);
         Self {
             directory: directory.into(),
             log: LogSettings {
@@ -85,7 +95,13 @@ impl EngineConfig {
                 write_buffer_bytes: 64 << 20,
                 queue_bytes: 64 << 20,
             },
-            read_threads: cores.clamp(2, 16),
+            memtable_bytes_max: None,
+            sstable_bytes: None,
+            read_threads: 2,
+            scan_threads: 4,
+            bulk_read_threads: 1,
+            background_threads: 2,
+            subcompactions_max: 1,
             hints: HintSettings {
                 file_bytes_max: 16 << 20,
             },

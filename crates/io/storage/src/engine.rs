@@ -14,7 +14,7 @@ use crate::counts::SAMPLE_PERIOD;
 use crate::hints::Hints;
 use crate::index::spawn_indexer;
 use crate::open::{OpenReport, Opened, open_files};
-use crate::read::{Readers, read, spawn_readers};
+use crate::read::{Readers, read};
 use crate::signal::Signal;
 use crate::space::spawn_watcher;
 use crate::state::State;
@@ -32,8 +32,8 @@ use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::{
     DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, Ingestion,
-    LargePartition, LogPage, PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats,
-    WriteMark,
+    LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot, SweepReport,
+    TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
@@ -89,7 +89,6 @@ impl DiskEngine {
         tables: &[Arc<TableSchema>],
         snapshots: &[SnapshotRequest],
     ) -> Result<(Self, OpenReport), EngineError> {
-        let read_threads = config.read_threads;
         let record_bytes_max = config.mutation_bytes_max();
         let Opened {
             state,
@@ -107,7 +106,7 @@ impl DiskEngine {
             ..WriterConfig::default()
         };
         let writer = spawn_writer(log, sink, queue);
-        let readers = Arc::new(Readers::default());
+        let readers = Arc::new(Readers::new(&state.config));
         let (stop_watching, watching) = mpsc::channel();
         let engine = Self {
             inner: Arc::new(Inner {
@@ -125,8 +124,8 @@ impl DiskEngine {
             }),
         };
         let failed = |error| EngineError::Io(format!("failed to start a thread: {error}"));
-        let mut threads = spawn_readers(&state, &readers, read_threads).map_err(failed)?;
-        threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
+        readers.start().map_err(failed)?;
+        let mut threads = vec![spawn_watcher(Arc::clone(&state), watching).map_err(failed)?];
         threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
         threads.push(maintenance::spawn(Arc::clone(&state), writer.clone()).map_err(failed)?);
         threads.push(stepwise::spawn(Arc::clone(&state)).map_err(failed)?);
@@ -473,9 +472,18 @@ impl Engine for DiskEngine {
         &self,
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
+        self.read_for(ReadOrigin::Node, command)
+    }
+
+    fn read_for(
+        &self,
+        origin: ReadOrigin,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
         read(
             Arc::clone(&self.inner.state),
             Arc::clone(&self.inner.readers),
+            origin,
             command,
         )
     }
@@ -672,7 +680,7 @@ impl Inner {
     fn stop(&self) {
         self.state.health.mark_stopped();
         self.writer.shutdown();
-        self.readers.stop();
+        let readers = self.readers.stop();
         self.trim_signal.stop();
         self.state.indexer.stop();
         self.state.stepwise.signal.stop();
@@ -685,7 +693,7 @@ impl Inner {
         }
         self.hints.close();
         let threads = std::mem::take(&mut *lock(&self.threads));
-        for thread in threads {
+        for thread in readers.into_iter().chain(threads) {
             if thread.join().is_err() {
                 tracing::error!("a storage engine thread panicked");
             }

@@ -1,7 +1,8 @@
-//! The maintenance thread: finds rows with many merge operands, sweeps partitions with many shadowed entries, and
-//! exports and deletes dropped tables.
+//! The maintenance thread: finds rows with many merge operands, sweeps partitions with many shadowed entries,
+//! exports and deletes dropped tables, and assigns memtable filters.
 
 use crate::apply::{ApplySink, run_on_writer};
+use crate::memtable_filters::MemtableFilters;
 use crate::state::State;
 use crate::work_queue::WorkQueue;
 use crate::{deferred_exports, dropping, operands, sweep};
@@ -25,10 +26,14 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
         .spawn(move || {
             let (signal, mut pause) = (&state.backlog.signal, PAUSE_MIN);
             let mut is_dropping_stuck = false;
+            let mut filters = MemtableFilters::new();
             while signal.wait(Duration::from_hours(1)) && signal.pause(pause) {
                 let begun = Instant::now();
                 read_samples(&state);
                 pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
+                if let Err(error) = filters.update(&state, &writer) {
+                    tracing::debug!(%error, "failed to change a memtable filter");
+                }
                 dropping::delete_some(&state);
                 match deferred_exports::export_some(&state, &writer) {
                     Ok(()) | Err(EngineError::Closed) => is_dropping_stuck = false,

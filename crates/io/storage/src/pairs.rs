@@ -1,13 +1,13 @@
 //! Adapts a RocksDB column family to the `Pairs` trait of `quorate_data::partition`.
 //!
-//! Each read uses one snapshot, except a single lookup or cursor. Cursors have bounds, and use prefix filters
-//! when they stay within one token. With [`Tier::Cache`], a read that needs the disk or too many steps stops with
-//! [`ReadStop::WouldBlock`].
+//! Cursors have bounds, and use prefix filters when they stay within one token. A read stops with
+//! [`ReadStop::WouldBlock`] if it takes too many steps, or needs the disk with [`Tier::Cache`].
 
 use crate::error;
 use crate::health::corrupt_file_name;
 use crate::rocks::{ENTRIES_START, PREFIX_BYTES};
 use crate::table::Table;
+use crate::work_budget::WorkBudget;
 use crate::work_queue::Backlog;
 use bytes::Bytes;
 use quorate_data::partition::{PairCursor, Pairs};
@@ -18,15 +18,22 @@ use rocksdb::{
     BoundColumnFamily, DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier,
     SnapshotWithThreadMode,
 };
+use std::cell::Cell;
 use std::sync::Arc;
 
-/// Steps that a read may take on its caller's thread.
-const INLINE_STEPS_MAX: u32 = 1_024;
+/// The number of RocksDB's own deletion markers and old versions that one step of a read with a budget may pass.
+const SKIPPED_KEYS_MAX: u64 = 4_096;
+
+/// Receives the key of a lookup, and whether the read has a snapshot.
+#[cfg(test)]
+type LookupHook = Box<dyn FnMut(&[u8], bool)>;
 
 #[cfg(test)]
 thread_local! {
     /// The number of cursor moves on this thread.
-    pub(crate) static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+    pub(crate) static STEPS: Cell<u64> = const { Cell::new(0) };
+    /// Runs before each lookup on this thread.
+    pub(crate) static BEFORE_LOOKUP: std::cell::RefCell<Option<LookupHook>> = const { std::cell::RefCell::new(None) };
 }
 
 /// The storage levels that a read may access.
@@ -76,6 +83,8 @@ pub(crate) struct StoredPairs<'db> {
     family: Arc<BoundColumnFamily<'db>>,
     tier: Tier,
     holds_only_rows: bool,
+    may_hold_static_rows: bool,
+    budget: Option<&'db WorkBudget>,
     skipping: Option<Skipping<'db>>,
     /// The step limit of each cursor, or `None` for no limit.
     steps_max: Option<u32>,
@@ -100,8 +109,10 @@ impl<'db> StoredPairs<'db> {
             family,
             tier,
             holds_only_rows: snapshot.is_none(),
+            may_hold_static_rows: true,
+            budget: None,
             skipping: None,
-            steps_max: (tier == Tier::Cache).then_some(INLINE_STEPS_MAX),
+            steps_max: None,
             get_options,
             snapshot,
         }
@@ -110,6 +121,19 @@ impl<'db> StoredPairs<'db> {
     /// Enables the rows-only optimization. The caller must ensure that the table holds only rows.
     pub(crate) const fn of_only_rows(mut self) -> Self {
         self.holds_only_rows = true;
+        self
+    }
+
+    /// Makes reads look for partition and range tombstones, and for static rows if the table may hold some.
+    pub(crate) const fn with_non_rows(mut self, may_hold_static_rows: bool) -> Self {
+        self.holds_only_rows = false;
+        self.may_hold_static_rows = may_hold_static_rows;
+        self
+    }
+
+    /// Makes all lookups and cursors stop with [`ReadStop::WouldBlock`] when the budget is spent.
+    pub(crate) const fn charging(mut self, budget: Option<&'db WorkBudget>) -> Self {
+        self.budget = budget;
         self
     }
 
@@ -150,10 +174,15 @@ impl<'db> StoredPairs<'db> {
         if let Some(upper) = upper {
             options.set_iterate_upper_bound(upper);
         }
+        if self.budget.is_some() {
+            options.set_max_skippable_internal_keys(SKIPPED_KEYS_MAX);
+        }
         StoredCursor {
             table: self.table,
             raw: self.db.raw_iterator_cf_opt(&self.family, options),
             steps_left: self.steps_max,
+            budget: self.budget,
+            value_bytes: Cell::new(0),
             skipping: self.skipping,
         }
     }
@@ -182,11 +211,29 @@ impl Pairs for StoredPairs<'_> {
         self.holds_only_rows
     }
 
+    fn may_hold_static_rows(&self) -> bool {
+        self.may_hold_static_rows
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ReadStop> {
-        self.db
+        #[cfg(test)]
+        BEFORE_LOOKUP.with_borrow_mut(|hook| {
+            if let Some(hook) = hook {
+                hook(key, self.snapshot.is_some());
+            }
+        });
+        if self.budget.is_some_and(WorkBudget::is_spent) {
+            return Err(ReadStop::WouldBlock);
+        }
+        let value = self
+            .db
             .get_pinned_cf_opt(&self.family, key, &self.get_options)
-            .map(|value| value.map(|value| Bytes::copy_from_slice(&value)))
-            .map_err(|error| stop(self.table, key, &error))
+            .map_err(|error| stop(self.table, key, &error))?
+            .map(|value| Bytes::copy_from_slice(&value));
+        if let Some(budget) = self.budget {
+            budget.charge(value.as_ref().map_or(0, Bytes::len));
+        }
+        Ok(value)
     }
 
     fn cursor<'a>(&'a self, lower: &[u8], upper: Option<&[u8]>) -> StoredCursor<'a> {
@@ -200,6 +247,9 @@ pub(crate) struct StoredCursor<'a> {
     raw: DBRawIteratorWithThreadMode<'a, DB>,
     /// The remaining steps, or `None` for no limit.
     steps_left: Option<u32>,
+    budget: Option<&'a WorkBudget>,
+    /// The size of the current value if it has been read. The next step is charged for it.
+    value_bytes: Cell<usize>,
     skipping: Option<Skipping<'a>>,
 }
 
@@ -207,13 +257,16 @@ impl StoredCursor<'_> {
     fn count_step(&mut self) {
         #[cfg(test)]
         STEPS.set(STEPS.get() + 1);
+        if let Some(budget) = self.budget {
+            budget.charge(self.value_bytes.take());
+        }
         if let Some(left) = &mut self.steps_left {
             *left = left.saturating_sub(1);
         }
     }
 
     fn may_step(&self) -> bool {
-        self.steps_left != Some(0)
+        self.steps_left != Some(0) && !self.budget.is_some_and(WorkBudget::is_spent)
     }
 }
 
@@ -268,6 +321,7 @@ impl PairCursor for StoredCursor<'_> {
             return Err(ReadStop::WouldBlock);
         }
         if let Some(item) = self.raw.item() {
+            self.value_bytes.set(item.1.len());
             return Ok(Some(item));
         }
         match self.raw.status() {

@@ -32,7 +32,6 @@ use rocksdb::{
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::thread;
 use uuid::Uuid;
 
 /// The key that stores the log position up to which a column family has been applied. It is shorter than a token, so it
@@ -52,8 +51,6 @@ const SPACE_LIMIT_OFFSET_BYTES: u64 = 1 << 60;
 /// The nice value of compaction threads. On a busy CPU they get a ninth of a request thread's time. With much less they
 /// would fall behind and stall writes. Flushes keep the normal priority, because `DROP` and `TRUNCATE` wait for them.
 const COMPACTION_NICENESS: i32 = 10;
-/// The maximum size of one memtable.
-const MEMTABLE_BYTES_MAX: usize = 76 << 20;
 
 /// The resources that all column families share.
 pub(crate) struct Shared {
@@ -64,12 +61,17 @@ pub(crate) struct Shared {
     memtable_bytes: usize,
     /// The size of the files that compactions write.
     file_bytes: u64,
+    base_level_bytes: u64,
+    background_threads: usize,
+    subcompactions_max: usize,
 }
 
 impl Shared {
     pub(crate) fn new(config: &EngineConfig) -> Self {
         let memory = &config.memory;
-        let disk_bytes = Space::of(&config.directory).map_or(u64::MAX, |space| space.size_bytes);
+        let disk_bytes = Space::of(&config.directory)
+            .ok()
+            .map(|space| space.size_bytes);
         let files = SstFileManager::new();
         files.set_compaction_buffer_size(SPACE_LIMIT_OFFSET_BYTES);
         Self {
@@ -80,9 +82,11 @@ impl Shared {
                 false,
             ),
             write_buffer_bytes: memory.write_buffer_bytes,
-            memtable_bytes: memtable_bytes(memory.write_buffer_bytes),
-            // A few files must fit into the space that a small disk keeps free, or none could be rewritten.
-            file_bytes: (disk_bytes / 32).clamp(1 << 20, 32 << 20),
+            memtable_bytes: memtable_bytes(config.memtable_limit()),
+            file_bytes: config.file_bytes(disk_bytes),
+            base_level_bytes: config.base_level_bytes(),
+            background_threads: config.background_threads,
+            subcompactions_max: config.subcompactions_max,
         }
     }
 
@@ -126,8 +130,11 @@ impl Shared {
         options.set_sst_file_manager(&self.files);
         // Do not preallocate, so that a file uses only the space that it needs.
         options.set_allow_fallocate(false);
-        let cores = thread::available_parallelism().map_or(2, usize::from);
-        options.set_max_background_jobs(i32::try_from(cores.clamp(2, 8)).unwrap_or(2));
+        options.set_max_background_jobs(i32::try_from(self.background_threads).unwrap_or(2));
+        // Keys are hashed, so a table has only one compaction of level 0 at a time.
+        options.set_max_subcompactions(u32::try_from(self.subcompactions_max).unwrap_or(1));
+        #[cfg(test)]
+        options.enable_statistics();
         // Only one thread writes at a time, and it writes merges, so concurrent insertion would only add
         // overhead.
         options.set_allow_concurrent_memtable_write(false);
@@ -162,10 +169,13 @@ impl Shared {
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size(self.memtable_bytes);
         options.set_max_write_buffer_number(4);
+        // This applies to the tables that `memtable_filters` chooses.
+        options.set_memtable_whole_key_filtering(true);
         // A table with few writes uses one arena block. Those of 2,500 tables must fit into the memtables of a small
         // node, or each would be flushed almost empty. This is jemalloc's largest small size class.
         options.set_arena_block_size(14 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
+        options.set_max_bytes_for_level_base(self.base_level_bytes);
         options.set_target_file_size_base(self.file_bytes);
         let (compression, bottommost) = compression(schema);
         options.set_compression_type(compression);
@@ -212,11 +222,11 @@ impl Shared {
     }
 }
 
-/// Chooses the size of one memtable, so that two fit into `budget`. The size is random, because replicas receive the same
+/// Chooses the size of one memtable, which is at most `limit`. The size is random, because replicas receive the same
 /// writes. With equal sizes they would flush at the same time, and no quorum could avoid the busy ones.
-fn memtable_bytes(budget: usize) -> usize {
+fn memtable_bytes(limit: usize) -> usize {
     let percent = 70 + Uuid::new_v4().as_fields().0 as usize % 31;
-    ((budget / 2).min(MEMTABLE_BYTES_MAX) / 100 * percent).max(1 << 16)
+    (limit / 100 * percent).max(1 << 16)
 }
 
 /// Returns the options of an export's database and column family. It never compacts, and has no block cache that could
@@ -411,8 +421,12 @@ mod tests {
 
     #[test]
     fn memtable_sizes_differ_between_nodes_and_fit_the_budget() {
-        for (budget, most) in [(256 << 20, MEMTABLE_BYTES_MAX), (16 << 20, 8 << 20)] {
-            let sizes: Vec<_> = (0..100).map(|_| memtable_bytes(budget)).collect();
+        for (budget, most) in [(256 << 20, 76 << 20), (16 << 20, 8 << 20)] {
+            let mut config = EngineConfig::new("");
+            config.memory.write_buffer_bytes = budget;
+            let sizes: Vec<_> = (0..100)
+                .map(|_| memtable_bytes(config.memtable_limit()))
+                .collect();
             assert!(sizes.iter().all(|size| (most / 2..=most).contains(size)));
             assert!(sizes.iter().any(|size| *size < most / 10 * 8));
             assert!(sizes.iter().any(|size| *size > most / 10 * 9));

@@ -36,10 +36,8 @@ use std::{fs, io, thread};
 
 /// The interval between checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum space that flushing the memtables is assumed to need.
+/// The maximum space that flushing the memtables is assumed to need, unless the commit log may hold more.
 const FLUSHED_BYTES_MAX: u64 = 256 << 20;
-/// The maximum space that one compaction is assumed to need.
-const COMPACTED_BYTES_MAX: u64 = 2 << 30;
 const MARK_BYTES_MAX: u64 = 20 << 30;
 /// The space that RocksDB may need to create or drop a table.
 const TABLE_CHANGE_BYTES: u64 = 1 << 20;
@@ -88,9 +86,15 @@ impl Space {
 
     /// Returns the space that compactions may use. The rest is for flushes.
     pub(crate) fn for_compactions(self, config: &EngineConfig) -> u64 {
-        self.free_bytes
-            .saturating_sub((self.mark(config) / 4).min(FLUSHED_BYTES_MAX))
+        self.free_bytes.saturating_sub(
+            (self.mark(config) / 4).min(FLUSHED_BYTES_MAX.max(config.log.bytes_max)),
+        )
     }
+}
+
+/// Returns the maximum space that one compaction is assumed to need: 2 GiB with the usual sizes.
+fn compacted_bytes_max(state: &State) -> u64 {
+    (64 * state.shared.file_bytes()).max(state.config.base_level_bytes().saturating_mul(8))
 }
 
 /// Returns the free space at which all writes are accepted again.
@@ -186,7 +190,7 @@ fn check_space(state: &State, has_reserve: &mut bool) -> bool {
         let (free, mark) = (space.free_bytes, space.mark(config));
         let for_compactions = space.for_compactions(config);
         state.shared.allow_compactions(for_compactions);
-        if for_compactions < COMPACTED_BYTES_MAX {
+        if for_compactions < compacted_bytes_max(state) {
             state.stepwise.signal.request();
         }
         let is_starved = mark_starved_tables(state, for_compactions);
@@ -236,7 +240,7 @@ fn check_space(state: &State, has_reserve: &mut bool) -> bool {
 /// Marks the tables whose level 0 files accumulate while there is too little space to compact them at once. Returns
 /// whether there are any.
 fn mark_starved_tables(state: &State, for_compactions: u64) -> bool {
-    let is_tight = for_compactions < COMPACTED_BYTES_MAX;
+    let is_tight = for_compactions < compacted_bytes_max(state);
     let mut is_any_starved = false;
     for table in state.all_tables() {
         // A corrupt table is not compacted, and so causes no stall.

@@ -27,9 +27,6 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// The number of pauses for which a manual compaction waits for space that other compactions hold.
 const SPACE_WAITS_MAX: u32 = 300;
 
-/// RocksDB's size limit for the level that level 0 is merged into.
-const BASE_LEVEL_BYTES_MAX: u64 = 256 << 20;
-
 /// The state of stepwise compaction.
 #[derive(Debug, Default)]
 pub(crate) struct Stepwise {
@@ -66,7 +63,7 @@ pub(crate) fn space_needed(state: &State, table: &Table, pending_bytes: u64) -> 
     }
     table_stats(state, table).bytes_on_disk.clamp(
         pending_bytes,
-        pending_bytes.saturating_add(BASE_LEVEL_BYTES_MAX),
+        pending_bytes.saturating_add(state.config.base_level_bytes()),
     )
 }
 

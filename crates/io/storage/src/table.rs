@@ -34,6 +34,10 @@ pub(crate) struct Table {
     /// The number of truncations, shifted left by one bit. The low bit is set if the table holds entries
     /// other than rows.
     contents: AtomicU64,
+    /// Odd from before an entry other than a row is added until it is visible. Written only in commit batches.
+    non_row_sequence: AtomicU64,
+    /// False if the schema shows that the table has never had a static column.
+    may_hold_static_rows: AtomicBool,
     /// The epoch of the last truncation. Written only in commit batches.
     truncated: AtomicU64,
     /// The version summaries for detecting overwrites. Written only in commit batches.
@@ -96,10 +100,12 @@ impl Table {
         Self {
             id,
             family: family_name(id),
+            may_hold_static_rows: AtomicBool::new(schema.as_deref().is_none_or(allows_static_rows)),
             schema: RwLock::new(schema),
             gate: RwLock::new(()),
             dropped: AtomicBool::new(false),
             contents: AtomicU64::new(0),
+            non_row_sequence: AtomicU64::new(0),
             truncated: AtomicU64::new(Epoch::NONE.0),
             versions: Mutex::new(AllVersions::NONE),
             skip_index: Mutex::default(),
@@ -179,11 +185,16 @@ impl Table {
     pub(crate) fn publish_changes(&self) {
         self.visible_version
             .store(self.skip_index().version(), Release);
+        let sequence = self.non_row_sequence.load(Relaxed);
+        if !sequence.is_multiple_of(2) {
+            self.non_row_sequence.store(sequence + 1, Release);
+        }
     }
 
     /// Runs a change whose keys are not noted in the skip index.
     pub(crate) fn change_any_keys<R>(&self, change: impl FnOnce() -> R) -> R {
         self.skip_index().reset();
+        self.non_row_sequence.fetch_or(1, AcqRel);
         let result = change();
         self.publish_changes();
         result
@@ -220,6 +231,7 @@ impl Table {
     /// Records that the table receives an entry other than a row: a partition or range tombstone, or a static row. Must
     /// be called before that entry becomes visible.
     pub(crate) fn mark_has_non_rows(&self) {
+        self.non_row_sequence.fetch_or(1, AcqRel);
         if self.contents.load(Relaxed).is_multiple_of(2) {
             self.contents.fetch_or(1, AcqRel);
         }
@@ -241,11 +253,29 @@ impl Table {
         (self.contents.load(Acquire) == before).then_some(reply)
     }
 
+    /// Runs a read of one slice without a snapshot. Returns `None` if the table received an entry other than a row
+    /// meanwhile. Otherwise the tombstones and the static row that the read found first still applied when it reached
+    /// the rows. A concurrent sweep is harmless, because it removes a tombstone only after the data that it covers.
+    pub(crate) fn read_with_stable_non_rows<R>(&self, read: impl FnOnce() -> R) -> Option<R> {
+        let before = self.non_row_sequence.load(Acquire);
+        if !before.is_multiple_of(2) {
+            return None;
+        }
+        let reply = read();
+        (self.non_row_sequence.load(Acquire) == before).then_some(reply)
+    }
+
+    pub(crate) fn may_hold_static_rows(&self) -> bool {
+        self.may_hold_static_rows.load(Acquire)
+    }
+
     pub(crate) fn schema(&self) -> Option<Arc<TableSchema>> {
         self.schema.read().ignore_poison().clone()
     }
 
     pub(crate) fn set_schema(&self, schema: &Arc<TableSchema>) {
+        self.may_hold_static_rows
+            .store(allows_static_rows(schema), Release);
         *self.schema.write().ignore_poison() = Some(Arc::clone(schema));
     }
 
@@ -278,6 +308,13 @@ impl Table {
     pub(crate) fn set_dirty_segment(&self, segment: u64) {
         self.dirty_segment.store(segment, Relaxed);
     }
+}
+
+/// Returns whether a table has a static column, or may have dropped one.
+fn allows_static_rows(schema: &TableSchema) -> bool {
+    let may_have_dropped_one =
+        !schema.clustering().is_empty() && !schema.dropped_columns.is_empty();
+    may_have_dropped_one || !schema.statics().is_empty()
 }
 
 /// The column family of a table.

@@ -28,7 +28,7 @@ use quorate_coordinator::read::{Read, ReadPlan, Requirement};
 use quorate_coordinator::{ErrorBudget, Receipt, RingRead};
 use quorate_data::read::ReplicaFilter;
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
-use quorate_engine::{DiskAdmission, Engine};
+use quorate_engine::{DiskAdmission, Engine, ReadOrigin};
 use quorate_query::Filters;
 use quorate_request::Share;
 use quorate_types::{
@@ -47,6 +47,7 @@ pub(crate) struct ReadRequest {
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) table: Arc<TableSchema>,
     pub(crate) level: ConsistencyLevel,
+    pub(crate) origin: ReadOrigin,
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
@@ -135,7 +136,12 @@ impl<W: World> Reader<W> {
 
     /// Chooses the restriction whose index the read scans: the one with the fewest entries on this node, whose ranges
     /// are a fair sample of the table. Any choice finds the same rows, so a failure here is ignored.
-    pub(crate) async fn choose_index(&self, table: &TableSchema, choice: &mut ReplicaFilter) {
+    pub(crate) async fn choose_index(
+        &self,
+        origin: ReadOrigin,
+        table: &TableSchema,
+        choice: &mut ReplicaFilter,
+    ) {
         let everything = ReadTarget::Range(TokenRange::FULL);
         let now = self.context.clock.now_in_seconds();
         let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
@@ -144,7 +150,7 @@ impl<W: World> Reader<W> {
             wanted: quorate_data::read::ReadOutput::BestIndex,
             ..choice.clone()
         });
-        let reply = self.context.engine().read(command).await;
+        let reply = self.context.engine().read_for(origin, command).await;
         if let Some(chosen) = reply.ok().and_then(|reply| reply.chosen) {
             choice.set_lead(chosen.count as usize);
         }

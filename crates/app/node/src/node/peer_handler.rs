@@ -23,6 +23,7 @@ use futures_util::future::{Either, select};
 use quorate_cluster::{Access, Ancestry, Level, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
+use quorate_engine::ReadOrigin;
 use quorate_internode::{MessageHeader, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{LagRequest, Wire};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange};
@@ -142,7 +143,10 @@ impl<W: World> PeerHandler<W> {
         self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
-        let read = || self.replica.read_with_lag(command.clone());
+        let read = || {
+            self.replica
+                .read_with_lag(ReadOrigin::peer(from), command.clone())
+        };
         let (rows, lag) = if is_long(&command) {
             self.read_in_time(read, timeout).await?
         } else {
@@ -172,14 +176,19 @@ impl<W: World> PeerHandler<W> {
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
         let reply = if is_long(&command) {
-            let read = || self.replica.read_locally(command.clone());
+            let read = || {
+                self.replica
+                    .read_for(ReadOrigin::peer(from), command.clone())
+            };
             let reply = Box::pin(self.read_in_time(read, timeout)).await?;
             if matches!(command.target, ReadTarget::Copy(_)) {
                 Box::pin(self.wait_for_clients(reply.bytes())).await;
             }
             reply
         } else {
-            self.replica.read_locally(command.clone()).await?
+            self.replica
+                .read_for(ReadOrigin::peer(from), command.clone())
+                .await?
         };
         Ok((command, reply))
     }

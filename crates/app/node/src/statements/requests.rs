@@ -54,6 +54,7 @@ use admission::hold_plans;
 use explain::explained;
 use quorate_cluster::Metadata;
 use quorate_data::counter::operation::named_at;
+use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
@@ -89,6 +90,14 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
+    /// Returns the origin of the request's reads on this node.
+    fn origin(&self) -> ReadOrigin {
+        match &self.options.share {
+            Some(share) => ReadOrigin::Connection(share.connection_id()),
+            None => ReadOrigin::Node,
+        }
+    }
+
     /// Returns the request's deadline: the client's timeout, but at most the node's `limit`.
     fn deadline(&self, limit: Duration) -> Deadline {
         let wanted = self.options.timeout.unwrap_or(limit);

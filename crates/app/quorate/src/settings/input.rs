@@ -170,6 +170,7 @@ const CASSANDRA_NAMES: &[(&str, &str)] = &[
     ("commitlog_sync", "commit_log_sync"),
     ("commitlog_sync_period", "commit_log_sync_interval_ms"),
     ("commitlog_total_space", "commit_log_bytes_max"),
+    ("concurrent_compactors", "background_threads"),
     ("concurrent_reads", "read_threads"),
     ("data_file_directories", "data_directory"),
     ("hinted_handoff_enabled", "hinted_handoff"),

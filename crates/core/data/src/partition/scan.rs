@@ -483,7 +483,6 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             return self.enter(scan);
         }
         let get = |key: &[u8]| pairs.get(key).map_err(ReadError::Store);
-        let static_key = self.storage_key(&static_suffix());
         if let Some(fragment) = get(&self.storage_key(&header_suffix()))?
             && self.take_header(scan, &fragment)?
         {
@@ -493,7 +492,9 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
                 self.range_progress.until = Some(Bytes::new());
             }
         }
-        if let Some(fragment) = get(&static_key)? {
+        if pairs.may_hold_static_rows()
+            && let Some(fragment) = get(&self.storage_key(&static_suffix()))?
+        {
             self.take_static(scan, &fragment)?;
         }
         self.enter(scan)

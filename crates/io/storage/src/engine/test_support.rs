@@ -31,6 +31,11 @@ pub(crate) fn table_id(number: u128) -> TableId {
 
 /// `CREATE TABLE ks.t<number> (k blob, c int, v blob, s blob STATIC, PRIMARY KEY (k, c))`.
 pub(crate) fn schema(number: u128, gc_grace_secs: u32) -> Arc<TableSchema> {
+    schema_with(number, gc_grace_secs, true)
+}
+
+/// Like [`schema`], but `s` is a regular column unless `has_static` is set.
+pub(crate) fn schema_with(number: u128, gc_grace_secs: u32, has_static: bool) -> Arc<TableSchema> {
     let column = |name: &str, scalar: Scalar, is_static| ColumnDefinition {
         name: name.to_owned(),
         cql_type: scalar.into(),
@@ -49,7 +54,7 @@ pub(crate) fn schema(number: u128, gc_grace_secs: u32) -> Arc<TableSchema> {
             column("k", Scalar::Blob, false),
             column("c", Scalar::Int, false),
             column("v", Scalar::Blob, false),
-            column("s", Scalar::Blob, true),
+            column("s", Scalar::Blob, has_static),
         ],
         partition_key: vec!["k".to_owned()],
         clustering: vec!["c".to_owned()],
@@ -95,7 +100,6 @@ pub(crate) fn config(directory: &Path) -> EngineConfig {
     config.log.bytes_max = 8 << 20;
     config.memory.block_cache_bytes = 4 << 20;
     config.memory.write_buffer_bytes = 8 << 20;
-    config.read_threads = 2;
     config.disk_free_bytes_min = Some(1 << 20);
     config.hints.file_bytes_max = 4 << 10;
     config

@@ -24,6 +24,7 @@ mod large_partitions;
 mod log_hold;
 mod lost_writes;
 mod model;
+mod reads;
 mod snapshots;
 mod sweeps;
 mod work;

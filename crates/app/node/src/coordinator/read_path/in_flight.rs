@@ -12,6 +12,7 @@ use quorate_cluster::ReplicaSet;
 use quorate_coordinator::read::{Effect, Input, Read};
 use quorate_coordinator::{Answer, DigestVerdict, Guarantees};
 use quorate_data::{DataReply, Mutation, ReadCommand, ReplyTrailer};
+use quorate_engine::ReadOrigin;
 use quorate_internode::{PeerReply, PeerRequest, RequestOwner};
 use quorate_lag::ReplicaLag;
 use quorate_types::session::Tag;
@@ -29,6 +30,7 @@ use std::time::Duration;
 /// callbacks.
 pub(super) struct InFlightRead<W: World> {
     reader: Arc<Reader<W>>,
+    origin: ReadOrigin,
     started: Monotonic,
     deadline: Deadline,
     freshness: Freshness,
@@ -97,6 +99,7 @@ impl<W: World> InFlightRead<W> {
     ) -> (Arc<Self>, Option<LocalRead>) {
         let running = Arc::new(Self {
             reader: reader.clone(),
+            origin: request.origin,
             started: request.started,
             deadline: request.deadline,
             freshness: request.freshness.clone(),
@@ -131,7 +134,7 @@ impl<W: World> InFlightRead<W> {
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
         let slow = timeout.map(|timeout| self.reader.context.world.sleep(timeout));
-        let local = local.map(|local| local.execute(&self.reader));
+        let local = local.map(|local| local.execute(&self.reader, self.origin));
         let mut local = pin!(OptionFuture::from(local).fuse());
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         let mut is_first_wait = true;
@@ -329,7 +332,7 @@ impl<W: World> InFlightRead<W> {
                 if running.freshness.is_required() {
                     running.read_local_with_lag(local).await;
                 } else {
-                    running.on_input(local.execute(&running.reader).await);
+                    running.on_input(local.execute(&running.reader, running.origin).await);
                 }
             });
         }
@@ -339,7 +342,10 @@ impl<W: World> InFlightRead<W> {
     async fn read_local_with_lag(self: &Arc<Self>, local: LocalRead) {
         let (reader, host) = (&self.reader, self.reader.context.me());
         let digested = local.is_digest.then(|| local.command.clone());
-        let read = reader.replica.read_with_lag(local.command).await;
+        let read = reader
+            .replica
+            .read_with_lag(self.origin, local.command)
+            .await;
         let lag = read.as_ref().ok().map(|(_, lag)| (host, *lag));
         let input = LocalRead::input(host, read.map(|(reply, _)| reply), digested.as_ref());
         self.on_reply(input, lag);
@@ -513,9 +519,13 @@ pub(super) struct LocalRead {
 
 impl LocalRead {
     /// Not an `async fn`, whose future would hold another copy of the command.
-    fn execute<W: World>(self, reader: &Reader<W>) -> impl Future<Output = Input> {
+    fn execute<W: World>(
+        self,
+        reader: &Reader<W>,
+        origin: ReadOrigin,
+    ) -> impl Future<Output = Input> {
         let digested = self.is_digest.then(|| Box::new(self.command.clone()));
-        let read = reader.replica.read_locally(self.command);
+        let read = reader.replica.read_for(origin, self.command);
         read.map(move |read| Self::input(reader.context.me(), read, digested.as_deref()))
     }
 

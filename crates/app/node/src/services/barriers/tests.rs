@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::join;
 use quorate_cluster::{MovementChange, Transformation};
 use quorate_data::{ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::{Engine, ReadOrigin};
 use quorate_lag::{Backlog, GapCause};
 use quorate_types::{ConsistencyLevel, ProtocolBug, Token, TokenRange};
 use std::time::Duration;
@@ -471,10 +471,13 @@ fn read_reports_the_lag_from_before_its_rows() {
                 write(cluster).await;
                 cluster.barriers().await;
             };
-            let (rows, reported) = join(node.replica().read_with_lag(command), meanwhile)
-                .await
-                .0
-                .unwrap();
+            let (rows, reported) = join(
+                node.replica().read_with_lag(ReadOrigin::Node, command),
+                meanwhile,
+            )
+            .await
+            .0
+            .unwrap();
             assert!(rows.partitions.is_empty());
             assert_eq!(reported.lag, Some(expected), "{injected:?}");
         });

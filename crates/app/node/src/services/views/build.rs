@@ -20,6 +20,7 @@ use futures_util::future::{join_all, select};
 use quorate_cluster::{Metadata, NodeState, ReadRepair, TableSchema, Transformation, ViewChange};
 use quorate_data::read::live_rows;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
+use quorate_engine::ReadOrigin;
 use quorate_query::view::{RowKey, ViewMapping};
 use quorate_types::{
     Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, Token, TokenRange,
@@ -271,6 +272,7 @@ impl<W: World> ViewService<W> {
             metadata: Arc::clone(metadata),
             level: every_replica(metadata, &table),
             table: Arc::new(table),
+            origin: ReadOrigin::Node,
             started,
             deadline: Deadline(started.after(self.context.config.range_timeout)),
             wants_receipt: false,

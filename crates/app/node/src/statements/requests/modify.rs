@@ -218,6 +218,7 @@ impl<W: World> Executor<W> {
                 started: request.started,
                 deadline: request.deadline(self.context.live.duration(Setting::ReadTimeout)),
                 wants_receipt: false,
+                origin: request.origin(),
                 nearest: None,
                 recorder: request.recorder.clone(),
                 freshness: Freshness::of_session(&request.session),

@@ -46,7 +46,11 @@ impl<W: World> Executor<W> {
         let mut receipt: Option<Box<Receipt>> = None;
         let mut held = empty_reservation(request);
         if let Some(choice) = execution.open_choice() {
-            Box::pin(self.reader.choose_index(plan.table(), choice)).await;
+            Box::pin(
+                self.reader
+                    .choose_index(request.origin(), plan.table(), choice),
+            )
+            .await;
         }
         let deadline = read.deadline;
         let mut pauses_on_timeout = false;
@@ -274,6 +278,7 @@ fn read_request(
         metadata: request.metadata.clone(),
         table: plan.table().clone(),
         level: request.level,
+        origin: request.origin(),
         started: request.started,
         deadline: request.deadline(timeout),
         wants_receipt: request.wants_receipt,

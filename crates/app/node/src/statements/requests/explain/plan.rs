@@ -20,7 +20,9 @@ impl<W: World> Executor<W> {
     ) -> Result<Response, RequestError> {
         let mut choice = self.with_context(request, values, names, |it| plan.index_choice(it))?;
         if let (RowPlan::Select(select), Some(choice)) = (plan.rows(), &mut choice) {
-            self.reader.choose_index(select.table(), choice).await;
+            self.reader
+                .choose_index(request.origin(), select.table(), choice)
+                .await;
         }
         let mut description = self.with_context(request, values, names, |context| {
             plan.describe(&request.metadata, context, choice.as_ref())

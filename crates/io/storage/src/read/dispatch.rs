@@ -1,0 +1,202 @@
+//! Moves a read to the thread that can finish it.
+//!
+//! ```text
+//!   partition ──▶ caller's thread ── cache miss ──▶ short pool
+//!                        │ over budget                  │ over budget
+//!   range, index ────────┴──────────────────────────────┴──────────▶ long pool
+//!   streaming, repair, backup ─────────────────────────────────────▶ bulk pool
+//! ```
+//!
+//! Each attempt starts from the beginning. The pools share no threads, so no class of reads can starve another.
+
+use super::pool::Pool;
+use super::route::{Flow, Route, is_bulk};
+use super::{execute, execute_within};
+use crate::EngineConfig;
+use crate::counts::SAMPLE_PERIOD;
+use crate::pairs::{ReadStop, Tier};
+use crate::state::State;
+use crate::table::Table;
+use crate::work_budget::WorkBudget;
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_engine::{EngineError, ReadOrigin};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread::JoinHandle;
+use std::time::Instant;
+use tokio::sync::oneshot;
+
+/// The budget of a short read, in steps.
+const SHORT_STEPS: usize = 1_024;
+/// The budget of a slice of unknown size on its caller's thread. A large slice wastes this work.
+const SLICE_STEPS: usize = 128;
+
+/// The pools of read threads.
+pub(crate) struct Readers {
+    pub(crate) short: Arc<Pool>,
+    pub(crate) long: Arc<Pool>,
+    pub(crate) bulk: Arc<Pool>,
+}
+
+impl Readers {
+    pub(crate) fn new(config: &EngineConfig) -> Self {
+        Self {
+            short: Pool::new("read", config.read_threads, config.read_threads / 8),
+            long: Pool::new("scan", config.scan_threads, config.scan_threads / 2),
+            bulk: Pool::new("read ranges", config.bulk_read_threads, 0),
+        }
+    }
+
+    /// Starts one thread in each pool.
+    pub(crate) fn start(&self) -> io::Result<()> {
+        self.pools().into_iter().try_for_each(Pool::start)
+    }
+
+    /// Drops the queued reads, and returns the threads to join.
+    pub(crate) fn stop(&self) -> Vec<JoinHandle<()>> {
+        self.pools()
+            .into_iter()
+            .flat_map(|pool| pool.stop())
+            .collect()
+    }
+
+    const fn pools(&self) -> [&Arc<Pool>; 3] {
+        [&self.short, &self.long, &self.bulk]
+    }
+}
+
+// R6 Read on this replica.
+/// Executes a read: inline if it is short and its data is in memory, otherwise on a read thread.
+pub(crate) async fn read(
+    state: Arc<State>,
+    readers: Arc<Readers>,
+    origin: ReadOrigin,
+    command: ReadCommand,
+) -> Result<DataReply, EngineError> {
+    let table = state.table(command.table)?;
+    // E10: in a poisoned engine, the log may contain writes that were not applied.
+    state.health.check_not_poisoned()?;
+    let route = Route::of(&command);
+    let number = table.counters.reads.fetch_add(1, Relaxed);
+    let sampled = (number.is_multiple_of(SAMPLE_PERIOD) && route != Route::Bulk).then(Instant::now);
+    let counts = &state.counts;
+    let mut is_cache_miss = false;
+    if matches!(route, Route::Small | Route::Slice) {
+        let budget = WorkBudget::new(if route == Route::Small {
+            SHORT_STEPS
+        } else {
+            SLICE_STEPS
+        });
+        match execute_within(&state, &table, &command, Tier::Cache, Some(&budget)) {
+            Ok(reply) => {
+                if let Some(begun) = sampled {
+                    counts.reads.record(begun.elapsed());
+                    counts.cache_hits.fetch_add(SAMPLE_PERIOD, Relaxed);
+                }
+                if route == Route::Slice {
+                    state.health.check_memory(|| reply.bytes())?;
+                }
+                return Ok(reply);
+            }
+            Err(ReadStop::Failed(error)) => return Err(error),
+            Err(ReadStop::WouldBlock) => is_cache_miss = !budget.is_spent(),
+        }
+    }
+    if is_cache_miss {
+        counts.cache_misses.fetch_add(1, Relaxed);
+    }
+    let job = Arc::new(Job {
+        state: Arc::clone(&state),
+        flow: Flow::of(origin, &command),
+        table,
+        command,
+    });
+    // Boxed, so that the future of a read that finishes inline stays small.
+    let reply = Box::pin(job.run(&readers, is_cache_miss)).await;
+    if let Some(begun) = sampled {
+        counts.reads.record(begun.elapsed());
+    }
+    if let Err(EngineError::Corrupt { what, .. }) = &reply {
+        state.health.corrupt_files.report(what);
+    }
+    reply
+}
+
+/// A read that needs a read thread.
+struct Job {
+    state: Arc<State>,
+    flow: Flow,
+    table: Arc<Table>,
+    command: ReadCommand,
+}
+
+impl Job {
+    async fn run(
+        self: Arc<Self>,
+        readers: &Readers,
+        may_be_short: bool,
+    ) -> Result<DataReply, EngineError> {
+        let mut reply = Err(ReadStop::WouldBlock);
+        if may_be_short {
+            reply = self.attempt(&readers.short, Some(SHORT_STEPS)).await;
+        }
+        if matches!(reply, Err(ReadStop::WouldBlock)) {
+            let pool = if is_bulk(&self.command) {
+                &readers.bulk
+            } else {
+                &readers.long
+            };
+            reply = self.attempt(pool, None).await;
+        }
+        reply.map_err(|stop| match stop {
+            ReadStop::Failed(error) => error,
+            ReadStop::WouldBlock => {
+                EngineError::Io("internal error: a disk read would have blocked".to_owned())
+            }
+        })
+    }
+
+    async fn attempt(
+        self: &Arc<Self>,
+        pool: &Arc<Pool>,
+        steps_max: Option<usize>,
+    ) -> Result<DataReply, ReadStop> {
+        let (done, reply) = oneshot::channel();
+        let job = Arc::downgrade(self);
+        let work = move || {
+            // The job is gone if the caller has stopped waiting.
+            if let Some(job) = job.upgrade() {
+                drop(done.send(job.execute(steps_max)));
+            }
+        };
+        pool.submit(self.flow, Box::new(work))
+            .map_err(ReadStop::Failed)?;
+        reply
+            .await
+            .unwrap_or(Err(ReadStop::Failed(EngineError::Closed)))
+    }
+
+    fn execute(&self, steps_max: Option<usize>) -> Result<DataReply, ReadStop> {
+        let Self {
+            state,
+            table,
+            command,
+            ..
+        } = self;
+        let fill_cache = matches!(
+            command.target,
+            ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..)
+        ) || !is_bulk(command) && state.shared.cache_has_room();
+        let tier = Tier::Disk { fill_cache };
+        let reply = match steps_max.map(WorkBudget::new) {
+            Some(budget) => execute_within(state, table, command, tier, Some(&budget))?,
+            None => execute(state, table, command, tier)?,
+        };
+        state
+            .health
+            .check_memory(|| reply.bytes())
+            .map_err(ReadStop::Failed)?;
+        Ok(reply)
+    }
+}

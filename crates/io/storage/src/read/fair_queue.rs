@@ -1,0 +1,167 @@
+//! Decides which waiting job starts next. Flows take turns, and the jobs of one flow start in order of arrival.
+//!
+//! A running job cannot be interrupted, so turns alone would still make a new flow wait for the end of another's job.
+//! Some slots are therefore reserved for flows that have no running job.
+
+use std::collections::{BTreeMap, VecDeque};
+
+/// The number of waiting jobs from which only flows with few of them are admitted. Twice as many is the hard limit.
+const WAITING_MAX: usize = 4_096;
+/// The number of jobs that a flow may queue although others have filled the queue.
+const FEW_JOBS: usize = 32;
+
+/// The waiting jobs, and the number of running jobs, of each flow.
+pub(super) struct FairQueue<K, J> {
+    flows: BTreeMap<K, Backlog<J>>,
+    /// The flows that have waiting jobs, in the order of their turns.
+    turns: VecDeque<K>,
+    waiting: usize,
+    running: usize,
+    slots: usize,
+    reserved_slots: usize,
+}
+
+struct Backlog<J> {
+    jobs: VecDeque<J>,
+    running: usize,
+}
+
+impl<K: Ord + Copy, J> FairQueue<K, J> {
+    /// Creates a queue that runs `slots` jobs at once, including the `reserved_slots`.
+    pub(super) const fn new(slots: usize, reserved_slots: usize) -> Self {
+        Self {
+            flows: BTreeMap::new(),
+            turns: VecDeque::new(),
+            waiting: 0,
+            running: 0,
+            slots,
+            reserved_slots,
+        }
+    }
+
+    /// Adds a job, or returns it if the queue is full.
+    pub(super) fn push(&mut self, flow: K, job: J) -> Result<(), J> {
+        let queued = self
+            .flows
+            .get(&flow)
+            .map_or(0, |backlog| backlog.jobs.len());
+        let limit = if queued < FEW_JOBS {
+            2 * WAITING_MAX
+        } else {
+            WAITING_MAX
+        };
+        if self.waiting >= limit {
+            return Err(job);
+        }
+        if queued == 0 {
+            self.turns.push_back(flow);
+        }
+        let backlog = self.flows.entry(flow).or_insert_with(|| Backlog {
+            jobs: VecDeque::new(),
+            running: 0,
+        });
+        backlog.jobs.push_back(job);
+        self.waiting += 1;
+        Ok(())
+    }
+
+    /// Returns whether [`Self::start`] would return a job.
+    pub(super) fn can_start(&self) -> bool {
+        self.next_turn().is_some()
+    }
+
+    /// Takes the next job. It holds a slot until [`Self::finish`].
+    pub(super) fn start(&mut self) -> Option<(K, J)> {
+        let turn = self.next_turn()?;
+        let flow = self.turns.remove(turn)?;
+        let backlog = self.flows.get_mut(&flow)?;
+        let job = backlog.jobs.pop_front()?;
+        if !backlog.jobs.is_empty() {
+            self.turns.push_back(flow);
+        }
+        backlog.running += 1;
+        self.running += 1;
+        self.waiting -= 1;
+        Some((flow, job))
+    }
+
+    /// Frees the slot of a job of `flow`.
+    pub(super) fn finish(&mut self, flow: K) {
+        if let Some(backlog) = self.flows.get_mut(&flow) {
+            backlog.running -= 1;
+            self.running -= 1;
+            if backlog.running == 0 && backlog.jobs.is_empty() {
+                self.flows.remove(&flow);
+            }
+        }
+    }
+
+    fn next_turn(&self) -> Option<usize> {
+        let free_slots = self.slots - self.running;
+        if free_slots == 0 {
+            return None;
+        }
+        self.turns.iter().position(|flow| {
+            free_slots > self.reserved_slots
+                || self
+                    .flows
+                    .get(flow)
+                    .is_some_and(|backlog| backlog.running == 0)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::iter;
+
+    fn push_all(queue: &mut FairQueue<char, ()>, flows: &str) {
+        for flow in flows.chars() {
+            queue.push(flow, ()).unwrap();
+        }
+    }
+
+    fn start_all(queue: &mut FairQueue<char, ()>) -> String {
+        iter::from_fn(|| queue.start())
+            .map(|(flow, ())| flow)
+            .collect()
+    }
+
+    #[test]
+    fn flows_take_turns_and_are_removed_when_done() {
+        let mut queue = FairQueue::new(1, 0);
+        push_all(&mut queue, "aaaabbc");
+        let mut order = String::new();
+        while let Some((flow, ())) = queue.start() {
+            assert!(!queue.can_start());
+            order.push(flow);
+            queue.finish(flow);
+        }
+        assert_eq!(order, "abcabaa");
+        assert!(queue.flows.is_empty());
+    }
+
+    #[test]
+    fn reserved_slots_go_to_flows_without_a_running_job() {
+        let mut queue = FairQueue::new(4, 2);
+        push_all(&mut queue, "aaaa");
+        assert_eq!(start_all(&mut queue), "aa");
+        push_all(&mut queue, "bbcde");
+        assert_eq!(start_all(&mut queue), "bc");
+        queue.finish('a');
+        assert_eq!(start_all(&mut queue), "d");
+        // A flow that was passed over keeps its turn, so new flows cannot starve it.
+        queue.finish('a');
+        assert_eq!(start_all(&mut queue), "a");
+    }
+
+    #[test]
+    fn a_flow_that_fills_the_queue_does_not_lock_others_out() {
+        let mut queue = FairQueue::new(1, 0);
+        let mut fill = |flow: usize| iter::from_fn(|| queue.push(flow, ()).ok()).count();
+        assert_eq!(fill(0), WAITING_MAX);
+        assert_eq!(fill(1), FEW_JOBS);
+        assert_eq!((2..1_000).map(fill).sum::<usize>(), WAITING_MAX - FEW_JOBS);
+    }
+}
