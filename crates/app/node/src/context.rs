@@ -12,6 +12,7 @@ mod evaluation;
 pub(crate) mod events;
 pub(crate) mod fence;
 pub(crate) mod forks;
+pub(crate) mod forwarding;
 pub(crate) mod history;
 pub(crate) mod in_progress;
 pub(crate) mod jobs;
@@ -96,6 +97,7 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) health: Health<W>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) forks: Arc<Forks<W>>,
+    pub(crate) forwarding: forwarding::Forwarding,
     pub(crate) requests: Requests,
     pub(crate) lag: lag::Lag<W>,
     pub(crate) runs: runs::Runs,
@@ -137,6 +139,7 @@ impl<W: World> NodeContext<W> {
             live: LiveSettings::new(&world, &config, &cluster),
             health: Health::new(&world, &config, &cluster, &fence, &clock, &silence, &forks),
             lag: lag::Lag::new(&world, &cluster, &fence),
+            forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),
             runs: runs::Runs::default(),
             loss_store: losses::LossStore::load(&world, &cluster.peek(), cluster.me()),
             superseded_log: superseded_log::SupersededLog::default(),
@@ -179,6 +182,7 @@ impl<W: World> NodeContext<W> {
     /// Makes `metadata` the current snapshot. Only the metadata service calls this.
     pub(crate) fn store_metadata(&self, metadata: Metadata) {
         self.lag.on_metadata(&metadata);
+        self.forwarding.on_metadata(&metadata);
         self.live.update(&metadata);
         self.cluster.store_metadata(metadata);
         self.lag.wake_repair();

@@ -406,6 +406,14 @@ impl<W: World> Handler for Node<W> {
         Some(&self.identity().internode)
     }
 
+    fn datacenter(&self) -> Option<&str> {
+        Some(&self.identity().datacenter)
+    }
+
+    fn peer_count(&self) -> usize {
+        self.current_metadata().present_nodes().skip(1).count()
+    }
+
     fn cluster(&self) -> ClusterId {
         self.current_metadata().cluster_id
     }

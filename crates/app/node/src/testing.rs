@@ -53,7 +53,12 @@ struct Shared {
     /// The nodes that receive messages but never reply.
     silent: Mutex<BTreeSet<HostId>>,
     latency: Mutex<Duration>,
+    /// The calls between nodes, if a test has asked for them.
+    calls: Mutex<Option<Vec<RecordedCall>>>,
 }
+
+/// A request with its sender and its receiver.
+type RecordedCall = (HostId, HostId, PeerRequest);
 
 #[derive(Default)]
 struct Time {
@@ -186,6 +191,11 @@ impl TestCluster {
             node.context().liveness.set(peer.me(), true, node.now());
         }
         lock(&self.0.nodes)[number as usize - 1] = node;
+    }
+
+    /// Returns the calls between nodes since this method was last called.
+    pub(crate) fn take_calls(&self) -> Vec<RecordedCall> {
+        lock(&self.0.calls).replace(Vec::new()).unwrap_or_default()
     }
 
     /// Delays the reply to every later call between nodes.
@@ -478,6 +488,9 @@ impl World for TestWorld {
             .into_iter()
             .find(|node| node.identity().internode == to.address);
         let cluster = self.cluster.clone();
+        if let (Some(calls), Some(called)) = (&mut *lock(&cluster.0.calls), &called) {
+            calls.push((self.me, called.me(), request.clone()));
+        }
         let is_silent = called
             .as_ref()
             .is_some_and(|node| lock(&cluster.0.silent).contains(&node.me()));

@@ -15,9 +15,11 @@ const TABLE_FILES_RESERVED: u64 = 512;
 /// Descriptors reserved for the commit log, hints, small files, streams to other nodes, and one for
 /// each table.
 const OTHER_FILES: u64 = 3_000;
-/// Maximum number of inbound internode connections. Each peer opens up to five: four for data, one
-/// for the rest.
-const PEERS_MAX: u64 = 1_024;
+/// The number of inbound internode connections that has the same priority as those of clients. Each peer requires
+/// three.
+const INTERNODE_RESERVED: u64 = 1_024;
+/// Maximum number of inbound internode connections.
+const INTERNODE_MAX: u64 = 8_192;
 
 /// The file descriptor budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +41,7 @@ impl FileBudget {
             tracing::warn!(%error, "cannot raise the open file limit; assuming a limit of 1024");
             1_024
         });
-        let wanted = [drivers as u64, clients as u64, PEERS_MAX];
+        let wanted = [drivers as u64, clients as u64, INTERNODE_RESERVED];
         let files = Self::of(limit, wanted);
         if files.native < wanted[0] {
             tracing::warn!(
@@ -72,11 +74,13 @@ impl FileBudget {
                 internode.min(connections / 4),
             ]
         };
+        // Tables and peers share the rest. Four inbound connections come with four outbound ones and a pending one.
+        let share = available.saturating_sub(needed) / 2;
         Self {
-            tables: (tables + available.saturating_sub(needed) / 2).min(TABLE_FILES_MAX),
+            tables: (tables + share).min(TABLE_FILES_MAX),
             native,
             client,
-            internode,
+            internode: (internode + share / 9 * 4).min(INTERNODE_MAX),
         }
     }
 }
@@ -154,7 +158,7 @@ fn limits_of(line: &str) -> Option<Vec<PathBuf>> {
 mod tests {
     use super::*;
 
-    const WANTED: [u64; 3] = [10_000, 1_000, PEERS_MAX];
+    const WANTED: [u64; 3] = [10_000, 1_000, INTERNODE_RESERVED];
 
     #[test]
     fn connections_leave_files_for_the_node_itself() {
@@ -172,8 +176,23 @@ mod tests {
             );
         }
         let plenty = FileBudget::of(1_048_576, WANTED);
-        assert_eq!([plenty.native, plenty.client, plenty.internode], WANTED);
+        assert_eq!(
+            [plenty.native, plenty.client, plenty.internode],
+            [10_000, 1_000, INTERNODE_MAX]
+        );
         assert_eq!(plenty.tables, TABLE_FILES_MAX);
+    }
+
+    #[test]
+    fn documented_limit_has_room_for_a_thousand_nodes_in_both_directions() {
+        let files = FileBudget::of(32_768, WANTED);
+        assert!(files.internode >= 4 * 1_000, "{files:?}");
+        let inbound = (files.native + files.client + files.internode) * 5 / 4;
+        let outbound = 3 * 1_000 + files.internode / 4;
+        assert!(
+            inbound + outbound + files.tables + 2_000 <= 32_768,
+            "{files:?}"
+        );
     }
 
     #[test]

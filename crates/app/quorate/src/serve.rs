@@ -17,7 +17,7 @@ use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
 use quorate_engine::EngineError;
-use quorate_internode::{Peers, PeersConfig, Suspicion};
+use quorate_internode::{Peers, PeersConfig, Suspicion, TransportOptions};
 use quorate_management::{AdminService, ProcessCommand};
 use quorate_native::NativeConfig;
 use quorate_node::{Identity, Node, NodeConfig, critical_job};
@@ -389,7 +389,7 @@ async fn open(
         lost_for_good: args.accept_data_loss.iter().copied().map(HostId).collect(),
         ..settings.node()?
     };
-    let peers = Peers::new(PeersConfig {
+    let peers_config = PeersConfig {
         me: host_id,
         address: identity.internode.clone(),
         cluster_name: settings.cluster_name.clone(),
@@ -398,7 +398,13 @@ async fn open(
         queue_bytes_max: settings.budget().engine.queue_bytes,
         secret: settings.secret(),
         identity: identities.internode.clone(),
-    });
+    };
+    let options = TransportOptions {
+        workers: settings.worker_threads(),
+        optional_connections_max: files.internode as usize / 4,
+        compression: settings.compression()?,
+    };
+    let peers = Peers::with_options(peers_config, options);
     monitor.opens_files();
     if args.renew_metadata {
         renew_metadata(&identity, &config, &peers, &blobs).await?;

@@ -21,6 +21,7 @@ use input::Input;
 use quorate_cluster::Setting;
 use quorate_commitlog::{CorruptionPolicy, SyncMode};
 use quorate_coordinator::HintPolicy;
+use quorate_internode::Compression;
 use quorate_native::NativeConfig;
 use quorate_net::read_config_file;
 use quorate_node::{InitialSuperuser, NodeConfig};
@@ -113,6 +114,7 @@ pub(crate) struct Settings {
     pub(crate) internode_tls_authority: PathBuf,
     pub(crate) internode_tls_name: String,
     internode_secret: Secret,
+    internode_compression: String,
     pub(crate) authentication: bool,
     pub(crate) monitor_role: String,
     pub(crate) initial_superuser: String,
@@ -224,6 +226,7 @@ impl Default for Settings {
             internode_tls_authority: PathBuf::new(),
             internode_tls_name: String::new(),
             internode_secret: Secret::default(),
+            internode_compression: "dc".to_owned(),
             authentication: true,
             monitor_role: String::new(),
             initial_superuser: String::new(),
@@ -400,6 +403,7 @@ impl Settings {
         self.check_superuser()?;
         self.check_tls()?;
         self.check_secret()?;
+        self.compression()?;
         ensure!(
             (1..=1_000_000).contains(&self.native_connections_max),
             "native_connections_max is {}, expected 1 to 1000000",
@@ -514,6 +518,15 @@ impl Settings {
             "refuse" => CorruptionPolicy::Refuse,
             "skip" => CorruptionPolicy::Skip,
             other => bail!("commit_log_damage is '{other}', expected refuse or skip"),
+        })
+    }
+
+    pub(crate) fn compression(&self) -> anyhow::Result<Compression> {
+        Ok(match self.internode_compression.as_str() {
+            "dc" => Compression::Outside(self.datacenter.clone()),
+            "all" => Compression::All,
+            "none" => Compression::Off,
+            other => bail!("internode_compression is '{other}', expected dc, all or none"),
         })
     }
 
@@ -841,6 +854,7 @@ mod tests {
             ("rack=", "rack is empty"),
             ("advertise_address=interface:none0", "none0"),
             ("client_memory_bytes=1000", "client_memory_bytes"),
+            ("internode_compression=zip", "internode_compression"),
             ("internode_secret=sesame", "internode_secret"),
             ("internode_tls_name=nodes", "internode_tls_certificate"),
         ];

@@ -13,6 +13,7 @@ mod claim;
 mod clock;
 mod cluster_time;
 mod error_budget;
+pub mod forward;
 mod hint;
 mod latency;
 mod nearest;

@@ -117,6 +117,8 @@ pub enum InjectedBug {
     FailedAfterSend,
     /// A write stops being pending when its client is answered.
     PendingEndsAtAnswer,
+    /// A forwarder sends no copies, and the replicas that wait for them acknowledge the write.
+    ForwarderLosesWrite,
     /// A coordinator confirms a barrier although it holds hints for the replica.
     BarrierIgnoresHints,
     /// A delivery watermark is the time of the barrier's reply instead of its request.
@@ -155,6 +157,7 @@ impl InjectedBug {
             Self::IgnoreOneLayout => ProtocolBug::IgnoreOneLayout,
             Self::FailedAfterSend => ProtocolBug::FailedAfterSend,
             Self::PendingEndsAtAnswer => ProtocolBug::PendingEndsAtAnswer,
+            Self::ForwarderLosesWrite => ProtocolBug::ForwarderLosesWrite,
             Self::BarrierIgnoresHints => ProtocolBug::BarrierIgnoresHints,
             Self::WatermarkAtReply => ProtocolBug::WatermarkAtReply,
             Self::RestartUnnoticed => ProtocolBug::RestartUnnoticed,

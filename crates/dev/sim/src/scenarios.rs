@@ -116,6 +116,8 @@ pub enum Scenario {
     // The scenarios from here on are in `consistency.rs`.
     /// A write is acknowledged at ONE, and its other messages do not arrive.
     WriteOutlastsAnswer,
+    /// Writes go to another datacenter, in which the forwarded copies first arrive and then are lost.
+    ForwardedCopyIsLost,
     /// Replicas that are up do not receive their hints.
     HintIsUndelivered,
     /// A replica is paused while the replies to its barriers arrive, and misses a write meanwhile.
@@ -191,6 +193,7 @@ impl Scenario {
             InjectedBug::BarrierIgnoresHints | InjectedBug::SamplesOmitHinted => {
                 Self::HintIsUndelivered
             }
+            InjectedBug::ForwarderLosesWrite => Self::ForwardedCopyIsLost,
             InjectedBug::WatermarkAtReply => Self::BarrierReplyIsLate,
             InjectedBug::RestartUnnoticed | InjectedBug::GapReportedDelivered => {
                 Self::CoordinatorForgetsWrite
@@ -286,6 +289,7 @@ impl Scenario {
             Self::DiskStalls => runner.disk_stalls().await,
             Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
             Self::WriteOutlastsAnswer => runner.write_outlasts_answer().await,
+            Self::ForwardedCopyIsLost => runner.forwarded_copy_is_lost().await,
             Self::HintIsUndelivered => runner.hint_is_undelivered().await,
             Self::BarrierReplyIsLate => runner.barrier_reply_is_late().await,
             Self::CoordinatorForgetsWrite => runner.coordinator_forgets_write().await,

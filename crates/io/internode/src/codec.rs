@@ -5,6 +5,7 @@ mod backup_status;
 mod gossip;
 mod metadata;
 
+use crate::forward::Forward;
 use crate::message::{PeerReply, PeerRequest, RangeCommand};
 use crate::proto;
 use bytes::Bytes;
@@ -36,6 +37,9 @@ pub(crate) struct Malformed(&'static str);
 pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
     match request {
         PeerRequest::Mutate(mutation) => RequestBody::Mutate(mutation),
+        PeerRequest::Forward(forward) => {
+            RequestBody::Forward([&forward.head()[..], &forward.mutation[..]].concat().into())
+        }
         PeerRequest::Hint {
             mutation,
             created_millis,
@@ -128,6 +132,9 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
 pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerRequest, Malformed> {
     Ok(match body.ok_or(Malformed("its body"))? {
         RequestBody::Mutate(mutation) => PeerRequest::Mutate(mutation),
+        RequestBody::Forward(bytes) => {
+            Forward::decode(bytes).ok_or(Malformed("a forwarded write"))?
+        }
         RequestBody::Hint(hint) => PeerRequest::Hint {
             mutation: hint.mutation,
             created_millis: hint.created_millis,
@@ -212,6 +219,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
 pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
     match reply {
         PeerReply::Done => ReplyBody::Done(proto::Nothing {}),
+        PeerReply::NotForwarded => ReplyBody::NotForwarded(proto::Nothing {}),
         PeerReply::Counted => ReplyBody::Counted(proto::Nothing {}),
         PeerReply::NotCounted => ReplyBody::NotCounted(proto::Nothing {}),
         PeerReply::Stale => ReplyBody::Stale(proto::Nothing {}),
@@ -271,6 +279,7 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
 pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Malformed> {
     Ok(match body.ok_or(Malformed("its body"))? {
         ReplyBody::Done(_) => PeerReply::Done,
+        ReplyBody::NotForwarded(_) => PeerReply::NotForwarded,
         ReplyBody::Counted(_) => PeerReply::Counted,
         ReplyBody::NotCounted(_) => PeerReply::NotCounted,
         ReplyBody::Stale(_) => PeerReply::Stale,

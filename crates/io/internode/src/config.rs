@@ -1,14 +1,32 @@
 //! The configuration of connections to peers.
 
+use crate::compression::Compression;
 use crate::message::{Destination, Introduction};
 use crate::secret::Secret;
 use quorate_net::Identity;
 use quorate_types::{Endpoint, HostId};
 use std::time::Duration;
 
-/// Maximum number of data connections to one peer. They count against the peer's connection limit
-/// and this node's file limit.
-pub(crate) const DATA_CONNECTIONS_MAX: usize = 4;
+/// The number and the encoding of the connections to peers.
+#[derive(Debug, Clone)]
+pub struct TransportOptions {
+    /// The number of threads that call peers.
+    pub workers: usize,
+    /// Maximum number of data connections beyond the first to each peer, for all peers together.
+    pub optional_connections_max: usize,
+    /// The connections to compress.
+    pub compression: Compression,
+}
+
+impl Default for TransportOptions {
+    fn default() -> Self {
+        Self {
+            workers: 1,
+            optional_connections_max: 256,
+            compression: Compression::Off,
+        }
+    }
+}
 
 /// Configuration for connections to peers.
 #[derive(Debug, Clone)]
@@ -42,10 +60,5 @@ impl PeersConfig {
             host: to.host,
             cluster: to.cluster,
         }
-    }
-
-    /// Bytes that may queue for one data connection.
-    pub(crate) const fn data_queue_bytes_max(&self) -> usize {
-        self.queue_bytes_max / DATA_CONNECTIONS_MAX
     }
 }

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! All other messages use tonic streams. Both kinds of connection share a port and differ in their
-//! first byte. A data connection is used by one thread of this node, or by a few if there are more
-//! than four, and is served by one thread of the peer, which minimizes wakeups. The frame format is
+//! first byte. A data connection is used by one thread of this node, or by a few (see
+//! `data/pool.rs`), and is served by one thread of the peer, which minimizes wakeups. The frame format is
 //! described in `docs/formats/data-frames.md`.
 //!
 //! # Invariants
@@ -19,13 +19,21 @@
 //! * **ND3** No request is sent or handled before each side has accepted the other in the
 //!   handshake.
 
+mod admission;
+mod buffers;
 mod client;
+mod compressed;
 mod frame;
 mod handshake;
+mod pool;
 mod server;
 
-pub(crate) use client::{Completion, PeerConnection};
+pub(crate) use admission::OptionalSlots;
+pub(crate) use client::Completion;
 pub(crate) use frame::is_data;
+#[cfg(test)]
+pub(crate) use pool::IDLE_INTERVAL;
+pub(crate) use pool::Pool;
 pub(crate) use server::answer;
 
 /// The first byte of a data connection. HTTP/2 begins with `P`.

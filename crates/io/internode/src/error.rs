@@ -26,8 +26,13 @@ pub enum AdmissionError {
     #[error("the connecting node does not have the same internode_secret")]
     SecretMismatch,
     /// The port has reached its connection limit.
-    #[error("too many nodes are connected")]
+    #[error(
+        "too many nodes are connected; raise the open file limit of the node that rejects them"
+    )]
     TooManyConnections,
+    /// The remaining connections are reserved. The caller continues to use the one that it has.
+    #[error("there is no room for an optional connection")]
+    NoSpareConnection,
     /// The cluster names differ. The text does not reveal the name to a caller that does not know it.
     #[error("the two nodes belong to different clusters; check cluster_name and seeds")]
     OtherClusterName,

@@ -11,9 +11,11 @@
 
 mod backup_status;
 mod codec;
+mod compression;
 mod config;
 mod data;
 mod error;
+mod forward;
 mod introduction;
 mod limits;
 mod message;
@@ -37,8 +39,10 @@ mod tests;
 mod traffic;
 
 pub use backup_status::{BackupStatus, JobProgress};
-pub use config::PeersConfig;
+pub use compression::Compression;
+pub use config::{PeersConfig, TransportOptions};
 pub use error::{AdmissionError, CallError};
+pub use forward::{Forward, ForwardStep, WriteMode};
 pub use limits::PAYLOAD_BYTES_MAX;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,

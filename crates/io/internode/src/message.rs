@@ -2,6 +2,7 @@
 
 use crate::backup_status::BackupStatus;
 use crate::error::AdmissionError;
+use crate::forward::Forward;
 use bytes::Bytes;
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{ReplyTrailer, RowDigest, ScanCounts};
@@ -62,6 +63,8 @@ pub enum PeerRequest {
     Mutate(Bytes),
     /// Like [`PeerRequest::Mutate`], but always checks whether newer data supersedes the mutation.
     MutateChecked(Bytes),
+    /// A step of a write that crosses to another datacenter once.
+    Forward(Box<Forward>),
     /// Delivers a hint: a mutation that the peer missed when it was written.
     Hint {
         /// The mutation.
@@ -178,6 +181,8 @@ pub enum PeerReply {
         /// The timestamp of the newer data.
         winner: i64,
     },
+    /// The write was not applied, because it could not be forwarded. The coordinator must send it directly.
+    NotForwarded,
     /// The counter update was applied.
     CountedBy {
         /// The epoch of the leader's plan.
@@ -238,6 +243,12 @@ impl PeerRequest {
             Self::Mutate(_) | Self::MutateChecked(_) => {
                 |reply| matches!(reply, PeerReply::Done | PeerReply::Superseded { .. })
             }
+            Self::Forward(_) => |reply| {
+                matches!(
+                    reply,
+                    PeerReply::Done | PeerReply::Superseded { .. } | PeerReply::NotForwarded
+                )
+            },
             Self::ReadWithLag {
                 digest_only: false, ..
             } => |reply| matches!(reply.result_with_lag(), Some(PeerReply::Data(_))),
@@ -331,6 +342,16 @@ pub trait Handler: Clone + Send + Sync + 'static {
     /// Returns this node's advertised address.
     fn address(&self) -> Option<&Endpoint> {
         None
+    }
+
+    /// Returns this node's datacenter. Without one, it declines compression.
+    fn datacenter(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns the number of other nodes, for which connections are reserved.
+    fn peer_count(&self) -> usize {
+        0
     }
 
     /// Handles a request from the admitted peer `from`. `timeout` is the time remaining until the

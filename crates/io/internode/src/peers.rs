@@ -17,7 +17,8 @@
 //! * **N3** A stream opened by DNS name does not stay connected to a node with a different name. A
 //!   pod's name can resolve to its former address for a while.
 
-use crate::config::{DATA_CONNECTIONS_MAX, PeersConfig};
+use crate::compression::{Batch, Compression, was_accepted};
+use crate::config::{PeersConfig, TransportOptions};
 use crate::error::CallError;
 use crate::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::message::{
@@ -28,9 +29,10 @@ use crate::proto::internode_client::InternodeClient;
 use crate::secret::{Nonce, Secret, Side, Transcript};
 use crate::{codec, data, introduction, proto, secret};
 use prost::Message;
+use quorate_data::{ReadCommand, ReadTarget};
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, WriteTimestamp};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -67,9 +69,8 @@ pub struct Peers(Arc<Inner>);
 struct Inner {
     config: PeersConfig,
     streams: Mutex<HashMap<Destination, PeerStream>>,
-    /// Data connections by thread and peer. With few threads, each has its own, so its requests
-    /// need not change threads.
-    data: Mutex<BTreeMap<(usize, HostId), data::PeerConnection>>,
+    compression: Compression,
+    data: data::Pool,
     outages: Arc<Outages>,
 }
 
@@ -107,20 +108,24 @@ type SentCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Result<Answered, CallErr
 impl Peers {
     /// Creates the pool. Connections are opened on demand.
     pub fn new(config: PeersConfig) -> Self {
+        Self::with_options(config, TransportOptions::default())
+    }
+
+    /// Like [`Peers::new`], with other options than the defaults.
+    pub fn with_options(config: PeersConfig, options: TransportOptions) -> Self {
+        let outages = Arc::<Outages>::default();
         Self(Arc::new(Inner {
+            compression: options.compression.clone(),
+            data: data::Pool::new(config.clone(), options, Arc::clone(&outages)),
             config,
             streams: Mutex::default(),
-            data: Mutex::default(),
-            outages: Arc::default(),
+            outages,
         }))
     }
 
     /// Returns the peer and the counters of each open data connection.
     pub fn connections(&self) -> Vec<(HostId, crate::ConnectionTraffic)> {
-        let connections = lock(&self.0.data).clone();
-        let open = connections.iter();
-        open.filter_map(|((_, host), connection)| Some((*host, connection.traffic()?)))
-            .collect()
+        self.0.data.traffic()
     }
 
     /// Subscribes to reports of peers that may be down. Replaces any earlier subscriber.
@@ -145,11 +150,18 @@ impl Peers {
         let data = to.host.filter(|_| data::is_data(&request));
         let queued = match data {
             Some(host) => {
-                let (connection, reply) = (
-                    self.data_connection(host, to),
+                let (connection, bytes_max) =
+                    self.0
+                        .data
+                        .choose(host, to, thread_number(), is_bulk(&request));
+                let limits = (self.0.config.queue_count_max, bytes_max);
+                connection.call(
+                    limits,
+                    header,
+                    timeout,
+                    request,
                     data::Completion::Channel(answer),
                 );
-                connection.call(&self.0.config, header, timeout, request, reply);
                 Ok(())
             }
             None => self.enqueue(to, header, timeout, request, Some(answer)),
@@ -180,11 +192,10 @@ impl Peers {
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         if let Some(host) = to.host.filter(|_| data::is_data(&request)) {
-            let (connection, reply) = (
-                self.data_connection(host, to),
-                data::Completion::callback(owner, on_complete),
-            );
-            connection.call(&self.0.config, header, timeout, request, reply);
+            let (connection, bytes_max) = self.0.data.choose(host, to, thread_number(), false);
+            let limits = (self.0.config.queue_count_max, bytes_max);
+            let reply = data::Completion::callback(owner, on_complete);
+            connection.call(limits, header, timeout, request, reply);
         } else {
             let call = self.call(to, header, timeout, request);
             tokio::spawn(async move { on_complete(call.await) });
@@ -242,24 +253,6 @@ impl Peers {
             })
     }
 
-    /// Returns this thread's data connection to a peer. Opens a new one if there is none or the
-    /// peer's address has changed.
-    fn data_connection(&self, host: HostId, to: &Destination) -> data::PeerConnection {
-        let key = (thread_number() % DATA_CONNECTIONS_MAX, host);
-        let mut connections = lock(&self.0.data);
-        if let Some(connection) = connections
-            .get(&key)
-            .filter(|connection| connection.is_open_to(to))
-        {
-            return connection.clone();
-        }
-        let connection = data::PeerConnection::open(&self.0.config, to, &self.0.outages);
-        if let Some(former) = connections.insert(key, connection.clone()) {
-            former.retire();
-        }
-        connection
-    }
-
     /// Returns the stream to a peer. Opens a new one if there is none or the last one broke.
     fn stream(&self, to: &Destination) -> PeerStream {
         let mut connections = lock(&self.0.streams);
@@ -280,6 +273,7 @@ impl Peers {
         let outages = Arc::clone(&self.0.outages);
         tokio::spawn(run_stream(
             self.0.config.clone(),
+            self.0.compression.clone(),
             to.clone(),
             queued,
             outages,
@@ -288,15 +282,30 @@ impl Peers {
     }
 }
 
+/// Returns whether a request asks for a streamed page.
+fn is_bulk(request: &PeerRequest) -> bool {
+    let PeerRequest::Read(command) = request else {
+        return false;
+    };
+    ReadCommand::decode(command.clone())
+        .is_ok_and(|command| matches!(command.target, ReadTarget::Copy(_)))
+}
+
 /// Opens a stream and serves it until it breaks.
 async fn run_stream(
     config: PeersConfig,
+    compression: Compression,
     to: Destination,
     mut queued: mpsc::Receiver<Queued>,
     outages: Arc<Outages>,
 ) {
-    let stream = open_stream(&config, &to).await;
-    let (requests, mut replies, is_misrouted) = match stream {
+    let stream = open_stream(&config, &compression, &to).await;
+    let Opened {
+        requests,
+        mut replies,
+        is_misrouted,
+        is_compressed,
+    } = match stream {
         Ok(stream) => stream,
         Err(error) => {
             queued.close();
@@ -312,11 +321,11 @@ async fn run_stream(
     };
     outages.end(&to.address);
     let sent_calls: SentCalls = Arc::default();
-    let sending = send_batches(queued, requests, sent_calls.clone());
+    let sending = send_batches(queued, requests, is_compressed, sent_calls.clone());
     let receiving = async {
         loop {
             match replies.message().await {
-                Ok(Some(batch)) => deliver(&sent_calls, batch),
+                Ok(Some(batch)) => deliver(&sent_calls, batch.decompress()?),
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(status),
             }
@@ -337,15 +346,20 @@ async fn run_stream(
     }
 }
 
-/// The request sender, the reply stream, and whether the DNS name led to a node with a different
-/// name.
-type Opened = (
-    mpsc::Sender<proto::RequestBatch>,
-    tonic::Streaming<proto::ReplyBatch>,
-    bool,
-);
+/// A stream after its handshake.
+struct Opened {
+    requests: mpsc::Sender<proto::RequestBatch>,
+    replies: tonic::Streaming<proto::ReplyBatch>,
+    /// Whether the DNS name led to a node with a different name.
+    is_misrouted: bool,
+    is_compressed: bool,
+}
 
-async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, ConnectError> {
+async fn open_stream(
+    config: &PeersConfig,
+    compression: &Compression,
+    to: &Destination,
+) -> Result<Opened, ConnectError> {
     let scheme = if config.identity.is_some() {
         "https"
     } else {
@@ -370,6 +384,7 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, C
     let mut call = tonic::Request::new(ReceiverStream::new(outgoing));
     let introduction = config.introduction(to);
     introduction::write(&introduction, call.metadata_mut());
+    compression.put_offer(call.metadata_mut());
     let client_nonce = secret::new_nonce()
         .ok_or_else(|| ConnectError::rejected("the system's random number generator failed"))?;
     secret::put_nonce(call.metadata_mut(), &client_nonce);
@@ -394,7 +409,12 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, C
     let is_by_name = to.host.is_none() && to.address.socket_address().is_none();
     let is_misrouted =
         is_by_name && introduction::server_has_other_address(&to.address, answer.metadata());
-    Ok((requests, answer.into_inner(), is_misrouted))
+    Ok(Opened {
+        requests,
+        is_misrouted,
+        is_compressed: was_accepted(answer.metadata()),
+        replies: answer.into_inner(),
+    })
 }
 
 /// Verifies that the server knows the shared secret, and returns this side's MAC.
@@ -423,9 +443,11 @@ fn authenticate(
 async fn send_batches(
     mut queued: mpsc::Receiver<Queued>,
     requests: mpsc::Sender<proto::RequestBatch>,
+    is_compressed: bool,
     sent_calls: SentCalls,
 ) {
-    let mut drained = Vec::with_capacity(BATCH_COUNT_MAX);
+    // This starts empty, because most streams of a large cluster carry only an occasional message.
+    let mut drained = Vec::new();
     while queued.recv_many(&mut drained, BATCH_COUNT_MAX).await > 0 {
         let mut batch = proto::RequestBatch::default();
         let mut bytes = 0;
@@ -449,12 +471,21 @@ async fn send_batches(
             batch.requests.push(request);
             if bytes >= BATCH_BYTES_MAX {
                 bytes = 0;
-                if requests.send(std::mem::take(&mut batch)).await.is_err() {
+                if requests
+                    .send(std::mem::take(&mut batch).compress_if(is_compressed))
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
         }
-        if !batch.requests.is_empty() && requests.send(batch).await.is_err() {
+        if !batch.requests.is_empty()
+            && requests
+                .send(batch.compress_if(is_compressed))
+                .await
+                .is_err()
+        {
             return;
         }
         remove_abandoned(&sent_calls);

@@ -2,6 +2,8 @@
 //! their first byte. Each stream has one task, which runs its requests concurrently and sends the
 //! replies in batches.
 
+use crate::compression::{self, Batch};
+use crate::error::AdmissionError;
 use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::message::{Handler, Introduction, MessageHeader, PeerReply};
 use crate::proto::internode_server::{Internode, InternodeServer};
@@ -71,6 +73,7 @@ pub async fn serve<H: Handler>(
     };
     let cores = listener.cores;
     let limiter = ConnectionLimiter::new("internode_port", listener.connections_max, cores.clone());
+    let optional_slots = data::OptionalSlots::new(listener.connections_max);
     let connections = incoming(listener.socket, listener.identity, limiter, || ());
     let service = InternodeServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -87,7 +90,7 @@ pub async fn serve<H: Handler>(
         let (mut server, service) = (server.clone(), service.clone());
         let stopped = until(stops.clone());
         let (handler, secret, open) = (handler.clone(), secret.clone(), open.clone());
-        let shutdown = Shutdown(stops.clone());
+        let (shutdown, optional_slots) = (Shutdown(stops.clone()), optional_slots.clone());
         async move {
             let (streams, incoming) = mpsc::channel(16);
             tokio::spawn(async move {
@@ -101,8 +104,17 @@ pub async fn serve<H: Handler>(
                     let Some(Ok(connection)) = next else { break };
                     let (handler, secret, open) = (handler.clone(), secret.clone(), open.clone());
                     let (streams, shutdown) = (streams.clone(), shutdown.clone());
+                    let optional_slots = optional_slots.clone();
                     tokio::spawn(async move {
-                        receive(connection, &streams, handler, secret, shutdown).await;
+                        receive(
+                            connection,
+                            &streams,
+                            handler,
+                            secret,
+                            optional_slots,
+                            shutdown,
+                        )
+                        .await;
                         drop(open);
                     });
                 }
@@ -133,6 +145,7 @@ async fn receive<H: Handler>(
     streams: &mpsc::Sender<AcceptedConnection<()>>,
     handler: H,
     secret: Option<Secret>,
+    optional_slots: data::OptionalSlots,
     shutdown: Shutdown,
 ) {
     let first = tokio::select! {
@@ -140,7 +153,9 @@ async fn receive<H: Handler>(
         () = until(shutdown.0.clone()) => return,
     };
     match first {
-        Ok(data::FIRST_BYTE) => data::answer(connection, handler, secret, shutdown).await,
+        Ok(data::FIRST_BYTE) => {
+            data::answer(connection, handler, secret, optional_slots, shutdown).await;
+        }
         // An error means that the server has stopped.
         Ok(_) => drop(streams.send(connection).await),
         // The peer disconnected without sending anything, or was evicted.
@@ -175,6 +190,11 @@ impl<H: Handler> Internode for Service<H> {
         if let Some(address) = self.handler.address() {
             introduction::write_server_address(address, response.metadata_mut());
         }
+        let is_compressed = compression::answer_offer(
+            request.metadata(),
+            self.handler.datacenter(),
+            response.metadata_mut(),
+        );
         let mut nonces = None;
         match &self.secret {
             // Run no admission checks before the caller has authenticated, so that they reveal
@@ -203,7 +223,10 @@ impl<H: Handler> Internode for Service<H> {
                 // An error means that the caller has disconnected.
                 let _ = replies.send(Err(refusal)).await;
             } else if peer.permit.establish() {
-                answer_stream(handler, caller, requests, replies, stops).await;
+                answer_stream(handler, caller, requests, replies, is_compressed, stops).await;
+            } else if !peer.permit.was_evicted() {
+                peer.permit
+                    .log_rejection(AdmissionError::TooManyConnections);
             }
         });
         Ok(response)
@@ -264,6 +287,7 @@ async fn answer_stream<H: Handler>(
     caller: Caller,
     mut requests: Streaming<proto::RequestBatch>,
     replies: mpsc::Sender<Result<proto::ReplyBatch, Status>>,
+    is_compressed: bool,
     stops: watch::Receiver<bool>,
 ) {
     let mut shutdown = pin!(Shutdown(stops).grace());
@@ -274,6 +298,7 @@ async fn answer_stream<H: Handler>(
         tokio::select! {
             received = requests.message(), if in_flight.len() < IN_FLIGHT_MAX => {
                 let Ok(Some(received)) = received else { return };
+                let Ok(received) = received.decompress() else { return };
                 if cluster != handler.cluster() {
                     cluster = handler.cluster();
                     if let Err(refusal) = caller.admit_to(&handler) {
@@ -295,7 +320,12 @@ async fn answer_stream<H: Handler>(
         {
             bytes += add(&mut batch, reply);
         }
-        if !batch.replies.is_empty() && replies.send(Ok(batch)).await.is_err() {
+        if !batch.replies.is_empty()
+            && replies
+                .send(Ok(batch.compress_if(is_compressed)))
+                .await
+                .is_err()
+        {
             return;
         }
     }

@@ -1,5 +1,7 @@
 //! Tests authentication, large messages, timeouts and shutdown over loopback connections.
 
+mod links;
+
 use crate::{
     AdmissionError, Answered, CallError, Certificate, Destination, Handler, Introduction, Listener,
     MessageHeader, PeerReply, PeerRequest, Peers, PeersConfig, RequestOwner, Secret,
@@ -95,6 +97,10 @@ impl Handler for Node {
         PeerReply::Data(vec![7; bytes as usize].into())
     }
 
+    fn datacenter(&self) -> Option<&str> {
+        Some("dc1")
+    }
+
     fn header(&self) -> MessageHeader {
         HEADER
     }
@@ -137,7 +143,11 @@ async fn start_until(
     };
     let serving = crate::serve(listener, node.clone(), stop);
     let serving = tokio::spawn(async move { serving.await.unwrap() });
-    let peers = Peers::new(PeersConfig {
+    (node, to, Peers::new(config(theirs)), serving)
+}
+
+fn config(secret: Option<Secret>) -> PeersConfig {
+    PeersConfig {
         me: host(2),
         address: Endpoint {
             host: "127.0.0.2".to_owned(),
@@ -147,10 +157,19 @@ async fn start_until(
         connect_timeout: TIMEOUT,
         queue_count_max: 1_000,
         queue_bytes_max: 256 << 20,
-        secret: theirs,
+        secret,
         identity: None,
-    });
-    (node, to, peers, serving)
+    }
+}
+
+/// Returns bytes that cannot be compressed.
+pub(crate) fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+    let hash =
+        |index| ring::digest::digest(&ring::digest::SHA256, format!("{seed} {index}").as_bytes());
+    (0..bytes)
+        .flat_map(|index| hash(index).as_ref().to_vec())
+        .take(bytes)
+        .collect()
 }
 
 fn read(

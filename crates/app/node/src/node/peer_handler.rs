@@ -3,10 +3,10 @@
 use crate::World;
 use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
-use crate::context::NodeContext;
 use crate::context::history::History;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::silence::wait_for_disk;
+use crate::context::{NodeContext, forwarding};
 use crate::coordinator::write_path::Writer;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::MetadataService;
@@ -27,6 +27,7 @@ use quorate_engine::ReadOrigin;
 use quorate_internode::{MessageHeader, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{LagRequest, Wire};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange};
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -408,6 +409,7 @@ impl<W: World> PeerHandler<W> {
                 .unwrap_or_else(failed),
             PeerRequest::Mutate(_)
             | PeerRequest::MutateChecked(_)
+            | PeerRequest::Forward(_)
             | PeerRequest::ReadWithLag { .. }
             | PeerRequest::Read(_)
             | PeerRequest::ReadDigest(_) => failed(PeerFailure::corrupt(
@@ -424,7 +426,7 @@ impl<W: World> PeerHandler<W> {
         from: HostId,
         header: MessageHeader,
         timeout: Duration,
-        request: PeerRequest,
+        mut request: PeerRequest,
     ) -> PeerReply {
         if timeout.is_zero() {
             self.context.metrics.dropped(Dropped::TooLate);
@@ -432,6 +434,13 @@ impl<W: World> PeerHandler<W> {
             return PeerReply::Failed {
                 reason: FailureReason::Timeout,
                 message: "the request timed out before the replica could start it".to_owned(),
+            };
+        }
+        if let PeerRequest::Forward(forward) = &request {
+            let next = Box::pin(forwarding::receive(&self.context, from, forward, timeout)).await;
+            request = match next {
+                ControlFlow::Continue(write) => write,
+                ControlFlow::Break(reply) => return reply,
             };
         }
         if self.context.observe_header(from, header) != Ancestry::Included

@@ -1,7 +1,7 @@
 //! Short descriptions of requests and replies, for the trace.
 
 use crate::trace::hash_bytes;
-use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
+use quorate_internode::{ForwardStep, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{BarrierReply, LagRequest, Wire};
 use quorate_paxos::Request;
 
@@ -10,6 +10,11 @@ pub(super) fn describe(request: &PeerRequest) -> (&'static str, u64) {
     let of = |bytes: &[u8]| hash_bytes(0, bytes) & 0xffff_ffff;
     match request {
         PeerRequest::Mutate(bytes) | PeerRequest::MutateChecked(bytes) => ("mutate", of(bytes)),
+        PeerRequest::Forward(forward) => match forward.step {
+            ForwardStep::Distribute(..) => ("forward", of(&forward.mutation)),
+            ForwardStep::Copy(_) => ("copy", of(&forward.mutation)),
+            ForwardStep::Claim(_) => ("claim", 0),
+        },
         PeerRequest::ReadWithLag { command, .. } => ("read with lag", of(command)),
         PeerRequest::Lag(bytes) => (lag_kind(bytes), 0),
         PeerRequest::Verify(_) => ("verify", 0),
@@ -63,6 +68,7 @@ const fn metadata_kind(request: &Request) -> &'static str {
 pub(super) fn describe_reply(reply: &PeerReply) -> String {
     match reply {
         PeerReply::Done => "done".to_owned(),
+        PeerReply::NotForwarded => "not forwarded".to_owned(),
         PeerReply::Superseded { .. } => "superseded".to_owned(),
         PeerReply::CountedBy { holders, .. } => format!("counted by {}", holders.len()),
         PeerReply::Scanned(both) => describe_reply(&both.1),

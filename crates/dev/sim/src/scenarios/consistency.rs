@@ -14,10 +14,10 @@ use crate::workload::call::Call;
 use crate::workload::tuned::{KEYSPACE, Session, cell, operator, select, update};
 use crate::workload::{Answer, delivery, summary};
 use futures_util::future::join;
-use quorate_internode::PeerRequest;
+use quorate_internode::{ForwardStep, PeerRequest};
 use quorate_lag::{LagRequest, Wire};
 use quorate_request::Options;
-use quorate_types::ConsistencyLevel::{self, One, Quorum, Serial, Two};
+use quorate_types::ConsistencyLevel::{self, EachQuorum, One, Quorum, Serial, Two};
 use quorate_types::sync::lock;
 use quorate_types::{Token, TokenRange};
 use std::time::Duration;
@@ -33,6 +33,8 @@ impl Scenario {
             // In a datacenter of its own, a new node gains no range, and so needs no other node's help.
             datacenters: if self == Self::CoordinatorIsUnknown {
                 NODES + 1
+            } else if self == Self::ForwardedCopyIsLost {
+                2
             } else {
                 1
             },
@@ -62,6 +64,10 @@ const fn is_write(request: &PeerRequest) -> bool {
         request,
         PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_)
     )
+}
+
+fn is_copy(request: &PeerRequest) -> bool {
+    matches!(request, PeerRequest::Forward(forward) if matches!(forward.step, ForwardStep::Copy(_)))
 }
 
 const fn is_repair(request: &PeerRequest) -> bool {
@@ -117,6 +123,22 @@ impl ScenarioRunner {
         self.sleep(2 * MOMENT).await;
         self.send(LAGGING_NODE, bounded_read(MOMENT)).await?;
         Ok(self.false_claims())
+    }
+
+    pub(super) async fn forwarded_copy_is_lost(&self) -> Result<usize, String> {
+        self.create_tuned("").await?;
+        for value in 1..=2 {
+            self.send(0, write(CELL, value, EachQuorum)).await?;
+            self.sleep(2 * MOMENT).await;
+            for node in 0..NODES {
+                self.send(node, bounded_read(MOMENT)).await?;
+            }
+            self.0.network().hold_back(|_, request| is_copy(request));
+        }
+        match self.false_claims() {
+            0 => self.release().map(|()| 0),
+            claims => Ok(claims),
+        }
     }
 
     /// Also counts the staleness samples in which the hinted replicas are not stale forever.

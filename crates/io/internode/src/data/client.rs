@@ -3,7 +3,10 @@
 //! Callers append to a bounded queue. The connection's task encodes queued calls into frames,
 //! matches replies to sent calls by id, and fails the calls that time out.
 
+use super::buffers::BufferRelease;
+use super::compressed::{codec_if, receive};
 use super::{UNSENT_BYTES_MAX, frame, handshake};
+use crate::compression::Compression;
 use crate::config::PeersConfig;
 use crate::error::CallError;
 use crate::message::{Answered, Destination, MessageHeader, PeerRequest, RequestOwner};
@@ -16,7 +19,6 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
-use tokio::io::AsyncReadExt;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -84,6 +86,13 @@ impl fmt::Debug for Completion {
     }
 }
 
+/// Whether a node can do without a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Required,
+    Optional,
+}
+
 /// A data connection to one peer. Clones share the same state.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerConnection(Arc<Inner>);
@@ -91,6 +100,7 @@ pub(crate) struct PeerConnection(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     to: Destination,
+    role: Role,
     queue: Mutex<Queue>,
     /// Notified when a call is queued.
     filled: Notify,
@@ -102,6 +112,7 @@ struct Queue {
     bytes: usize,
     /// Set when the connection has failed, closed or been retired.
     is_closed: bool,
+    is_established: bool,
     traffic: ConnectionTraffic,
 }
 
@@ -122,19 +133,38 @@ impl Call {
 
 impl PeerConnection {
     /// Creates a connection and spawns the task that connects and serves it.
-    pub(crate) fn open(config: &PeersConfig, to: &Destination, outages: &Arc<Outages>) -> Self {
+    pub(super) fn open(
+        config: &PeersConfig,
+        compression: &Compression,
+        to: &Destination,
+        role: Role,
+        outages: &Arc<Outages>,
+    ) -> Self {
         let peer = Self(Arc::new(Inner {
             to: to.clone(),
+            role,
             queue: Mutex::default(),
             filled: Notify::new(),
         }));
-        tokio::spawn(run(peer.clone(), config.clone(), Arc::clone(outages)));
+        tokio::spawn(run(
+            peer.clone(),
+            config.clone(),
+            compression.clone(),
+            Arc::clone(outages),
+        ));
         peer
     }
 
-    /// Returns whether this is an open connection to `to`.
-    pub(crate) fn is_open_to(&self, to: &Destination) -> bool {
-        self.0.to == *to && !lock(&self.0.queue).is_closed
+    /// Returns whether calls to `to` may use this connection. They do not wait for an optional one to be established.
+    pub(super) fn takes_calls_to(&self, to: &Destination) -> bool {
+        let queue = lock(&self.0.queue);
+        !queue.is_closed
+            && (queue.is_established || self.0.role == Role::Required)
+            && self.0.to == *to
+    }
+
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// Returns the counters of the connection, unless it is closed.
@@ -150,7 +180,7 @@ impl PeerConnection {
     /// Queues a call. `reply` receives its result (**ND1**).
     pub(crate) fn call(
         &self,
-        config: &PeersConfig,
+        (queue_count_max, queue_bytes_max): (usize, usize),
         header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
@@ -164,8 +194,8 @@ impl PeerConnection {
             reply,
         };
         let mut queue = lock(&self.0.queue);
-        let is_full = queue.calls.len() >= config.queue_count_max
-            || (queue.bytes > 0 && queue.bytes + bytes > config.data_queue_bytes_max());
+        let is_full = queue.calls.len() >= queue_count_max
+            || (queue.bytes > 0 && queue.bytes + bytes > queue_bytes_max);
         let refused = if queue.is_closed {
             Some(CallError::Broken)
         } else {
@@ -299,10 +329,15 @@ impl SentCalls {
 }
 
 /// Connects, then serves the connection until it closes or breaks.
-async fn run(peer: PeerConnection, config: PeersConfig, outages: Arc<Outages>) {
+async fn run(
+    peer: PeerConnection,
+    config: PeersConfig,
+    compression: Compression,
+    outages: Arc<Outages>,
+) {
     let _closing = CloseOnDrop(peer.clone());
     let address = peer.0.to.address.clone();
-    let mut connecting = Box::pin(open(&config, &peer.0.to));
+    let mut connecting = Box::pin(open(&config, &compression, &peer.0));
     let opened = loop {
         tokio::select! {
             opened = &mut connecting => break opened,
@@ -310,15 +345,19 @@ async fn run(peer: PeerConnection, config: PeersConfig, outages: Arc<Outages>) {
         }
     };
     drop(connecting);
-    let connection = match opened {
-        Ok(connection) => connection,
+    let (connection, is_compressed) = match opened {
+        Ok(opened) => opened,
+        Err(error) if peer.0.role == Role::Optional => {
+            return tracing::debug!(peer = %address, %error, "failed to open an optional connection");
+        }
         Err(error) => {
             outages.note(&address, &error);
             return peer.close(CallError::Unreachable);
         }
     };
     outages.end(&address);
-    match exchange(&peer, connection).await {
+    lock(&peer.0.queue).is_established = true;
+    match exchange(&peer, connection, is_compressed).await {
         Ok(Ended::ByPeer) => outages.suspect(&address, false),
         Ok(Ended::Retired) => {}
         // The peer closed without a TLS shutdown, as happens when its process exits.
@@ -339,15 +378,28 @@ impl Drop for CloseOnDrop {
     }
 }
 
-async fn open(config: &PeersConfig, to: &Destination) -> Result<Connection, ConnectError> {
+/// Returns the connection, and whether it is compressed.
+async fn open(
+    config: &PeersConfig,
+    compression: &Compression,
+    peer: &Inner,
+) -> Result<(Connection, bool), ConnectError> {
+    let (to, is_optional) = (&peer.to, peer.role == Role::Optional);
     let address = (to.address.host.as_str(), to.address.port);
     let identity = config.identity.as_ref();
     let mut connection = connect(address, identity, config.connect_timeout).await?;
     let introduction = config.introduction(to);
-    let introducing = handshake::initiate(&mut connection, config, &introduction);
+    let introducing = handshake::initiate(
+        &mut connection,
+        config,
+        &introduction,
+        compression,
+        is_optional,
+    );
     let introduced = tokio::time::timeout(HANDSHAKE_TIMEOUT, introducing).await;
-    introduced.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))?;
-    Ok(connection)
+    let is_compressed =
+        introduced.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))?;
+    Ok((connection, is_compressed))
 }
 
 enum Ended {
@@ -355,10 +407,16 @@ enum Ended {
     Retired,
 }
 
-async fn exchange(peer: &PeerConnection, connection: Connection) -> io::Result<Ended> {
+async fn exchange(
+    peer: &PeerConnection,
+    connection: Connection,
+    is_compressed: bool,
+) -> io::Result<Ended> {
     let (mut reader, mut writer) = tokio::io::split(connection);
     let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
     let mut sent_calls = SentCalls::default();
+    let (mut compressor, mut decompressor) = codec_if(is_compressed);
+    let mut buffers = BufferRelease::default();
     let mut expiry_ticks = tokio::time::interval(EXPIRY_INTERVAL);
     expiry_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut sending, mut may_have_more) = (SendProgress::default(), true);
@@ -376,17 +434,24 @@ async fn exchange(peer: &PeerConnection, connection: Connection) -> io::Result<E
                 sent_calls.expire();
             }
             () = peer.0.filled.notified(), if ready.len() < UNSENT_BYTES_MAX => {
+                let start = ready.len();
                 may_have_more = peer.take(&mut sent_calls, &mut ready);
+                buffers.watch(&ready);
+                if let Some(compressor) = &mut compressor {
+                    compressor.compress(&mut ready, start);
+                }
             }
             sent = send(&mut writer, &mut ready, &mut sending), if owes => {
                 if sent? == 0 {
                     return Ok(Ended::ByPeer);
                 }
             }
-            read = reader.read_buf(&mut received) => {
-                if read? == 0 {
+            () = buffers.due(), if buffers.is_scheduled() => buffers.release([&mut received, &mut ready]),
+            read = receive(&mut reader, decompressor.as_deref_mut(), &mut received) => {
+                if !read? {
                     return Ok(Ended::ByPeer);
                 }
+                buffers.watch(&received);
                 while let Some(frame) = frame::take(&mut received, frame::REPLY_BYTES_MAX).map_err(io::Error::other)? {
                     let (id, answered) = frame::read_reply(frame).map_err(io::Error::other)?;
                     if let Some(reply) = sent_calls.take(id) {
@@ -401,6 +466,13 @@ async fn exchange(peer: &PeerConnection, connection: Connection) -> io::Result<E
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl PeerConnection {
+        pub(crate) fn is_connecting(&self) -> bool {
+            let queue = lock(&self.0.queue);
+            !queue.is_closed && !queue.is_established
+        }
+    }
 
     fn reply() -> (Completion, oneshot::Receiver<Result<Answered, CallError>>) {
         let (sender, receiver) = oneshot::channel();

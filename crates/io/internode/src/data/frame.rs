@@ -1,6 +1,7 @@
 //! Encodes and decodes the frames of data connections. A frame consists of its length, kind and
 //! request id, the sender's epoch and clock, and the payload.
 
+use crate::forward::{Forward, ForwardStep};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message::{Answered, MessageHeader, PeerReply, PeerRequest};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -18,6 +19,9 @@ const MUTATE_CHECKED: u8 = 6;
 const READ_WITH_LAG: u8 = 7;
 const READ_DIGEST_WITH_LAG: u8 = 8;
 const LAG: u8 = 9;
+const FORWARD: u8 = 10;
+/// A claim has a kind of its own, so that compression compares it with the previous claim.
+const CLAIM: u8 = 11;
 
 const DONE: u8 = 1;
 const DATA: u8 = 2;
@@ -29,6 +33,7 @@ const SUPERSEDED: u8 = 7;
 const DATA_WITH_LAG: u8 = 8;
 const DIGEST_WITH_LAG: u8 = 9;
 const LAG_REPLY: u8 = 10;
+const NOT_FORWARDED: u8 = 11;
 /// The bit of a reply's kind that announces a trailer.
 const HAS_TRAILER: u8 = 0x80;
 const TRAILER_BYTES: usize = 12;
@@ -43,7 +48,7 @@ const NOT_DATA: &str = "internal error: this reply cannot be sent on a data conn
 pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
 /// Size of the frame header: kind, id, epoch and clock.
 const HEAD_BYTES: usize = 1 + 8 + 8 + 8;
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 /// Maximum buffer space reserved for a partial frame based only on its declared length.
 const RESERVE_BYTES_MAX: usize = 256 << 10;
 /// Minimum growth of the receive buffer, so that one read can return many frames.
@@ -52,7 +57,7 @@ const READ_BUFFER_BYTES: usize = 32 << 10;
 /// An invalid frame. The rest of the stream cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed frame from a peer: expected {0}")]
-pub(crate) struct Malformed(&'static str);
+pub(crate) struct Malformed(pub(super) &'static str);
 
 /// A decoded request frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,13 +70,17 @@ pub(crate) struct RequestFrame {
 }
 
 /// Returns whether `request` can be sent on a data connection.
-pub(crate) const fn is_data(request: &PeerRequest) -> bool {
+pub(crate) fn is_data(request: &PeerRequest) -> bool {
     payload_of(request).is_some()
 }
 
-const fn payload_of(request: &PeerRequest) -> Option<(u8, &Bytes)> {
+fn payload_of(request: &PeerRequest) -> Option<(u8, &Bytes)> {
     match request {
         PeerRequest::Mutate(mutation) => Some((MUTATE, mutation)),
+        PeerRequest::Forward(forward) => match forward.step {
+            ForwardStep::Claim(_) => Some((CLAIM, &forward.mutation)),
+            _ => Some((FORWARD, &forward.mutation)),
+        },
         PeerRequest::Repair { mutation, .. } => Some((REPAIR, mutation)),
         PeerRequest::Read(command) => Some((READ, command)),
         PeerRequest::ReadDigest(command) => Some((READ_DIGEST, command)),
@@ -101,15 +110,16 @@ pub(crate) fn put_request(
     out: &mut BytesMut,
 ) {
     if let Some((kind, payload)) = payload_of(request) {
-        let read_at = match request {
-            PeerRequest::Repair { read_at, .. } => Some(read_at.0),
+        let fields = match request {
+            PeerRequest::Repair { read_at, .. } => Some(read_at.0.to_be_bytes().to_vec()),
+            PeerRequest::Forward(forward) => Some(forward.head()),
             _ => None,
         };
-        let more_bytes = 8 + read_at.map_or(0, |_| 4) + payload.len();
+        let more_bytes = 8 + fields.as_ref().map_or(0, Vec::len) + payload.len();
         put_head(kind, id, header, more_bytes, out);
         out.put_u64(u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX));
-        if let Some(second) = read_at {
-            out.put_u32(second);
+        if let Some(fields) = fields {
+            out.put_slice(&fields);
         }
         out.put_slice(payload);
     }
@@ -151,6 +161,7 @@ fn put_reply(
 ) {
     match reply {
         PeerReply::Done => put_head(DONE, id, header, 0, out),
+        PeerReply::NotForwarded => put_head(NOT_FORWARDED, id, header, 0, out),
         PeerReply::Stale => put_head(STALE, id, header, 0, out),
         PeerReply::Data(rows) => put_payload(DATA, id, header, [rows], bytes_max, out),
         PeerReply::Lwt(reply) => put_payload(LWT_REPLY, id, header, [reply], bytes_max, out),
@@ -304,6 +315,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> 
     let timeout = Duration::from_micros(frame.get_u64());
     let request = match kind {
         MUTATE => PeerRequest::Mutate(frame),
+        FORWARD | CLAIM => Forward::decode(frame).ok_or(Malformed("a forwarded write"))?,
         REPAIR if frame.len() >= 4 => PeerRequest::Repair {
             read_at: NowInSeconds(frame.get_u32()),
             mutation: frame,
@@ -354,6 +366,7 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
     };
     let reply = match kind {
         DONE => PeerReply::Done,
+        NOT_FORWARDED => PeerReply::NotForwarded,
         STALE => PeerReply::Stale,
         DATA => PeerReply::Data(frame),
         LWT_REPLY => PeerReply::Lwt(frame),
@@ -411,6 +424,11 @@ mod tests {
         for request in [
             PeerRequest::Mutate(payload.clone()),
             PeerRequest::MutateChecked(payload.clone()),
+            Forward::request(
+                3,
+                ForwardStep::Distribute(crate::WriteMode::Plain, Vec::new()),
+                payload.clone(),
+            ),
             PeerRequest::Lag(payload.clone()),
             PeerRequest::ReadWithLag {
                 command: payload.clone(),
@@ -440,6 +458,7 @@ mod tests {
         for reply in [
             PeerReply::Done,
             PeerReply::Stale,
+            PeerReply::NotForwarded,
             PeerReply::Data(payload),
             PeerReply::Superseded {
                 written: -1,

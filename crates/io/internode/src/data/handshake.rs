@@ -10,6 +10,7 @@
 
 use super::FIRST_BYTE;
 use super::frame::REPLY_BYTES_MAX;
+use crate::compression::{self, Compression};
 use crate::config::PeersConfig;
 use crate::error::AdmissionError;
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -26,16 +27,27 @@ use uuid::Uuid;
 /// Size limit for a handshake message.
 const HANDSHAKE_BYTES_MAX: u32 = 4 << 10;
 
-/// Performs the client side of the handshake.
+/// The result of a successful handshake on the server.
+pub(super) struct Accepted {
+    pub(super) caller: Introduction,
+    /// The size of the largest reply that the caller accepts.
+    pub(super) reply_bytes_max: usize,
+    pub(super) is_compressed: bool,
+}
+
+/// Performs the client side of the handshake. Returns whether the connection is compressed.
 pub(super) async fn initiate(
     connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
     config: &PeersConfig,
     introduction: &Introduction,
-) -> Result<(), ConnectError> {
+    compression: &Compression,
+    is_optional: bool,
+) -> Result<bool, ConnectError> {
     let client_nonce = secret::new_nonce()
         .ok_or_else(|| ConnectError::rejected("the system's random number generator failed"))?;
     connection.write_all(&[FIRST_BYTE]).await?;
-    send(connection, &hello(introduction, &client_nonce)).await?;
+    let hello = hello(introduction, &client_nonce, compression, is_optional);
+    send(connection, &hello).await?;
     let challenge: proto::DataChallenge = receive(connection).await.map_err(|error| match error
         .kind()
     {
@@ -64,7 +76,7 @@ pub(super) async fn initiate(
     send(connection, &proto::DataAnswer { auth_tag }).await?;
     let verdict: proto::DataVerdict = receive(connection).await?;
     match verdict.refusal {
-        None => Ok(()),
+        None => Ok(verdict.is_compressed),
         Some(refusal) => Err(ConnectError::rejected(&format!(
             "the peer rejected this node: {refusal}"
         ))),
@@ -72,13 +84,13 @@ pub(super) async fn initiate(
 }
 
 /// Performs the server side of the handshake: verifies the shared secret, then calls `admit` for
-/// further checks. Returns the caller's identity and the size of the largest reply that it accepts,
-/// or the rejection reason, which is also sent to the caller.
+/// further checks, with whether the connection is optional. A rejection reason is also sent to the caller.
 pub(super) async fn accept(
     connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secret: Option<&Secret>,
-    admit: impl FnOnce(&Introduction) -> Result<(), AdmissionError>,
-) -> io::Result<Result<(Introduction, usize), AdmissionError>> {
+    datacenter: Option<&str>,
+    admit: impl FnOnce(&Introduction, bool) -> Result<(), AdmissionError>,
+) -> io::Result<Result<Accepted, AdmissionError>> {
     let mut first = [0];
     connection.read_exact(&mut first).await?;
     let hello: proto::DataHello = receive(connection).await?;
@@ -102,18 +114,37 @@ pub(super) async fn accept(
     let is_known =
         secret.is_none_or(|secret| secret.verify(Side::Client, &transcript, &answer.auth_tag));
     let admitted = if is_known {
-        admit(&introduction)
+        admit(&introduction, hello.is_optional)
     } else {
         Err(AdmissionError::SecretMismatch)
     };
     let refusal = admitted.as_ref().err().map(ToString::to_string);
-    send(connection, &proto::DataVerdict { refusal }).await?;
+    let offer = hello.compress_outside.filter(|_| admitted.is_ok());
+    let is_compressed =
+        offer.is_some_and(|offer| compression::accepts(offer.as_bytes(), datacenter));
+    send(
+        connection,
+        &proto::DataVerdict {
+            refusal,
+            is_compressed,
+        },
+    )
+    .await?;
     let reply_bytes_max =
         (hello.reply_bytes_max as usize).clamp(MESSAGE_BYTES_MAX, REPLY_BYTES_MAX);
-    Ok(admitted.map(|()| (introduction, reply_bytes_max)))
+    Ok(admitted.map(|()| Accepted {
+        caller: introduction,
+        reply_bytes_max,
+        is_compressed,
+    }))
 }
 
-fn hello(introduction: &Introduction, nonce: &Nonce) -> proto::DataHello {
+fn hello(
+    introduction: &Introduction,
+    nonce: &Nonce,
+    compression: &Compression,
+    is_optional: bool,
+) -> proto::DataHello {
     let id = |id: Uuid| id.into_bytes().to_vec().into();
     proto::DataHello {
         from: id(introduction.from.0),
@@ -123,6 +154,8 @@ fn hello(introduction: &Introduction, nonce: &Nonce) -> proto::DataHello {
         wanted: introduction.host.map(|host| id(host.0)),
         nonce: nonce.to_vec().into(),
         reply_bytes_max: REPLY_BYTES_MAX as u32,
+        compress_outside: compression.offer().map(str::to_owned),
+        is_optional,
     }
 }
 

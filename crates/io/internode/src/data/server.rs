@@ -1,6 +1,9 @@
 //! The server side of a data connection. One task runs all of the connection's requests
 //! concurrently.
 
+use super::admission::OptionalSlots;
+use super::buffers::BufferRelease;
+use super::compressed::{codec_if, receive};
 use super::{UNSENT_BYTES_MAX, frame, handshake};
 use crate::error::AdmissionError;
 use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX};
@@ -14,7 +17,7 @@ use quorate_net::{AcceptedConnection, SendProgress, send};
 use std::io;
 use std::pin::pin;
 use std::time::Instant;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tonic::transport::server::Connected;
 
 /// Maximum number of replies encoded in one iteration of the connection's loop.
@@ -27,50 +30,58 @@ pub(crate) async fn answer<H: Handler>(
     mut connection: AcceptedConnection<()>,
     handler: H,
     secret: Option<Secret>,
+    optional_slots: OptionalSlots,
     shutdown: Shutdown,
 ) {
     let peer = connection.connect_info();
     let certificate = peer.certificate.as_ref();
-    let opened = handshake::accept(&mut connection, secret.as_ref(), |caller| {
-        handler.admit(caller, certificate)?;
-        let has_capacity = peer.permit.establish();
-        has_capacity
-            .then_some(())
-            .ok_or(AdmissionError::TooManyConnections)
-    });
+    let mut slot = None;
+    let opened = handshake::accept(
+        &mut connection,
+        secret.as_ref(),
+        handler.datacenter(),
+        |caller, is_optional| {
+            handler.admit(caller, certificate)?;
+            if is_optional {
+                let taken = optional_slots.take(handler.peer_count());
+                slot = Some(taken.ok_or(AdmissionError::NoSpareConnection)?);
+            }
+            let has_capacity = peer.permit.establish();
+            has_capacity
+                .then_some(())
+                .ok_or(AdmissionError::TooManyConnections)
+        },
+    );
     let opened = tokio::select! {
         opened = opened => opened,
         () = shutdown.clone().grace() => return,
     };
-    let (caller, reply_bytes_max) = match opened {
+    let accepted = match opened {
         Ok(Ok(opened)) => opened,
+        Ok(Err(AdmissionError::NoSpareConnection)) => return,
         Ok(Err(refusal)) => return peer.permit.log_rejection(refusal),
         Err(error) => return tracing::debug!(%error, "failed to open a data connection"),
     };
-    let still_admitted = || handler.admit(&caller, certificate);
-    let served = serve(
-        connection,
-        &handler,
-        caller.from,
-        reply_bytes_max,
-        still_admitted,
-        shutdown,
-    );
+    let still_admitted = || handler.admit(&accepted.caller, certificate);
+    let served = serve(connection, &handler, &accepted, still_admitted, shutdown);
     if let Err(error) = served.await {
-        tracing::debug!(from = %caller.from, %error, "a data connection broke");
+        tracing::debug!(from = %accepted.caller.from, %error, "a data connection broke");
     }
+    drop(slot);
 }
 
 async fn serve<H: Handler>(
     connection: AcceptedConnection<()>,
     handler: &H,
-    from: quorate_types::HostId,
-    reply_bytes_max: usize,
+    accepted: &handshake::Accepted,
     still_admitted: impl Fn() -> Result<(), AdmissionError>,
     shutdown: Shutdown,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(connection);
     let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
+    let (from, reply_bytes_max) = (accepted.caller.from, accepted.reply_bytes_max);
+    let (mut compressor, mut decompressor) = codec_if(accepted.is_compressed);
+    let mut buffers = BufferRelease::default();
     let mut sending = SendProgress::default();
     let mut shutdown = pin!(shutdown.grace());
     let mut in_flight = FuturesUnordered::new();
@@ -93,6 +104,7 @@ async fn serve<H: Handler>(
                     };
                     frame::put_reply_and_trailer(id, header, &reply, micros, reply_bytes_max, ready);
                 };
+                let start = ready.len();
                 put(answered, &mut ready);
                 let mut count = 1;
                 while count < REPLIES_AT_ONCE_MAX
@@ -101,6 +113,10 @@ async fn serve<H: Handler>(
                 {
                     put(answered, &mut ready);
                     count += 1;
+                }
+                buffers.watch(&ready);
+                if let Some(compressor) = &mut compressor {
+                    compressor.compress(&mut ready, start);
                 }
             }
             sent = send(&mut writer, &mut ready, &mut sending), if owes => {
@@ -111,12 +127,13 @@ async fn serve<H: Handler>(
                     ready = BytesMut::new();
                 }
             }
-            read = reader.read_buf(&mut received),
+            read = receive(&mut reader, decompressor.as_deref_mut(), &mut received),
                 if in_flight.len() < IN_FLIGHT_MAX && ready.len() < UNSENT_BYTES_MAX =>
             {
-                if read? == 0 {
+                if !read? {
                     return Ok(());
                 }
+                buffers.watch(&received);
                 if cluster != handler.cluster() {
                     cluster = handler.cluster();
                     still_admitted().map_err(io::Error::other)?;
@@ -131,6 +148,7 @@ async fn serve<H: Handler>(
                     });
                 }
             }
+            () = buffers.due(), if buffers.is_scheduled() => buffers.release([&mut received, &mut ready]),
             () = &mut shutdown, if in_flight.is_empty() && !owes => return writer.shutdown().await,
         }
     }

@@ -1,5 +1,7 @@
 //! One write in progress: runs its state machine, sends the mutation and stores hints (steps W4 and W5).
 
+mod forwarded;
+
 use super::{PlannedWrite, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
@@ -13,7 +15,7 @@ use quorate_coordinator::ReplicaReceipt;
 use quorate_coordinator::write::{Effect, Input, Write};
 use quorate_data::{EncodedMutation, Mutation, ReplyTrailer};
 use quorate_engine::{DiskAdmission, EngineError};
-use quorate_internode::{PeerReply, PeerRequest};
+use quorate_internode::{PeerReply, WriteMode};
 use quorate_paxos::ProposeReply;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, HostId, Monotonic, ProtocolBug, RequestError, TokenRange};
@@ -87,7 +89,9 @@ impl<W: World> InFlightWrite<W> {
             WriteKind::Late => None,
             _ => sampling::select_write::<W>(&writer.context, request.started, &planned.mutation),
         };
-        let (machine, effects) = Write::new(planned.plan, request.write_type);
+        let can_forward = writer.context.forwarding.is_enabled();
+        let routes = can_forward.then(|| forwarded::plan_routes(&writer.context, &planned));
+        let (machine, mut effects) = Write::new(planned.plan, request.write_type);
         let running = Arc::new(Self {
             writer: writer.clone(),
             hint: planned.hint,
@@ -111,6 +115,9 @@ impl<W: World> InFlightWrite<W> {
         // Barriers look for pending writes in this table, so the write must be in it before it is sent.
         let noted: Weak<Self> = Arc::downgrade(&running);
         writer.context.add_in_progress(noted);
+        if let Some(routes) = routes {
+            forwarded::send(&running, routes, &mut effects);
+        }
         running.execute_effects(running.lock(), effects, Some(planned.mutation));
         running
     }
@@ -292,24 +299,39 @@ impl<W: World> InFlightWrite<W> {
         });
     }
 
+    /// Returns the request as which a peer must execute the mutation.
+    #[inline]
+    const fn mode(&self) -> WriteMode {
+        match self.kind {
+            WriteKind::New if self.is_checked => WriteMode::Checked,
+            WriteKind::New | WriteKind::Counted => WriteMode::Plain,
+            WriteKind::Late | WriteKind::Decided(_) => {
+                WriteMode::Late(self.hint.created_millis, self.epoch)
+            }
+        }
+    }
+
+    #[inline]
+    fn on_peer_reply(
+        self: &Arc<Self>,
+        host: HostId,
+        answered: Result<PeerReply, PeerFailure>,
+        trailer: ReplyTrailer,
+    ) {
+        if trailer != ReplyTrailer::NONE {
+            self.lock().machine.add_trailer(host, trailer);
+        }
+        let reply = answered.map(|reply| match reply {
+            PeerReply::Superseded { written, winner } => Some(Superseded { written, winner }),
+            _ => None,
+        });
+        self.on_reply(host, reply);
+    }
+
     fn mutate(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
-        let on_reply = move |answered: Result<PeerReply, PeerFailure>, trailer: ReplyTrailer| {
-            if trailer != ReplyTrailer::NONE {
-                running.lock().machine.add_trailer(host, trailer);
-            }
-            let reply = answered.map(|reply| match reply {
-                PeerReply::Superseded { written, winner } => Some(Superseded { written, winner }),
-                _ => None,
-            });
-            running.on_reply(host, reply);
-        };
-        let mutation = self.hint.mutation.clone();
-        let request = if self.is_checked && matches!(self.kind, WriteKind::New) {
-            PeerRequest::MutateChecked(mutation)
-        } else {
-            PeerRequest::Mutate(mutation)
-        };
+        let on_reply = move |answered, trailer| running.on_peer_reply(host, answered, trailer);
+        let request = self.mode().request(self.hint.mutation.clone());
         self.writer
             .context
             .ask_peer_then(host, request, self.deadline, None, on_reply);

@@ -1,0 +1,179 @@
+//! Tests writes from node 1 to a second datacenter, which consists of the nodes 4 to 6.
+
+use crate::context::fence::Cause;
+use crate::testing::{Faults, TestCluster, host, with_datacenters};
+use quorate_internode::{ForwardStep, Handler, PeerReply, PeerRequest};
+use quorate_types::ConsistencyLevel::{self, All, EachQuorum};
+use std::time::Duration;
+
+const REMOTE: [u32; 3] = [4, 5, 6];
+const INSERT: &str = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
+
+fn create_schema(cluster: &TestCluster) {
+    for text in [
+        "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 3}",
+        "CREATE TABLE ks.t (k int PRIMARY KEY, v int)",
+        "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)",
+    ] {
+        cluster.publish(&cluster.changed(text));
+    }
+}
+
+fn with_forwarding<T>(test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
+    with_datacenters(3, 3, async |cluster| {
+        create_schema(cluster);
+        cluster.finalize();
+        test(cluster).await
+    })
+}
+
+/// Returns the number of mutations that cross between the datacenters for a statement, and its latency.
+async fn run(cluster: &TestCluster, text: &str, level: ConsistencyLevel) -> (usize, Duration) {
+    cluster.take_calls();
+    let started = cluster.node(1).now();
+    cluster.execute(1, text, level).await.expect(text);
+    let latency = cluster.node(1).now().since(started);
+    let calls = cluster.take_calls().into_iter();
+    let crossing = calls.filter(|(from, to, _)| (*from > host(3)) != (*to > host(3)));
+    let copies = crossing.filter(|(.., request)| match request {
+        PeerRequest::Forward(forward) => !forward.mutation.is_empty(),
+        PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) | PeerRequest::Hint { .. } => true,
+        _ => false,
+    });
+    (copies.count(), latency)
+}
+
+fn applied(cluster: &TestCluster) -> [usize; 3] {
+    REMOTE.map(|number| cluster.node(number).engine().applied())
+}
+
+async fn assert_only_hinted(cluster: &TestCluster, faulty: u32, hints: usize) {
+    let node = cluster.node(1);
+    cluster.sleep(node.config().write_timeout * 2).await;
+    for number in REMOTE {
+        let expected = if number == faulty { hints } else { 0 };
+        assert_eq!(node.engine().hints_for(host(number)), expected, "{number}");
+    }
+}
+
+#[test]
+fn each_mutation_crosses_once_from_the_format_level_that_allows_it() {
+    with_datacenters(3, 3, async |cluster| {
+        create_schema(cluster);
+        assert_eq!(run(cluster, INSERT, All).await.0, 3);
+        cluster.finalize();
+        let batch =
+            "BEGIN BATCH DELETE FROM ks.t WHERE k = 2; DELETE FROM ks.t WHERE k = 3; APPLY BATCH";
+        for (text, mutations) in [
+            (INSERT, 1),
+            (batch, 2),
+            ("UPDATE ks.n SET c = c + 1 WHERE k = 1", 1),
+        ] {
+            let before = applied(cluster);
+            assert_eq!(run(cluster, text, All).await.0, mutations, "{text}");
+            assert_eq!(
+                applied(cluster),
+                before.map(|count| count + mutations),
+                "{text}"
+            );
+        }
+    });
+}
+
+#[test]
+fn silent_forwarder_is_bypassed_in_time_and_then_avoided() {
+    let mut copies = REMOTE.map(|silent| {
+        with_forwarding(async |cluster| {
+            cluster.silence(silent, true);
+            let (copies, latency) = run(cluster, INSERT, EachQuorum).await;
+            assert!(latency <= cluster.node(1).config().write_timeout / 4);
+            assert_eq!(run(cluster, INSERT, EachQuorum).await, (1, Duration::ZERO));
+            assert_only_hinted(cluster, silent, 2).await;
+            copies
+        })
+    });
+    copies.sort_unstable();
+    assert_eq!(copies, [1, 1, 3]);
+}
+
+#[test]
+fn stalled_replica_delays_no_other_and_stays_pending_for_barriers() {
+    for stalled in REMOTE {
+        with_forwarding(async |cluster| {
+            cluster.node(stalled).engine().set_faults(Faults {
+                writes_stall: true,
+                ..Faults::default()
+            });
+            assert_eq!(run(cluster, INSERT, EachQuorum).await, (1, Duration::ZERO));
+            for number in REMOTE {
+                let pending = cluster
+                    .node(1)
+                    .context()
+                    .requests
+                    .writes_pending_for(host(number));
+                assert_eq!(pending.len(), usize::from(number == stalled));
+            }
+        });
+    }
+}
+
+#[test]
+fn fenced_replica_rejects_a_forwarded_write_and_gets_a_hint() {
+    for fenced in REMOTE {
+        with_forwarding(async |cluster| {
+            let node = cluster.node(fenced);
+            node.context()
+                .fence
+                .raise(Cause::LostWrites("test".to_owned()));
+            assert_eq!(run(cluster, INSERT, EachQuorum).await.1, Duration::ZERO);
+            assert_only_hinted(cluster, fenced, 1).await;
+            assert_eq!(node.engine().applied(), 0);
+        });
+    }
+}
+
+#[test]
+fn replicas_that_cannot_reach_each_other_are_written_directly_at_once() {
+    with_forwarding(async |cluster| {
+        for node in REMOTE.map(|number| cluster.node(number)) {
+            for peer in REMOTE {
+                node.context().liveness.set(host(peer), false, node.now());
+            }
+        }
+        for copies in [4, 4, 4, 3] {
+            assert_eq!(run(cluster, INSERT, All).await, (copies, Duration::ZERO));
+        }
+        cluster.sleep(Duration::from_secs(10)).await;
+        assert_eq!(applied(cluster), [4; 3]);
+    });
+}
+
+#[test]
+fn late_copy_is_not_applied_and_its_claim_is_checked_against_a_truncation() {
+    with_forwarding(async |cluster| {
+        cluster.take_calls();
+        cluster.execute(1, INSERT, All).await.unwrap();
+        let header = cluster.node(1).context().message_header();
+        let mut replies = Vec::new();
+        // In reverse order, the copies precede the claims.
+        for (from, to, request) in cluster.take_calls().into_iter().rev() {
+            let PeerRequest::Forward(forward) = &request else {
+                continue;
+            };
+            if !matches!(forward.step, ForwardStep::Copy(_)) {
+                cluster.publish(&cluster.changed("TRUNCATE ks.t"));
+            }
+            let node = cluster.node(to.0.as_u128() as u32);
+            replies.push(
+                node.handle(from, header, Duration::from_secs(1), request)
+                    .await,
+            );
+        }
+        assert_eq!(replies[..2], [PeerReply::Done, PeerReply::Done]);
+        assert_eq!(
+            replies[2..],
+            [PeerReply::Stale, PeerReply::Stale, PeerReply::Stale]
+        );
+        assert_eq!(applied(cluster), [1; 3]);
+    });
+}
