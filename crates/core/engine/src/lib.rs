@@ -3,6 +3,7 @@
 //! The disk engine (`io/storage`) and the simulator's in-memory engine both implement the trait, so the node's services
 //! run the same code on either. This crate contains no storage logic.
 
+mod damage;
 mod error;
 mod ingestion;
 mod large_partition;
@@ -11,6 +12,7 @@ mod log_tail;
 mod read_origin;
 mod snapshots;
 
+pub use damage::{damaged_ranges, equal_parts};
 pub use error::EngineError;
 pub use ingestion::{INGESTION_BYTES, Ingestion};
 pub use large_partition::LargePartition;
@@ -74,6 +76,25 @@ pub trait Engine: Send + Sync + 'static {
     /// Returns the tables in which a corrupt file was found since the engine was opened.
     fn corrupt_tables(&self) -> Vec<TableId> {
         Vec::new()
+    }
+
+    /// Saves what is readable in a table's corrupt files, and returns the [`damaged_ranges`] that hold the other rows.
+    /// No read changes its result. Each file is read only in the first call after it was found.
+    fn confine_damage(
+        &self,
+        _table: TableId,
+    ) -> impl Future<Output = Result<Vec<TokenRange>, EngineError>> + Send {
+        std::future::ready(Ok(vec![TokenRange::FULL]))
+    }
+
+    /// Durably removes all rows in these ranges, and the corrupt files whose damage has been confined to them. If a file
+    /// cannot be removed, [`Engine::confine_damage`] returns the whole ring from then on.
+    fn discard_damage(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.clear(table, ranges)
     }
 
     /// Durably removes all rows of a table without reading its files, so that it can be fetched again.

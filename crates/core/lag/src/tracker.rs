@@ -243,6 +243,19 @@ impl LagTracker {
         self.open_all(opening, self.epoch);
     }
 
+    /// Begins a run in which this replica lacks only what is passed to [`Self::on_range_loss`].
+    pub const fn begin_run(&mut self, run: u64) {
+        self.run = run;
+    }
+
+    /// Opens a gap in which this replica may lack any write, even one that it has acknowledged.
+    pub fn on_range_loss(&mut self, table: TableId, ranges: &[TokenRange], now: Monotonic) {
+        let opening = self.opening(GapCause::Fenced, self.me, None, now);
+        for range in ranges {
+            self.open(opening, table, *range);
+        }
+    }
+
     /// Discards all times after a suspension, because they are older than the monotonic clock shows.
     pub fn on_resume(&mut self, now: Monotonic) {
         self.resumed_at = now;

@@ -377,13 +377,29 @@ impl Engine for SimEngine {
             .collect()
     }
 
+    async fn confine_damage(&self, table: TableId) -> Result<Vec<TokenRange>, EngineError> {
+        Ok(Vec::from_iter(
+            lock(&self.0.disk).corrupt.get(&table).copied(),
+        ))
+    }
+
     async fn discard(&self, table: TableId) -> Result<(), EngineError> {
+        self.discard_damage(table, vec![TokenRange::FULL]).await
+    }
+
+    async fn discard_damage(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<(), EngineError> {
         lock(&self.0.history).note_loss(self.0.executor.now_micros());
         lock(&self.0.stored_hints).retain(|(target, _)| *target != self.0.host);
         let note_loss =
             || lock(&self.0.receipts).note_loss(self.0.host, self.0.executor.now_micros());
         note_loss();
-        let discarded = self.submit(QueueKind::Log, Effect::Discard(table)).await;
+        let discarded = self
+            .submit(QueueKind::Log, Effect::Discard(table, ranges))
+            .await;
         note_loss();
         discarded
     }

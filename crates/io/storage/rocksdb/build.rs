@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .define("RUST_ROCKSDB_SYSTEM_BACKEND", None)
         .define("WRITE_OPTIONS_FILE", &*format!("\"{WRITE_OPTIONS_FILE}\""))
         .flags(["-include", "cstdint", "-w"])
+        .file("file_keys.cc")
         .file(extensions.join("c_api_extensions.cc"))
         .file("no_options_file.cc")
         // The linker would otherwise settle for the weak definition and skip ours.

@@ -2,6 +2,8 @@
 
 #![allow(clippy::all, nonstandard_style, reason = "generated code")]
 
+pub mod file_keys;
+
 // Only RocksDB calls these libraries, and rustc does not link a crate that no code names.
 use lz4_sys as _;
 use zstd_sys as _;

@@ -4,18 +4,17 @@
 //! restore the rows. Their disk space is reclaimed even if the table is never written again.
 
 use crate::apply::WriterContext;
-use crate::error;
 use crate::rocks::{POSITION_KEY, position_value};
 use crate::state::State;
 use crate::table::Table;
 use quorate_data::key::token_bounds;
 use quorate_engine::EngineError;
 use quorate_types::TokenRange;
-use rocksdb::{BoundColumnFamily, IteratorMode, WriteBatch};
+use rocksdb::{BoundColumnFamily, WriteBatch};
 use std::sync::Arc;
 
-/// The encoding of the maximum token. Only that token's keys sort after it.
-const LAST_TOKEN: [u8; 8] = [0xFF; 8];
+/// An upper bound for all keys, in which a token is followed by `40`.
+const KEYS_END: [u8; 9] = [0xFF; 9];
 
 /// Deletes the files that lie entirely within the ranges. This may uncover older row versions, which are never read.
 /// Must run before [`clear`], because afterwards it could remove the range deletion too.
@@ -49,7 +48,7 @@ fn for_space(
         act(
             &family,
             &lower,
-            upper.as_ref().map_or(&LAST_TOKEN[..], |upper| upper),
+            upper.as_ref().map_or(&KEYS_END[..], |upper| upper),
         )
     });
     if let Err(error) = done {
@@ -72,16 +71,7 @@ pub(crate) fn clear(
     let is_blank = context.state.is_blank(table);
     for range in ranges.iter().filter(|_| !is_blank) {
         let (lower, upper) = token_bounds(*range);
-        if let Some(upper) = &upper {
-            batch.delete_range_cf(&family, &lower, upper);
-            continue;
-        }
-        batch.delete_range_cf(&family, &lower[..], &LAST_TOKEN[..]);
-        let last = IteratorMode::From(&LAST_TOKEN, rocksdb::Direction::Forward);
-        for entry in db.iterator_cf(&family, last) {
-            let (key, _) = entry.map_err(|error| error::rocksdb("read", &error))?;
-            batch.delete_cf(&family, key);
-        }
+        batch.delete_range_cf(&family, &lower[..], upper.as_deref().unwrap_or(&KEYS_END));
     }
     let position = position_value(table, context.position);
     batch.put_cf(&family, POSITION_KEY, position);

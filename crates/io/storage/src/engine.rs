@@ -455,6 +455,26 @@ impl Engine for DiskEngine {
         corrupt.map(|table| table.id).collect()
     }
 
+    fn confine_damage(
+        &self,
+        table: TableId,
+    ) -> impl Future<Output = Result<Vec<TokenRange>, EngineError>> + Send {
+        self.on_thread("salvage", move |inner| {
+            corruption::confine(&inner.state, &inner.writer, &inner.state.table(table)?)
+        })
+    }
+
+    fn discard_damage(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("discard", move |inner| {
+            let table = inner.state.table(table)?;
+            corruption::excision::excise(&inner.state, &inner.writer, &table, ranges)
+        })
+    }
+
     fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("discard", move |inner| {
             let table = inner.state.table(table)?;

@@ -103,6 +103,30 @@ pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), Engin
     written.map_err(|error| error::rocksdb("write", &error))
 }
 
+/// Deletes all index entries of a table because some are unreadable, and has its indexes built again. Must run on the
+/// writer thread, or before that starts.
+pub(crate) fn drop_generations(state: &State, table: &Table) -> Result<(), EngineError> {
+    let family = table.handle(&state.db).filter(|_| !table.is_dropped());
+    let family = family.ok_or(EngineError::UnknownTable(table.id))?;
+    let had_indexes = table.indexes().is_some();
+    table.set_indexes(Arc::new(
+        Indexes::default().with_schema(table.schema().as_deref()),
+    ));
+    if had_indexes {
+        // A running build would otherwise complete a generation that has lost its first entries.
+        table.advance_generation();
+    }
+    let mut batch = WriteBatch::default();
+    batch.delete_range_cf(&family, INDEXES_START.as_slice(), ROWS_START.as_slice());
+    // Writes no longer maintain the entries, so none may be accepted while the entries remain.
+    let written = state.db.write_opt(&batch, &write_options());
+    written
+        .map_err(|error| error::rocksdb("write", &error))
+        .inspect_err(|error| state.health.poison(error))?;
+    state.indexer.request();
+    Ok(())
+}
+
 /// Changes a table's indexes or generations (**IX5**), and writes the accompanying batch. Returns the generations that
 /// were deleted.
 fn change(

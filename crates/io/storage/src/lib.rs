@@ -18,7 +18,7 @@
 //! * **E3** Only the thread that runs the current commit batch writes rows to RocksDB. Truncations and sweeps run on
 //!   the commit log's writer thread.
 //! * **E4** Rows are stored as merge operands, except that a row which merging would leave unchanged
-//!   (`quorate_data::reconcile::Versions`) is put. Otherwise only sweeps and `operands` put or delete, after reading
+//!   (`quorate_data::reconcile::Versions`) is put. Otherwise only sweeps, `operands` and `corruption` put or delete, after reading
 //!   the whole history of the key within a commit batch. Index entries are not rows: they are put and deleted (`index`).
 //! * **E10** A logged write is applied, however long it must wait for disk space, or the engine stops. If it were
 //!   rejected, the node could report a write as absent and then replay it at the next start.
@@ -30,12 +30,14 @@ mod clear;
 mod config;
 mod corruption;
 mod counts;
+mod damage;
 mod deferred_exports;
 mod dirty;
 mod dropping;
 mod engine;
 mod error;
 mod export;
+mod file_removal;
 mod health;
 mod hints;
 mod index;

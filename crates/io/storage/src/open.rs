@@ -9,6 +9,7 @@ use crate::blob::{read_checked, write_checked};
 use crate::config::guarantee;
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::dropping::resume_drops;
+use crate::file_removal::FileRemover;
 use crate::health::{Health, corrupt_file_name};
 use crate::log_hold::{self, LogHold};
 use crate::rocks::{
@@ -119,7 +120,9 @@ pub(crate) fn open_files(
     finish_truncations(&state, &mut report)?;
     for table in state.all_tables() {
         match index::load_generations(&state, &table) {
-            Err(error) if state.health.corrupt_files.report(&error.to_string()) => {}
+            Err(error) if state.health.corrupt_files.report(&error.to_string()) => {
+                index::drop_generations(&state, &table)?;
+            }
             recalled => recalled?,
         }
     }
@@ -201,6 +204,7 @@ fn open_rocksdb(
     }
     let health = Arc::new(Health::default());
     let mut options = shared.database_options();
+    options.set_compaction_service(FileRemover);
     rocks_log::install(&mut options, &path);
     options.set_max_open_files(config.table_files_max);
     options.add_event_listener(BackgroundListener(Arc::clone(&health)));

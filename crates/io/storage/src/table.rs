@@ -2,6 +2,7 @@
 //!
 //! A truncation replaces the column family, so access to its handle is synchronized here.
 
+use crate::damage::Damage;
 use crate::index_set::{CleanupQueue, Indexes};
 use crate::large_partitions::LargePartitions;
 use crate::write_stall::QueueShare;
@@ -55,8 +56,7 @@ pub(crate) struct Table {
     /// Whether the table has indexes, so that tables without any need not take the lock.
     is_indexed: AtomicBool,
     pub(crate) suspects: CleanupQueue,
-    /// The name of the first corrupt file found in the current column family.
-    corrupt_file: Mutex<Option<String>>,
+    pub(crate) damage: Damage,
     large_partitions: Mutex<LargePartitions>,
 }
 
@@ -117,7 +117,7 @@ impl Table {
             indexes: RwLock::default(),
             is_indexed: AtomicBool::new(false),
             suspects: CleanupQueue::default(),
-            corrupt_file: Mutex::default(),
+            damage: Damage::default(),
             large_partitions: Mutex::default(),
         }
     }
@@ -158,7 +158,7 @@ impl Table {
         let replaced = self.change_any_keys(replace);
         if replaced.is_ok() {
             *self.versions() = AllVersions::NONE;
-            *self.corrupt_file() = None;
+            self.damage.files().clear();
             self.large_partitions().clear(&[TokenRange::FULL]);
         }
         let rest = u64::from(replaced.is_err());
@@ -204,8 +204,9 @@ impl Table {
         lock(&self.large_partitions)
     }
 
-    pub(crate) fn corrupt_file(&self) -> MutexGuard<'_, Option<String>> {
-        lock(&self.corrupt_file)
+    /// Returns the name of one of the table's corrupt files.
+    pub(crate) fn corrupt_file(&self) -> Option<String> {
+        self.damage.files().keys().next().cloned()
     }
 
     /// Turns off the optimizations that depend on the stored summary of the table's contents.
@@ -303,6 +304,11 @@ impl Table {
     /// Returns the number of truncations since the engine was opened.
     pub(crate) fn generation(&self) -> u64 {
         self.contents.load(Acquire) / 2
+    }
+
+    /// Cancels the jobs that are running on the table, as a truncation does.
+    pub(crate) fn advance_generation(&self) {
+        self.contents.fetch_add(2, AcqRel);
     }
 
     pub(crate) fn set_dirty_segment(&self, segment: u64) {

@@ -67,6 +67,8 @@ struct State {
     cause: Option<Cause>,
     /// The table that this node is rebuilding. A wider fence does not clear it, because the table may be empty.
     table: Option<TableId>,
+    /// The ranges of that table that may have been discarded.
+    damaged: Vec<TokenRange>,
     /// The tables that peers are rebuilding.
     peer_tables: BTreeMap<HostId, TableId>,
     blocked: blocked::Blocked,
@@ -76,6 +78,8 @@ struct State {
     unrepaired: Option<BTreeMap<TableId, Vec<TokenRange>>>,
     /// Counts the losses of writes that this run has learned of.
     losses: u64,
+    /// Counts the fences of the whole node in this run.
+    node_fences: u64,
     withholds_votes: bool,
     lineage: Lineage,
     /// The newest generation of a report that contradicted the lineage.
@@ -139,7 +143,7 @@ impl Fence {
             .unwrap_or_else(|error| Some(format!("{error}{}", blocked::ROWS_DELETED).into()))
             .filter(|reason| !reason.is_empty());
         let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
-        let (table, mut stored) = tables::decode(stored);
+        let (table, damaged, mut stored) = tables::decode(stored);
         let blocked = blocked::Blocked::restore(&mut stored);
         // A node that belongs to no cluster has acknowledged nothing.
         let reason = world
@@ -161,12 +165,14 @@ impl Fence {
                 attempt: 0,
                 unrepaired: None,
                 losses: u64::from(reason.is_some()),
+                node_fences: u64::from(reason.is_some()),
                 withholds_votes: reason.is_some(),
                 cause: reason.map(Cause::LostWrites).or_else(|| {
                     table
                         .map(|table| Cause::Table(table, format!("table {table} is being rebuilt")))
                 }),
                 table,
+                damaged,
                 peer_tables: BTreeMap::new(),
                 blocked,
                 lineage,
@@ -196,6 +202,11 @@ impl Fence {
         lock(&self.state).losses
     }
 
+    /// Returns the number of times that the whole node has been fenced in this run.
+    pub(crate) fn node_fences(&self) -> u64 {
+        lock(&self.state).node_fences
+    }
+
     /// Raises the fence and starts recovery over. A rebuild does not replace an existing fence.
     pub(crate) fn raise(&self, cause: Cause) {
         let mut state = lock(&self.state);
@@ -214,6 +225,7 @@ impl Fence {
                 self.has_table_fences.store(true, Ordering::Release);
             } else {
                 log_fence(cause.description());
+                state.node_fences += 1;
                 self.is_raised.store(true, Ordering::Release);
             }
             state.cause = Some(cause);
@@ -340,6 +352,7 @@ impl Fence {
         if state.attempt == attempt {
             state.cause = None;
             state.table = None;
+            state.damaged.clear();
             state.blocked.end_recovery();
             self.is_raised.store(false, Ordering::Release);
             tracing::info!("this node is no longer fenced and counts towards quorums again");

@@ -51,6 +51,8 @@ struct LagState {
     is_saved: bool,
     /// Whether the fence was raised when the state was locked.
     is_fenced: bool,
+    /// The number of fences of the whole node for which gaps were opened.
+    node_fences: u64,
     suspensions: SuspendDetector,
 }
 
@@ -78,6 +80,7 @@ impl<W: World> Lag<W> {
             hints: BTreeMap::new(),
             is_saved: false,
             is_fenced: false,
+            node_fences: 0,
             suspensions: SuspendDetector::default(),
         }));
         Self {
@@ -121,6 +124,12 @@ impl<W: World> Lag<W> {
         let run = self.run();
         state.is_fenced = self.fence.is_raised();
         if !state.is_fenced && run != state.tracker.run() {
+            let node_fences = self.fence.node_fences();
+            if std::mem::replace(&mut state.node_fences, node_fences) == node_fences {
+                // The rebuild of a table opens its own gaps.
+                state.tracker.begin_run(run);
+                return (state, now);
+            }
             state.tracker.on_data_loss(run, GapCause::Fenced, now);
             if self.fence.losses() > 0 {
                 // The data directory may be an old copy, which lacks hints.
@@ -270,6 +279,13 @@ impl<W: World> Lag<W> {
     pub(crate) fn clock_error(&self) -> Option<Duration> {
         let micros = self.clock_error_micros.load(Ordering::Relaxed);
         (micros != UNMEASURED).then(|| Duration::from_micros(micros))
+    }
+
+    /// Opens a gap for the rows that this replica is about to discard.
+    pub(crate) fn lose_rows(&self, table: TableId, ranges: &[TokenRange]) {
+        let (mut state, now) = self.state();
+        state.tracker.on_range_loss(table, ranges, now);
+        self.repair_due.notify_one();
     }
 
     /// Opens a gap for a late write that this replica is about to acknowledge without applying it.

@@ -2,23 +2,25 @@
 //!
 //! # Invariants
 //!
-//! * **RC1** The fence is lifted only after every range has been compared with enough replicas to find each write
+//! * **RC1** The fence is lifted only after every range in doubt has been compared with enough replicas to find each write
 //!   that a quorum acknowledged.
 //! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared, and only the
 //!   writes that the repair cannot have seen are kept. Other rows may have been deleted by tombstones that no longer exist.
-//! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges, or after all
-//!   other replicas have taken over its rows (`handover.rs`).
+//! * **RC3** The damaged ranges of a table are discarded only while healthy replicas can restore the table, or after all
+//!   other replicas have taken over their rows (`handover.rs`).
 //! * **RC4** A node waits for a fenced peer only in a range that the peer has yet to repair, and every node empties its
 //!   own copy before it waits. Recoveries therefore cannot wait for each other in a cycle.
+//! * **RC5** The stored fence covers a damaged range before any of its rows is discarded.
 
 mod error;
 mod handover;
+mod rebuild;
 mod sources;
 mod watermark;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::{Cause, PARTIAL_FENCES};
+use crate::context::fence::Cause;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::{MetadataService, VoteRecovery, engine_snapshots};
 use crate::replica::LocalReplica;
@@ -27,6 +29,7 @@ use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
+use futures_util::{StreamExt, stream};
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
 use quorate_repair::{first_part, remainder};
@@ -39,8 +42,8 @@ use std::time::Duration;
 
 /// The pause after a step that failed or has to wait.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The ratio of the pause after a postponed rebuild to the time that the attempt took, in which it read the table.
-const POSTPONE_FACTOR: u32 = 4;
+/// The number of ranges that are repaired at once. Their pages of small rows must fit into the queue of writes.
+const RANGES_AT_ONCE: usize = 3;
 
 /// The state of the recovery task.
 pub(crate) struct Recovery<W: World> {
@@ -103,45 +106,6 @@ impl<W: World> Recovery<W> {
         }
     }
 
-    /// Rebuilds the corrupt tables that can be rebuilt now. `postponed` has the earliest time for another attempt.
-    async fn rebuild_corrupt_tables(&mut self, postponed: &mut BTreeMap<TableId, Monotonic>) {
-        let service = self.service.clone();
-        postponed.retain(|table, until| {
-            *until > service.context.now() && !service.context.fence.accepts_loss_in(*table)
-        });
-        for table in service.context.engine().corrupt_tables() {
-            let is_due = self.can_rebuild(table)
-                || !postponed.contains_key(&table) && self.can_hand_over(table);
-            let started_at = service.context.now();
-            if is_due
-                && service.context.fence.cause().is_none()
-                && let Err(reason) = self.rebuild(table).await
-            {
-                service.context.log_wait(
-                    &mut self.last_logged,
-                    format!(
-                        "cannot rebuild table {} yet: {reason}",
-                        name_of(&service.context, table)
-                    ),
-                );
-                let pause = service.context.now().since(started_at) * POSTPONE_FACTOR;
-                postponed.insert(table, service.context.now().after(pause.max(RETRY_PAUSE)));
-            }
-        }
-        service
-            .context
-            .fence
-            .limit_accepted_loss_to(&service.context.engine().corrupt_tables());
-    }
-
-    /// Continues a rebuild that a restart has interrupted.
-    async fn resume_rebuild(&mut self, table: TableId, attempt: u64) {
-        self.service.gossiper.wait_for_gossip().await;
-        self.service.metadata_service.catch_up().await;
-        self.repair(vec![table], &[], attempt).await;
-        self.finish(attempt).await;
-    }
-
     async fn recover_everything(&mut self, attempt: u64) {
         let service = self.service.clone();
         self.persist_fence().await;
@@ -202,51 +166,6 @@ impl<W: World> Recovery<W> {
         }
     }
 
-    async fn rebuild(&mut self, table: TableId) -> Result<(), RecoveryError> {
-        let service = self.service.clone();
-        if self.can_rebuild(table) {
-            self.salvage(table).await;
-        }
-        // This check precedes the fence too, so that a rebuild that has to wait does not keep taking the replica away.
-        self.prepare_discard(table).await?;
-        if !service.context.engine().corrupt_tables().contains(&table) {
-            // The table was truncated or dropped meanwhile.
-            return Ok(());
-        }
-        let reason = format!(
-            "table {} has a corrupt file",
-            name_of(&service.context, table)
-        );
-        let cause = if service.context.peek().level >= PARTIAL_FENCES {
-            Cause::Table(table, reason)
-        } else {
-            Cause::Rebuild(reason)
-        };
-        service.gossiper.raise_fence(cause);
-        let Some((Cause::Rebuild(_) | Cause::Table(..), attempt)) = service.context.fence.cause()
-        else {
-            return Ok(());
-        };
-        self.outlast_writes().await;
-        service.context.live.outlast_live_write_timeout().await;
-        if let Err(reason) = self.prepare_discard(table).await {
-            service.context.fence.lift(attempt);
-            service.gossiper.publish_conditions();
-            return Err(reason);
-        }
-        self.persist_fence().await;
-        let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
-        if service.context.fence.set_unrepaired(attempt, everything)
-            && let Err(reason) = self.discard(table).await
-        {
-            // The repair tries again.
-            self.wait(reason).await;
-        }
-        self.repair(vec![table], &[], attempt).await;
-        self.finish(attempt).await;
-        Ok(())
-    }
-
     /// Offers requests at level ONE, if the rules of the fence allow that.
     fn note_missing_sources(&self) {
         self.service.context.fence.note_missing_sources();
@@ -279,7 +198,17 @@ impl<W: World> Recovery<W> {
         let ranges = tables
             .into_iter()
             .map(|table| (table, self.ranges_of(table)));
-        let mut pending: BTreeMap<TableId, Vec<TokenRange>> = ranges.collect();
+        let pending = ranges.collect();
+        self.repair_pending(pending, deferred, attempt).await;
+    }
+
+    /// Like [`Self::repair`], for some ranges of each table.
+    async fn repair_pending(
+        &mut self,
+        mut pending: BTreeMap<TableId, Vec<TokenRange>>,
+        deferred: &[TableId],
+        attempt: u64,
+    ) {
         loop {
             let mut unrepaired = pending.clone();
             unrepaired.extend(
@@ -298,16 +227,12 @@ impl<W: World> Recovery<W> {
             }
             let mut obstacle = None;
             for table in self.service.context.engine().corrupt_tables() {
-                if !pending.contains_key(&table) {
+                let Some(ranges) = pending.get_mut(&table) else {
                     continue;
-                }
-                match self.prepare_discard(table).await {
-                    Ok(()) => {
-                        obstacle = self.discard(table).await.err().or(obstacle);
-                        pending.insert(table, self.ranges_of(table));
-                    }
+                };
+                match self.discard_further_damage(table, ranges).await {
                     // The repair reports the replicas that it needs.
-                    Err(RecoveryError::NoRecipients) => {}
+                    Ok(()) | Err(RecoveryError::NoRecipients) => {}
                     Err(reason) => obstacle = Some(reason),
                 }
             }
@@ -325,14 +250,6 @@ impl<W: World> Recovery<W> {
         }
     }
 
-    async fn discard(&self, table: TableId) -> Result<(), RecoveryError> {
-        let context = &self.service.context;
-        context.fence.prepare_to_delete_rows(&context.world).await?;
-        let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
-        self.service.replica.remove_watermarks(&everything).await?;
-        Ok(context.engine().discard(table).await?)
-    }
-
     /// Tries to repair each range once, and leaves the parts that remain in `ranges`. A part that has to wait must not
     /// hold up the others: fenced peers may be waiting for them.
     async fn repair_ranges(
@@ -340,20 +257,35 @@ impl<W: World> Recovery<W> {
         table: TableId,
         ranges: &mut Vec<TokenRange>,
     ) -> Result<(), RecoveryError> {
+        let tries: Vec<_> = stream::iter(std::mem::take(ranges))
+            .map(|range| self.try_range(table, range))
+            .buffer_unordered(RANGES_AT_ONCE)
+            .collect()
+            .await;
         let mut outcome = Ok(());
-        for range in std::mem::take(ranges) {
-            let mut left = Some(range);
-            while let Err(error) = self.repair_range(table, &mut left).await {
-                if let RecoveryError::SourceOutdated { part, .. } = error {
-                    ranges.push(part);
-                    left = remainder(range, part, None);
-                } else {
-                    ranges.extend(left.take());
-                }
-                outcome = Err(error);
-            }
+        for (part, error) in tries.into_iter().flatten() {
+            ranges.extend(part);
+            outcome = Err(error);
         }
         outcome
+    }
+
+    /// Tries to repair a range once, and returns each failure with the part that it has left.
+    async fn try_range(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> Vec<(Option<TokenRange>, RecoveryError)> {
+        let (mut failures, mut left) = (Vec::new(), Some(range));
+        while let Err(error) = self.repair_range(table, &mut left).await {
+            if let RecoveryError::SourceOutdated { part, .. } = error {
+                failures.push((Some(part), error));
+                left = remainder(range, part, None);
+            } else {
+                failures.push((left.take(), error));
+            }
+        }
+        failures
     }
 
     /// Repairs a range. After a failure, `left` holds the part that remains.
@@ -404,32 +336,6 @@ impl<W: World> Recovery<W> {
                 .chain(others)
                 .collect(),
             trigger: RepairTrigger::Requested,
-        }
-    }
-
-    /// Sends the readable rows of a corrupt table to the replicas that lack them. This is best effort: it saves
-    /// writes at level ONE that reached no other replica.
-    async fn salvage(&self, table: TableId) {
-        let mut left = Some(TokenRange::FULL);
-        while let Some(rest) = left {
-            // Ranges may move meanwhile, so each range and its replicas must come from the same metadata.
-            let metadata = self.service.context.current_metadata();
-            let Some((range, set)) = first_part(&metadata, table, rest) else {
-                return;
-            };
-            left = remainder(rest, range, None);
-            if !set.contains(self.service.context.me()) {
-                continue;
-            }
-            let others = Sources::of(&self.service.context, table, &set).healthy();
-            let mut session = self.session(table, metadata.epoch, others);
-            session.read_only.push(self.service.context.me());
-            if let Err(failure) = session.repair_readable_parts(range).await {
-                tracing::warn!(
-                    error = failure.message,
-                    "failed to copy the readable rows of a corrupt table"
-                );
-            }
         }
     }
 
@@ -502,13 +408,6 @@ impl<W: World> Recovery<W> {
             .log_wait(&mut self.last_logged, message);
         self.service.context.world.sleep(RETRY_PAUSE).await;
     }
-}
-
-fn name_of<W: World>(context: &NodeContext<W>, table: TableId) -> String {
-    context
-        .peek()
-        .table_by_id(table)
-        .map_or_else(|| table.to_string(), |table| table.full_name())
 }
 
 #[cfg(test)]

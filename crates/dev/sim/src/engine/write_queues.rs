@@ -29,8 +29,8 @@ pub(super) enum Effect {
     /// Truncates a table.
     Truncate(Arc<TableSchema>),
     Clear(TableId, Vec<TokenRange>),
-    /// Empties a table together with its corrupt file.
-    Discard(TableId),
+    /// Empties ranges of a table, together with a corrupt file within them.
+    Discard(TableId, Vec<TokenRange>),
     /// Replaces the contents of a table with an export, and sets `found` if the export exists.
     Import {
         snapshot: Epoch,
@@ -113,7 +113,7 @@ impl Effect {
             Self::Blob(name, _) => name != "generation" && name != "lineage",
             Self::Truncate(_)
             | Self::Clear(..)
-            | Self::Discard(_)
+            | Self::Discard(..)
             | Self::Import { .. }
             | Self::Sweep { .. }
             | Self::DeleteHints { .. }
@@ -139,9 +139,14 @@ impl Effect {
                 found,
             } => *lock(&found) = disk.import(snapshot, source, target)?,
             Self::Ingest(target, partitions) => disk.ingest(target, partitions)?,
-            Self::Discard(table) => {
-                disk.clear(table, &[TokenRange::FULL]);
-                disk.corrupt.remove(&table);
+            Self::Discard(table, ranges) => {
+                disk.clear(table, &ranges);
+                disk.corrupt.retain(|id, corrupt| {
+                    *id != table
+                        || !ranges
+                            .iter()
+                            .any(|range| range.intersection(*corrupt) == Some(*corrupt))
+                });
             }
             Self::Sweep {
                 table: id,

@@ -17,6 +17,7 @@ use uuid::Uuid;
 mod arrival;
 mod corruption;
 mod crash;
+mod damage;
 mod dropping;
 mod failures;
 mod indexes;

@@ -8,11 +8,11 @@ use crate::context::NodeContext;
 use crate::context::cluster::ClusterView;
 use crate::{Condition, World};
 use quorate_data::{Mutation, ReadCommand};
-use quorate_engine::Engine;
+use quorate_engine::{Engine, damaged_ranges};
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;
-use quorate_types::{HostId, TableId};
+use quorate_types::{HostId, TableId, Token, TokenRange};
 use std::sync::atomic::Ordering;
 
 const CORRUPT: &str = "corrupt:";
@@ -29,20 +29,39 @@ pub(super) fn encode(state: &State) -> String {
         }
         Some(cause) => cause.description().to_owned(),
     };
-    state.table.map_or_else(
-        || reason.clone(),
-        |table| format!("{REBUILDING}{table}\n{reason}"),
-    )
+    let Some(table) = state.table else {
+        return reason;
+    };
+    let mut words = vec![format!("{REBUILDING}{table}")];
+    words.extend(
+        state
+            .damaged
+            .iter()
+            .map(|range| format!("{}:{}", range.start(), range.end())),
+    );
+    format!("{}\n{reason}", words.join(" "))
 }
 
-/// Reads the result of [`encode`]. Any other text fences the whole node.
-pub(super) fn decode(stored: Option<String>) -> (Option<TableId>, Option<String>) {
+/// Reads the table, its damaged ranges and the reason from the result of [`encode`]. Any other text fences the whole node.
+pub(super) fn decode(stored: Option<String>) -> (Option<TableId>, Vec<TokenRange>, Option<String>) {
     if let Some((line, reason)) = stored.as_ref().and_then(|text| text.split_once('\n'))
-        && let Some(table) = parse_table(line, REBUILDING)
+        && let (first, ranges) = line.split_once(' ').unwrap_or((line, ""))
+        && let Some(table) = parse_table(first, REBUILDING)
     {
-        return (Some(table), (!reason.is_empty()).then(|| reason.to_owned()));
+        let ranges: Option<Vec<TokenRange>> = ranges.split(' ').map(parse_range).collect();
+        let ranges = ranges.unwrap_or_else(|| vec![TokenRange::FULL]);
+        return (
+            Some(table),
+            ranges,
+            (!reason.is_empty()).then(|| reason.to_owned()),
+        );
     }
-    (None, stored)
+    (None, Vec::new(), stored)
+}
+
+fn parse_range(word: &str) -> Option<TokenRange> {
+    let (start, end) = word.split_once(':')?;
+    TokenRange::new(start.parse().ok()?, Token::new(end.parse().ok()?))
 }
 
 fn parse_table(word: &str, prefix: &str) -> Option<TableId> {
@@ -91,6 +110,22 @@ impl Fence {
     #[cold]
     pub(crate) fn table(&self) -> Option<TableId> {
         lock(&self.state).table
+    }
+
+    /// Returns the ranges that the rebuild of that table must fetch.
+    pub(crate) fn damaged_ranges(&self) -> Vec<TokenRange> {
+        lock(&self.state).damaged.clone()
+    }
+
+    /// Marks ranges that are about to be discarded as unrepaired. Once the fence is stored, a restart repairs them too.
+    pub(crate) fn add_damaged_ranges(&self, table: TableId, ranges: &[TokenRange]) {
+        let mut state = lock(&self.state);
+        if state.table == Some(table) {
+            state.damaged = damaged_ranges(state.damaged.iter().chain(ranges).copied());
+        }
+        if let Some(unrepaired) = &mut state.unrepaired {
+            unrepaired.entry(table).or_default().extend(ranges);
+        }
     }
 
     /// Returns whether this node is fenced as a whole or for this table.

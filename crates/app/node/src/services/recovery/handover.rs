@@ -1,4 +1,4 @@
-//! Makes it safe to discard a corrupt table while other replicas of it are corrupt or fenced too (**RC3**).
+//! Makes it safe to discard the damaged ranges of a table while other replicas of it are corrupt or fenced too (**RC3**).
 //!
 //! A quorum write may then have its only readable copy here, so all replicas are first brought in sync wherever they
 //! can read. Where one of them cannot, the others still hold every quorum write. Where this node and another both cannot,
@@ -30,16 +30,27 @@ impl<W: World> Recovery<W> {
         })
     }
 
-    /// Succeeds once the other replicas can restore the table.
-    pub(super) async fn prepare_discard(&self, table: TableId) -> Result<(), RecoveryError> {
+    /// Succeeds once the other replicas can restore the damaged ranges of a table.
+    pub(super) async fn prepare_discard(
+        &self,
+        table: TableId,
+        damaged: &[TokenRange],
+    ) -> Result<(), RecoveryError> {
         if self.can_rebuild(table) {
             return Ok(());
         }
-        let service = &self.service;
-        let mut left = Some(TokenRange::FULL);
         if !self.can_hand_over(table) {
             return Err(RecoveryError::NoRecipients);
         }
+        for range in damaged {
+            self.hand_over(table, *range).await?;
+        }
+        Ok(())
+    }
+
+    async fn hand_over(&self, table: TableId, damaged: TokenRange) -> Result<(), RecoveryError> {
+        let service = &self.service;
+        let mut left = Some(damaged);
         while let Some(rest) = left {
             let metadata = service.context.current_metadata();
             let Some((mut range, set)) = first_part(&metadata, table, rest) else {

@@ -167,7 +167,7 @@ fn salvage_sends_rows_only_to_their_replicas_when_ranges_move_meanwhile() {
             node.engine().clear(table, vec![range]).await.unwrap();
         }
 
-        let mut salvage = pin!(recovery.salvage(table));
+        let mut salvage = pin!(recovery.salvage(table, TokenRange::FULL));
         assert!(salvage.as_mut().now_or_never().is_none());
         let moved = with_more_tokens(&node.current_metadata(), host(3));
         cluster.publish(&moved);
@@ -374,6 +374,40 @@ fn read_that_was_planned_before_a_rebuild_does_not_see_the_emptied_table() {
         let refusal = node.replica().read_locally(query).await.unwrap_err();
         assert_eq!(refusal.message, "the replica was fenced during the read");
         node.replica().read_locally(repair).await.unwrap();
+    });
+}
+
+#[test]
+fn rebuild_fetches_only_its_ranges_and_remembers_them_after_a_restart() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, 86_400).id;
+        for key in 0..KEYS {
+            let insert = format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1)");
+            cluster
+                .execute(1, &insert, ConsistencyLevel::All)
+                .await
+                .unwrap();
+        }
+        let node = cluster.node(1);
+        let stored = &node.context().fence;
+        stored.raise(Cause::Table(table, "corrupt".to_owned()));
+        for key in [7_i32, 8] {
+            stored.add_damaged_ranges(
+                table,
+                &[TokenRange::only(Token::of_key(&key.to_be_bytes()))],
+            );
+        }
+        stored.prepare_to_delete_rows(node.world()).await.unwrap();
+        node.engine().discard(table).await.unwrap();
+        fence(cluster, &[]);
+        let (damaged, (_, attempt)) = (stored.damaged_ranges(), stored.cause().unwrap());
+        let pending = BTreeMap::from([(table, damaged.clone())]);
+        recovery_of(cluster, 1)
+            .repair_pending(pending, &[], attempt)
+            .await;
+        assert_eq!(node.engine().count(table), 2);
+        cluster.restart(1).await;
+        assert_eq!(cluster.node(1).context().fence.damaged_ranges(), damaged);
     });
 }
 

@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 const INDEX: Epoch = Epoch(2);
 
 /// Returns table 1 with an index on the column that [`insert`] writes.
-fn indexed() -> Arc<TableSchema> {
+pub(super) fn indexed() -> Arc<TableSchema> {
     let mut table = TableSchema::clone(&schema(1, 0));
     table.indexes.push(IndexSchema {
         id: INDEX,
@@ -28,7 +28,12 @@ fn indexed() -> Arc<TableSchema> {
     table.into()
 }
 
-fn write(engine: &DiskEngine, keys: Range<u32>, value: impl Fn(u32) -> u8, timestamp: i64) {
+pub(super) fn write(
+    engine: &DiskEngine,
+    keys: Range<u32>,
+    value: impl Fn(u32) -> u8,
+    timestamp: i64,
+) {
     let keys: Vec<u32> = keys.collect();
     for keys in keys.chunks(2_000) {
         let row = |key: &u32| insert(1, &key.to_be_bytes(), 0, &[value(*key)], timestamp);
@@ -40,13 +45,13 @@ fn state(engine: &DiskEngine) -> IndexState {
     engine.index_state(table_id(1), INDEX)
 }
 
-fn until_built(engine: &DiskEngine) {
+pub(super) fn until_built(engine: &DiskEngine) {
     until("it is built", || state(engine).building.is_none());
 }
 
 /// Returns the number of rows with the value, and whether the indexed read examined no other rows. Checks that the
 /// index and a scan agree.
-fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
+pub(super) fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
     let read = |indexed| {
         let test = Test {
             source: Source::Row(ColumnId(3)),

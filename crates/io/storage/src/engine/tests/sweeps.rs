@@ -19,19 +19,19 @@ fn deletion(deleted_at: i64, second: u32) -> Row {
     }
 }
 
-fn delete_row(key: &[u8], c: i32, deleted_at: i64, second: u32) -> EncodedMutation {
+pub(super) fn delete_row(key: &[u8], c: i32, deleted_at: i64, second: u32) -> EncodedMutation {
     let mut change = mutation(1, key);
     change.insert(row_suffix(&clustering(c)), &deletion(deleted_at, second));
     change.into()
 }
 
-fn delete_partition(key: &[u8], deleted_at: i64, second: u32) -> EncodedMutation {
+pub(super) fn delete_partition(key: &[u8], deleted_at: i64, second: u32) -> EncodedMutation {
     let mut change = mutation(1, key);
     change.insert(header_suffix(), &deletion(deleted_at, second));
     change.into()
 }
 
-fn delete_everything(key: &[u8], deleted_at: i64, second: u32) -> EncodedMutation {
+pub(super) fn delete_everything(key: &[u8], deleted_at: i64, second: u32) -> EncodedMutation {
     let mut change = mutation(1, key);
     let tombstone = Tombstone {
         deleted_at,

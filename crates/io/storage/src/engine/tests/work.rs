@@ -14,7 +14,7 @@ fn start() -> (DiskEngine, TempDir) {
 }
 
 /// Returns the bytes that this thread has read from files.
-fn bytes_read() -> u64 {
+pub(super) fn bytes_read() -> u64 {
     let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
     let line = counters
         .lines()
