@@ -266,16 +266,39 @@ impl Metadata {
 
     /// Computes the replicas of `token` under `strategy` by walking the ring.
     pub fn replicas_by_strategy(&self, strategy: &ReplicationStrategy, token: Token) -> ReplicaSet {
+        self.replica_lookup(strategy)(token)
+    }
+
+    /// Like [`Self::replicas_by_strategy`] for many tokens. It numbers the members of the ring only once.
+    pub fn replica_lookup(&self, strategy: &ReplicationStrategy) -> impl Fn(Token) -> ReplicaSet {
         let ring = &self.derived.ring;
-        RingMembers::new(&self.nodes, ring).replica_set(strategy, ring.index_of(token))
+        let members = RingMembers::new(&self.nodes, ring);
+        move |token| members.replica_set(strategy, ring.index_of(token))
+    }
+
+    /// Returns the tokens at which the current or pending replicas can change.
+    fn bounds(&self) -> &TokenRing {
+        let moving = self.derived.moving.as_ref();
+        moving.map_or(&self.derived.ring, |moving| &moving.bounds)
     }
 
     /// The whole ring in ranges that do not wrap, in order, each with the same replicas throughout.
     pub fn ranges(&self) -> Vec<TokenRange> {
-        let moving = self.derived.moving.as_ref();
-        moving
-            .map_or(&self.derived.ring, |moving| &moving.bounds)
-            .ranges()
+        self.bounds().ranges()
+    }
+
+    /// Returns the one of [`Self::ranges`] that contains `token`, by a binary search.
+    pub fn range_at(&self, token: Token) -> TokenRange {
+        self.bounds().range_at(token)
+    }
+
+    /// Returns the parts into which [`Self::ranges`] divide `range`, in order. Each costs a binary search.
+    pub fn parts_of(&self, range: TokenRange) -> impl Iterator<Item = TokenRange> {
+        let after = move |start: i64| {
+            self.range_at(Token::new(start.checked_add(1)?))
+                .intersection(TokenRange::new(start, range.end())?)
+        };
+        std::iter::successors(after(range.start()), move |part| after(part.end().value()))
     }
 
     /// [`Self::ranges`] with the replicas of each.

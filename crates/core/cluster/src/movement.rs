@@ -230,12 +230,8 @@ impl Metadata {
 
     /// Returns whether requests for every token of the range are sent to `host`.
     fn asks(&self, host: HostId, access: Access, keyspace: &Keyspace, range: TokenRange) -> bool {
-        if range == TokenRange::only(range.end()) {
-            return self.replicas(keyspace, range.end()).asks(host, access);
-        }
-        let pieces = self.replica_ranges(keyspace).into_iter();
-        let mut pieces = pieces.filter(|(piece, _)| piece.intersection(range).is_some());
-        pieces.all(|(_, replicas)| replicas.asks(host, access))
+        self.parts_of(range)
+            .all(|part| self.replicas(keyspace, part.end()).asks(host, access))
     }
 
     /// Returns the nodes as they will be when the current movement completes.

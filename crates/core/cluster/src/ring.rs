@@ -141,6 +141,15 @@ impl TokenRing {
             .map(|(_, host_id)| *host_id)
     }
 
+    /// Returns the one of [`Self::ranges`] that contains `token`.
+    pub(crate) fn range_at(&self, token: Token) -> TokenRange {
+        let index = self.entries.partition_point(|(owned, _)| *owned < token);
+        let (before, after) = self.entries.split_at(index);
+        let start = before.last().map_or(i64::MIN, |(start, _)| start.value());
+        let end = after.first().map_or(Token::MAX, |(end, _)| *end);
+        TokenRange::new(start, end).expect("the range contains the token")
+    }
+
     /// The whole ring in ranges that do not wrap, split at the ring's tokens, in order. The last
     /// one, after the last token, belongs to the owner of the first.
     pub fn ranges(&self) -> Vec<TokenRange> {

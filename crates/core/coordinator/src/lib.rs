@@ -21,6 +21,7 @@ mod operation;
 pub mod read;
 mod receipt;
 mod recovery;
+mod ring_pieces;
 mod ring_read;
 mod silence;
 mod throttle;
@@ -40,7 +41,8 @@ pub use receipt::{
     ReplicaReceipt, RequestOutcome, Scope, Step,
 };
 pub use recovery::{Source, sources_cover_quorums, sources_suffice};
-pub use ring_read::{RingRead, ring_pieces};
+pub use ring_pieces::{RingPieces, ring_pieces};
+pub use ring_read::RingRead;
 pub use silence::{ProbeRound, SilenceDetector};
 
 use quorate_cluster::Replica;

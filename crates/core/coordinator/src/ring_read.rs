@@ -7,26 +7,27 @@
 //! The caller interprets the rows. This module counts live rows only when the limit may have been reached and
 //! pieces remain.
 
-use quorate_cluster::{Metadata, Replica, ReplicaSet, TableSchema};
+use crate::ring_pieces::{RingPieces, ring_pieces};
+use quorate_cluster::{Metadata, ReplicaSet, TableSchema};
 use quorate_data::read::{Chosen, LiveCells};
 use quorate_data::{
     DataReply, EntryKind, PartitionData, Position, ReadCommand, ReadTarget, RowDigest,
 };
 use quorate_types::{NowInSeconds, RequestError, Token, TokenRange};
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 /// The maximum number of pieces read concurrently.
 const CONCURRENCY_MAX: usize = 32;
 
 /// A token range read in progress.
 #[derive(Debug)]
-pub struct RingRead {
+pub struct RingRead<'m> {
     command: ReadCommand,
     range: TokenRange,
-    pieces: VecDeque<(TokenRange, ReplicaSet)>,
+    /// The pieces that have not been requested.
+    pieces: RingPieces<'m>,
     /// The pieces that are being read.
-    in_flight: VecDeque<(TokenRange, ReplicaSet)>,
+    in_flight: VecDeque<TokenRange>,
     /// Whether the first piece in flight was requested with exactly the remaining row limit.
     is_first_exact: bool,
     /// The piece that was read last.
@@ -40,11 +41,11 @@ pub struct RingRead {
     read: DataReply,
 }
 
-impl RingRead {
+impl<'m> RingRead<'m> {
     /// Starts a read of `range`, skipping everything before the command's paging position.
     pub fn new(
-        metadata: &Metadata,
-        table: &TableSchema,
+        metadata: &'m Metadata,
+        table: &'m TableSchema,
         range: TokenRange,
         command: ReadCommand,
     ) -> Self {
@@ -65,14 +66,15 @@ impl RingRead {
 
     /// Returns the next commands and their replicas. An empty result means that the read is complete.
     pub fn next_pieces(&mut self) -> Vec<(ReplicaSet, ReadCommand)> {
-        let count = self.concurrency().min(self.pieces.len());
+        let count = self.concurrency();
         self.is_first_exact = self.counted == self.read.partitions.len();
-        self.in_flight = self.pieces.drain(..count).collect();
-        let in_flight = self.in_flight.iter().map(|(piece, replicas)| {
+        self.in_flight.clear();
+        let in_flight = self.pieces.by_ref().take(count).map(|(piece, replicas)| {
+            self.in_flight.push_back(piece);
             let mut command = self.command.clone();
-            command.target = ReadTarget::Range(*piece);
+            command.target = ReadTarget::Range(piece);
             command.limits.rows -= self.rows;
-            (replicas.clone(), command)
+            (replicas, command)
         });
         in_flight.collect()
     }
@@ -107,12 +109,13 @@ impl RingRead {
     pub fn take(&mut self, reply: DataReply) -> Result<(), RequestError> {
         if !std::mem::take(&mut self.is_first_exact) && self.exceeds_row_limit(&reply)? {
             // The reply exceeds the remaining row limit: read the piece again with a lower limit.
-            while let Some(in_flight) = self.in_flight.pop_back() {
-                self.pieces.push_front(in_flight);
+            if let Some(first) = self.in_flight.front() {
+                self.pieces.unread = TokenRange::new(first.start(), self.range.end());
             }
+            self.in_flight.clear();
             return Ok(());
         }
-        self.current = self.in_flight.pop_front().map(|(piece, _)| piece);
+        self.current = self.in_flight.pop_front();
         self.taken += 1;
         self.bytes += reply.bytes();
         self.read.partitions.extend(reply.partitions);
@@ -123,15 +126,15 @@ impl RingRead {
                 reply.chosen,
             )));
         }
-        let is_last = self.pieces.is_empty() && self.in_flight.is_empty();
+        let is_last = self.pieces.unread.is_none() && self.in_flight.is_empty();
         if self.read.stopped_at.is_none() && !is_last && self.is_full()? {
             // The limit ended exactly with this piece: the next page begins after it.
             self.read.stopped_at = self.after_piece();
-            self.pieces.clear();
+            self.pieces.unread = None;
             self.in_flight.clear();
         }
         if self.read.stopped_at.is_some() {
-            self.pieces.clear();
+            self.pieces.unread = None;
             self.in_flight.clear();
         }
         Ok(())
@@ -238,47 +241,6 @@ fn merge_filter_results(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>)
         second.is_whole &= first.is_whole;
     }
     second
-}
-
-/// Returns the unread pieces of `range` in ring order, merging adjacent pieces that have the same replicas.
-pub fn ring_pieces(
-    metadata: &Metadata,
-    table: &TableSchema,
-    range: TokenRange,
-    after: Option<&Position>,
-) -> VecDeque<(TokenRange, ReplicaSet)> {
-    let mut pieces: VecDeque<(TokenRange, ReplicaSet)> = VecDeque::new();
-    for (owned, replicas) in metadata.ranges_of(table) {
-        let Some(piece) = owned.intersection(range) else {
-            continue;
-        };
-        if after.is_some_and(|after| piece.end() < after.token) {
-            continue;
-        }
-        match pieces.back_mut() {
-            Some((last, same))
-                if last.end().value() == piece.start() && same_hosts(same, &replicas) =>
-            {
-                *last = TokenRange::new(last.start(), piece.end()).unwrap_or(piece);
-            }
-            _ => pieces.push_back((piece, replicas)),
-        }
-    }
-    pieces
-}
-
-/// Returns whether two replica sets have the same hosts, in any order.
-fn same_hosts(one: &ReplicaSet, other: &ReplicaSet) -> bool {
-    let all_in = |one: &[Arc<Replica>], other: &[Arc<Replica>]| {
-        let mut hosts = one.iter().map(|replica| replica.host_id);
-        one.len() == other.len() && hosts.all(|host| other.iter().any(|one| one.host_id == host))
-    };
-    let is_next_same = match (&one.next, &other.next) {
-        (None, None) => true,
-        (Some(one), Some(other)) => all_in(&one.replicas, &other.replicas),
-        _ => false,
-    };
-    is_next_same && all_in(&one.natural, &other.natural)
 }
 
 /// Counts live rows as replicas do: a partition with only static values counts as one row.

@@ -78,8 +78,9 @@ impl Change {
                 }
                 ReplicationStrategy::Local => {}
             }
+            let replicas_of = metadata.replica_lookup(&layout.strategy);
             for (range, replicas) in &mut layout.ranges {
-                *replicas = metadata.replicas_by_strategy(&layout.strategy, range.end());
+                *replicas = replicas_of(range.end());
                 add_missing_nodes(replicas, &layout.strategy);
             }
         }

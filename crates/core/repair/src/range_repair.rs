@@ -128,8 +128,7 @@ pub fn first_part(
     table: TableId,
     range: TokenRange,
 ) -> Option<(TokenRange, ReplicaSet)> {
-    let mut parts = metadata.ranges().into_iter();
-    let part = parts.find_map(|part| part.intersection(range))?;
+    let part = metadata.parts_of(range).next()?;
     Some((part, metadata.replicas_in(table, part.end())?))
 }
 

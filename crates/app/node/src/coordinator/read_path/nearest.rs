@@ -44,7 +44,7 @@ impl<W: World> Reader<W> {
         command: ReadCommand,
     ) -> Result<ReadAnswer, ReadAttemptError> {
         let tokens = command.target.tokens();
-        let pieces = Vec::from(ring_pieces(&request.metadata, &request.table, tokens, None));
+        let pieces: Vec<_> = ring_pieces(&request.metadata, &request.table, tokens, None).collect();
         let mut block_for = 0;
         for (_, replicas) in &pieces {
             let plan = self.plan_read(

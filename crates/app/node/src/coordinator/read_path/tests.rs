@@ -228,3 +228,31 @@ fn ann_rows_count_towards_client_memory_while_other_replies_are_pending() {
         assert_eq!(share.used(), 0);
     });
 }
+
+#[test]
+fn scan_pieces_are_the_merged_ranges_of_the_ring() {
+    use quorate_types::{Token, TokenRange};
+    for replicas in 1..=3 {
+        with_nodes(3, async |cluster| {
+            let table = cluster.create_table(replicas, 60);
+            let metadata = cluster.node(1).current_metadata();
+            let ring = quorate_repair::merged_ranges(metadata.ranges_of(&table));
+            let token = metadata.ring().entries()[20].0.value();
+            let bounds = [i64::MIN, token - 1, token, token + 1, i64::MAX];
+            let ranges = bounds
+                .iter()
+                .flat_map(|start| bounds.map(|end| TokenRange::new(*start, Token::new(end))));
+            for range in ranges.flatten() {
+                let pieces: Vec<_> =
+                    quorate_coordinator::ring_pieces(&metadata, &table, range, None)
+                        .map(|(piece, _)| piece)
+                        .collect();
+                let expected: Vec<_> = ring
+                    .iter()
+                    .filter_map(|part| part.intersection(range))
+                    .collect();
+                assert_eq!(pieces, expected, "{replicas} replicas, {range}");
+            }
+        });
+    }
+}

@@ -62,7 +62,7 @@ impl<W: World> Executor<W> {
                 } else {
                     "some"
                 };
-                let count = ring_pieces(metadata, table, *range, None).len();
+                let count = ring_pieces(metadata, table, *range, None).count();
                 let plural = if count == 1 { "" } else { "s" };
                 (
                     format!("{share}, in {count} token range{plural}"),
