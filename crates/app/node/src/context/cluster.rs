@@ -71,6 +71,14 @@ impl ClusterView {
         let route = Arc::new(self.destination_of(host)?);
         self.routes.rcu(|routes| {
             let mut routes = BTreeMap::clone(routes);
+            if routes.is_empty() {
+                // Adding the members one by one would copy the cache once for each.
+                for node in self.current_metadata().present_nodes() {
+                    if let Some(destination) = self.destination_of(node.host_id) {
+                        routes.insert(node.host_id, Arc::new(destination));
+                    }
+                }
+            }
             routes.insert(host, Arc::clone(&route));
             routes
         });
@@ -78,7 +86,7 @@ impl ClusterView {
     }
 
     /// Clears the address cache. A stale address that is inserted concurrently remains until the next gossip
-    /// message.
+    /// round.
     pub(crate) fn clear_routes(&self) {
         self.routes.store(Arc::default());
     }

@@ -14,6 +14,7 @@ use quorate_engine::{DiskAdmission, Engine};
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 /// A health problem that restricts the work of a node.
@@ -201,16 +202,16 @@ impl<W: World> Health<W> {
         impaired.extend(unhealthy);
         let mut read_last = impaired.clone();
         read_last.extend(self.is_full(self.cluster.me()).then_some(self.cluster.me()));
+        // When a rack is down, nearly all nodes publish the same long list.
+        let mut missed_lists: BTreeSet<&str> = BTreeSet::new();
         for host in metadata.present_nodes().map(|node| node.host_id) {
             if let Some(state) = gossip.endpoint(host).filter(|_| gossip.is_up(host)) {
                 read_last.extend(state.value(ApplicationState::Draining).map(|_| host));
-                let missed = state
-                    .value(ApplicationState::Missed)
-                    .unwrap_or_default()
-                    .split(' ');
-                read_last.extend(missed.filter_map(|id| id.parse().ok()).map(HostId));
+                missed_lists.extend(state.value(ApplicationState::Missed));
             }
         }
+        let missed = missed_lists.iter().flat_map(|list| list.split(' '));
+        read_last.extend(missed.filter_map(|id| id.parse().ok()).map(HostId));
         read_last.sort_unstable();
         read_last.dedup();
         self.read_last.store(Arc::new(read_last));

@@ -35,15 +35,20 @@ struct State {
 impl State {
     /// Removes the oldest readings beyond the limit.
     fn trim(&mut self, now: Monotonic) {
-        while self.clocks.len() > RUNS_MAX
-            && let Some((&oldest, _)) = self
-                .clocks
-                .iter()
-                .max_by_key(|(_, reading)| reading.age(now))
-        {
-            self.clocks.remove(&oldest);
-            self.current.retain(|_, (run, _)| *run != oldest);
+        if self.clocks.len() <= RUNS_MAX {
+            return;
         }
+        let mut by_age: Vec<_> = self
+            .clocks
+            .iter()
+            .map(|(run, reading)| (reading.age(now), *run))
+            .collect();
+        by_age.sort_unstable();
+        for (_, run) in by_age.iter().skip(RUNS_MAX) {
+            self.clocks.remove(run);
+        }
+        self.current
+            .retain(|_, (run, _)| self.clocks.contains_key(run));
     }
 }
 

@@ -17,7 +17,8 @@ use quorate_gossip::{ApplicationState, Effect, Generation, Message, WallSeconds}
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;
 use quorate_types::{Endpoint, Epoch, HostId};
-use std::collections::BTreeSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -133,6 +134,7 @@ impl<W: World> Gossiper<W> {
     }
 
     pub(crate) fn gossip_round(self: &Arc<Self>) {
+        self.context.cluster.clear_routes();
         self.compare_clocks();
         self.publish_missed_peers();
         self.context.health.refresh_full_peers();
@@ -183,7 +185,18 @@ impl<W: World> Gossiper<W> {
             WallSeconds(self.context.clock.unix_millis() / 1_000),
         );
         let effects = self.context.gossip().receive(now, wall, from, message);
-        self.context.cluster.clear_routes();
+        // One message can change the state of every node, and each of these updates reads all states.
+        let has_changed = |state| {
+            effects.iter().any(
+                |effect| matches!(effect, Effect::StateChanged(_, changed) if *changed == state),
+            )
+        };
+        if has_changed(ApplicationState::InternodeAddress) {
+            self.context.cluster.clear_routes();
+        }
+        if has_changed(ApplicationState::Conditions) {
+            self.context.health.refresh_impaired();
+        }
         self.execute_gossip_effects(effects, Some((host, from)));
         if has_state {
             self.context.clock.observe_peer_clock(host, wall_micros);
@@ -207,7 +220,7 @@ impl<W: World> Gossiper<W> {
     pub(crate) fn suspect(self: &Arc<Self>, at: &Endpoint, is_refused: bool) {
         let context = &self.context;
         if is_refused {
-            for host in self.hosts_at(at) {
+            for host in self.hosts_by_address().remove(at).unwrap_or_default() {
                 context.silence.detector().on_refusal(host);
             }
         }
@@ -221,13 +234,15 @@ impl<W: World> Gossiper<W> {
         self.execute_gossip_effects(effects, None);
     }
 
-    /// Returns the peers that gossip expects at an address.
-    fn hosts_at(&self, address: &Endpoint) -> Vec<HostId> {
-        let gossip = self.context.gossip();
-        let there = gossip
-            .peers()
-            .filter(|(_, state, _)| state.internode_address().as_ref() == Some(address));
-        there.map(|(host, ..)| host).collect()
+    /// Returns the peers that gossip expects at each address.
+    fn hosts_by_address(&self) -> BTreeMap<Endpoint, Vec<HostId>> {
+        let mut hosts: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (host, state, _) in self.context.gossip().peers() {
+            if let Some(address) = state.internode_address() {
+                hosts.entry(address).or_default().push(host);
+            }
+        }
+        hosts
     }
 
     /// Executes the effects. `sender` is the node whose message caused them, if any, and its address.
@@ -236,12 +251,13 @@ impl<W: World> Gossiper<W> {
         effects: Vec<Effect>,
         sender: Option<(HostId, &Endpoint)>,
     ) {
+        let hosts_by_address = LazyCell::new(|| self.hosts_by_address());
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
                     let recipients = match sender {
                         Some((host, address)) if *address == to => vec![host],
-                        _ => self.hosts_at(&to),
+                        _ => hosts_by_address.get(&to).cloned().unwrap_or_default(),
                     };
                     let progress = self.peer_progress.exchange_for(self, &recipients);
                     let request = PeerRequest::Gossip {
@@ -335,10 +351,7 @@ impl<W: World> Gossiper<W> {
                 }
             }
             ApplicationState::Ready | ApplicationState::Draining => self.context.notify_change(),
-            ApplicationState::Conditions => {
-                self.update_peer_liveness(host);
-                self.context.health.refresh_impaired();
-            }
+            ApplicationState::Conditions => self.update_peer_liveness(host),
             ApplicationState::Missed => {
                 if value.contains(&self.context.me().to_string()) {
                     self.listener.may_have_missed_writes(&self.context);

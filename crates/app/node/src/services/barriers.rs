@@ -14,12 +14,19 @@ use quorate_lag::{Barrier, BarrierReply, LagRequest, Wire};
 use quorate_types::{Deadline, HostId, ProtocolBug};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The number of peers whose clock readings are fetched in one round. Each has a reading for every node, so a node that
+/// asked all peers when it starts would receive the square of the cluster's size at once.
+const CLOCK_FETCHES_MAX: usize = 16;
 
 /// Exchanges the messages about replica lag.
 pub(crate) struct BarrierService<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
     hint_store: Arc<HintStore<W>>,
+    /// The fetches of clock readings since the latest round began.
+    clock_fetches: AtomicUsize,
 }
 
 impl<W: World> BarrierService<W> {
@@ -32,6 +39,7 @@ impl<W: World> BarrierService<W> {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             hint_store: hint_store.clone(),
+            clock_fetches: AtomicUsize::new(0),
         })
     }
 
@@ -71,6 +79,7 @@ impl<W: World> BarrierService<W> {
         if metadata.level < Level::CONSISTENCY {
             return false;
         }
+        self.clock_fetches.store(0, Ordering::Relaxed);
         let barrier = self.context.lag.next_barrier();
         let sends: Vec<_> = metadata
             .present_nodes()
@@ -98,8 +107,10 @@ impl<W: World> BarrierService<W> {
                 .observe(host, reply.run, reply.monotonic, self.context.now());
             if host != self.context.me()
                 && self.context.peek().level >= Level::RUN_CLOCKS
+                && self.clock_fetches.load(Ordering::Relaxed) < CLOCK_FETCHES_MAX
                 && self.context.runs.begin_fetch(host, reply.run)
             {
+                self.clock_fetches.fetch_add(1, Ordering::Relaxed);
                 self.context.world.spawn(self.clone().fetch_clocks(host));
             }
             if reply.epoch > self.context.epoch() && !ProtocolBug::BarrierIgnoresEpoch.is_injected()
