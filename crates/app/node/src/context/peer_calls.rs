@@ -7,6 +7,7 @@ use super::NodeContext;
 use super::forks::mark_of;
 use crate::World;
 use crate::metrics::Dropped;
+use bytes::Bytes;
 use quorate_cluster::Ancestry;
 use quorate_data::{CorruptMutation, ReplyTrailer};
 use quorate_engine::EngineError;
@@ -210,6 +211,11 @@ impl PeerFailure {
             ..Self::new(FailureReason::Unknown, message)
         }
     }
+}
+
+/// Returns a request that every release answers at once and in a few bytes, with an error.
+pub(crate) const fn ping() -> PeerRequest {
+    PeerRequest::Read(Bytes::new())
 }
 
 fn not_found() -> PeerFailure {

@@ -15,6 +15,7 @@ mod ancestry;
 mod apply_cache;
 mod describe;
 mod errors;
+mod fetch;
 mod format;
 mod legacy;
 mod propose;
@@ -24,6 +25,7 @@ mod renewal;
 mod votes;
 
 pub use errors::{CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat};
+pub(crate) use fetch::TransferTimeout;
 pub use format::check_format;
 pub use renewal::{Renewal, RenewalError};
 pub(crate) use votes::VoteRecovery;
@@ -44,9 +46,9 @@ use quorate_cluster::{
 };
 use quorate_engine::{Engine, SnapshotRequest};
 use quorate_gossip::ApplicationState;
-use quorate_internode::{PeerReply, PeerRequest};
+use quorate_internode::PeerReply;
 use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};
-use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError, TableId};
+use quorate_types::{Epoch, FailureReason, HostId, RequestError, TableId};
 use records::{ENTRIES_MAX, EntryHeader, LogFile};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -61,8 +63,6 @@ const LOG_BLOB: &str = "metadata-log";
 pub(crate) const STATE_BLOB: &str = "metadata-state";
 /// The timeout of a Paxos round. A proposer lengthens it after each round that times out.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of entries fetched per request.
-const FETCH_COUNT_MAX: u32 = 256;
 /// The pause after entries could not be fetched from a peer.
 const FETCH_RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The pause after the engine failed to apply a metadata change, for example for lack of disk space.
@@ -346,6 +346,7 @@ pub struct MetadataService<W: World> {
     log: MetadataLog,
     listener: Box<dyn MetadataListener>,
     events: EventStore,
+    transfers: fetch::Transfers,
 }
 
 impl<W: World> MetadataService<W> {
@@ -361,6 +362,7 @@ impl<W: World> MetadataService<W> {
             log,
             listener,
             events: EventStore::default(),
+            transfers: fetch::Transfers::default(),
         });
         let weak: Weak<Self> = Arc::downgrade(&service);
         context.set_epoch_listener(weak);
@@ -662,55 +664,8 @@ impl<W: World> MetadataService<W> {
     async fn catch_up_with(self: &Arc<Self>, from: HostId) {
         let service = self.clone();
         self.context
-            .on_own_task(async move { service.fetch_missing(from).await })
+            .on_own_task(async move { fetch::fetch_missing(&service, from).await })
             .await;
-    }
-
-    async fn fetch_missing(self: &Arc<Self>, from: HostId) {
-        let context = &self.context;
-        loop {
-            let deadline = Deadline(context.now().after(ROUND_TIMEOUT));
-            let after = context.epoch();
-            let request = Request::Fetch {
-                after,
-                count_max: FETCH_COUNT_MAX,
-            };
-            let Ok(PeerReply::Metadata(reply)) = context
-                .ask_peer(from, PeerRequest::Metadata(request), deadline)
-                .await
-            else {
-                return;
-            };
-            match reply {
-                Reply::Entries { entries, next } => {
-                    for (slot, value) in entries {
-                        if self.learn(slot, value).await.is_err() {
-                            return;
-                        }
-                    }
-                    let current = context.epoch();
-                    if current == after || current.next() >= next {
-                        return;
-                    }
-                }
-                Reply::SnapshotNeeded { .. } => {
-                    let asked = context
-                        .ask_peer(from, PeerRequest::MetadataSnapshot, deadline)
-                        .await;
-                    if let Ok(PeerReply::MetadataSnapshot(Some(bytes))) = asked
-                        && let Err(error) = self.install_snapshot(&bytes).await
-                    {
-                        tracing::error!(%error, "failed to install a metadata snapshot from a peer; this node's schema and topology are out of date");
-                    }
-                    return;
-                }
-                Reply::Prepared { .. }
-                | Reply::Proposed { .. }
-                | Reply::Decided { .. }
-                | Reply::Behind { .. }
-                | Reply::Learned { .. } => return,
-            }
-        }
     }
 
     async fn learn(self: &Arc<Self>, slot: Epoch, value: Bytes) -> Result<(), CommitError> {

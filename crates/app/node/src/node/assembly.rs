@@ -18,7 +18,7 @@ use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::gossip::{GossipListener, Gossiper};
-use crate::membership::metadata_log::{MetadataLog, MetadataService};
+use crate::membership::metadata_log::{MetadataLog, MetadataService, TransferTimeout};
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::LocalReplica;
 use crate::replica::acceptor::Acceptor;
@@ -203,6 +203,7 @@ impl<W: World> Services<W> {
             executor: executor.clone(),
             admin: admin.clone(),
             own_names: ArcSwap::default(),
+            snapshot_timeout: TransferTimeout::default(),
         };
         Self {
             consistency: ConsistencyAdmin::new(&context, verifier),

@@ -21,7 +21,7 @@ use crate::coordinator::hint_dispatcher::HintDispatcher;
 use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::gossip::{GENERATION_BLOB, Gossiper, persist_generation};
 use crate::membership::metadata_log;
-use crate::membership::metadata_log::{CommitError, LoadError, MetadataService};
+use crate::membership::metadata_log::{CommitError, LoadError, MetadataService, TransferTimeout};
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
@@ -159,6 +159,7 @@ pub(crate) struct Startup<W: World> {
     pub(super) admin: Arc<Admin<W>>,
     /// The seeds that are other names of this node.
     pub(super) own_names: ArcSwap<Vec<Endpoint>>,
+    pub(super) snapshot_timeout: TransferTimeout,
 }
 
 impl<W: World> Node<W> {

@@ -8,13 +8,14 @@
 use super::replacement::HeartbeatWatch;
 use super::{SEED_TIMEOUT, StartError, Startup};
 use crate::World;
+use crate::context::peer_calls::ping;
 use crate::membership::gossip::{Gossiper, STARTUP_GOSSIP_INTERVAL};
 use crate::membership::metadata_log::CommitError;
 use crate::services::movement::{LayoutChange, SILENCE};
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
 use quorate_cluster::{NodeChange, NodeState, Transformation};
-use quorate_internode::{Answered, PeerReply, PeerRequest};
+use quorate_internode::{Answered, CallError, PeerReply, PeerRequest};
 use quorate_types::{ClusterId, Endpoint, Epoch};
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -71,15 +72,33 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// Returns a seed's metadata, `Some(None)` if the seed is in no cluster, or `None` if it does not reply.
-    async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
+    /// Returns the epoch of a seed, or `None` if it does not reply.
+    async fn seed_epoch(&self, seed: &Endpoint) -> Option<Epoch> {
         let call = self.context.world.call(
             self.context.cluster.destination_at(seed.clone()),
             self.context.message_header(),
             SEED_TIMEOUT,
+            ping(),
+        );
+        Some(call.await.ok()?.header.epoch)
+    }
+
+    /// Returns a seed's metadata, `Some(None)` if the seed is in no cluster, or `None` if it does not reply.
+    async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
+        // Only a seed that has just replied gets the long timeout.
+        if self.seed_epoch(seed).await? == Epoch::NONE {
+            return Some(None);
+        }
+        let call = self.context.world.call(
+            self.context.cluster.destination_at(seed.clone()),
+            self.context.message_header(),
+            self.snapshot_timeout.get(),
             PeerRequest::MetadataSnapshot,
         );
-        match call.await {
+        let answer = call.await;
+        self.snapshot_timeout
+            .record(matches!(answer, Err(CallError::TimedOut)));
+        match answer {
             Ok(Answered {
                 reply: PeerReply::MetadataSnapshot(state),
                 ..
@@ -296,6 +315,11 @@ impl<W: World> Startup<W> {
     /// Fetches the metadata from a seed again, because it may have changed.
     async fn refresh_from_seeds(&self) {
         for seed in &self.context.config.seeds {
+            match self.seed_epoch(seed).await {
+                Some(epoch) if epoch > self.context.epoch() => {}
+                Some(epoch) if epoch != Epoch::NONE => return,
+                Some(_) | None => continue,
+            }
             if let Some(Some(bytes)) = self.ask_seed(seed).await {
                 if let Err(error) = self.metadata_service.install_snapshot(&bytes).await {
                     tracing::warn!(target: LOG_TARGET, %error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");

@@ -1,0 +1,136 @@
+//! Fetches missing entries, or a snapshot, from a peer.
+//!
+//! Callers wait for only one round timeout for a reply, because the peer may hang and another may answer. A large reply
+//! on a slow link takes longer, so it is fetched by a background *transfer*, whose timeout grows until it suffices.
+
+use super::{MetadataService, ROUND_TIMEOUT};
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use futures_util::future::select;
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_paxos::{Reply, Request};
+use quorate_types::{Deadline, FailureReason, HostId};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// The maximum number of entries fetched per request.
+const COUNT_MAX: u32 = 256;
+/// The number while a transfer is fetching the same entries. Further large replies would congest the link.
+const COUNT_BESIDE_TRANSFER: u32 = 4;
+const TRANSFER_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// The longest timeout is 12 minutes, in which the largest schema crosses a link of 200 kbit/s.
+const TRIPLINGS_MAX: u32 = 5;
+
+/// The timeout for a reply of unknown size. It triples with each consecutive attempt that times out.
+#[derive(Debug, Default)]
+pub(crate) struct TransferTimeout {
+    triplings: AtomicU32,
+}
+
+impl TransferTimeout {
+    pub(crate) fn get(&self) -> Duration {
+        TRANSFER_TIMEOUT_MIN * 3_u32.pow(self.triplings.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn record(&self, has_timed_out: bool) {
+        let triplings = if has_timed_out {
+            TRIPLINGS_MAX.min(self.triplings.load(Ordering::Relaxed) + 1)
+        } else {
+            0
+        };
+        self.triplings.store(triplings, Ordering::Relaxed);
+    }
+}
+
+/// The timeouts of the two kinds of transfer. A transfer holds its lock, so one of each kind runs at a time.
+#[derive(Default)]
+pub(super) struct Transfers {
+    entries: Arc<Mutex<TransferTimeout>>,
+    snapshot: Mutex<TransferTimeout>,
+}
+
+fn is_timeout<T>(result: &Result<T, PeerFailure>) -> bool {
+    result
+        .as_ref()
+        .is_err_and(|failure| failure.reason == FailureReason::Timeout)
+}
+
+/// Catches up with a peer, or starts a transfer that will.
+pub(super) async fn fetch_missing<W: World>(service: &Arc<MetadataService<W>>, from: HostId) {
+    let transfer = &service.transfers.entries;
+    let count_max = if transfer.try_lock().is_ok() {
+        COUNT_MAX
+    } else {
+        COUNT_BESIDE_TRANSFER
+    };
+    let fetched = fetch_entries(service, from, count_max, ROUND_TIMEOUT).await;
+    let context = &service.context;
+    if is_timeout(&fetched)
+        && context.epoch().0 < service.log.observed_epoch_max.load(Ordering::Relaxed)
+        && let Ok(timeout) = transfer.clone().try_lock_owned()
+    {
+        let service = service.clone();
+        context.world.spawn(async move {
+            let fetched = fetch_entries(&service, from, COUNT_MAX, timeout.get()).await;
+            timeout.record(is_timeout(&fetched));
+        });
+    }
+}
+
+/// Fails only if a call fails. The caller can tell from the epoch whether the entries were applied.
+async fn fetch_entries<W: World>(
+    service: &Arc<MetadataService<W>>,
+    from: HostId,
+    count_max: u32,
+    timeout: Duration,
+) -> Result<(), PeerFailure> {
+    let context = &service.context;
+    loop {
+        let after = context.epoch();
+        let request = PeerRequest::Metadata(Request::Fetch { after, count_max });
+        let deadline = Deadline(context.now().after(timeout));
+        match context.ask_peer(from, request, deadline).await? {
+            PeerReply::Metadata(Reply::Entries { entries, next }) => {
+                for (slot, value) in entries {
+                    if service.learn(slot, value).await.is_err() {
+                        return Ok(());
+                    }
+                }
+                let current = context.epoch();
+                if current == after || current.next() >= next {
+                    return Ok(());
+                }
+            }
+            PeerReply::Metadata(Reply::SnapshotNeeded { .. }) => {
+                let transfer = context.on_own_task(transfer_snapshot(service.clone(), from));
+                select(pin!(transfer), pin!(context.world.sleep(ROUND_TIMEOUT))).await;
+                // A snapshot that has arrived may still be waiting for the disk.
+                drop(service.log.state.lock().await);
+                return Ok(());
+            }
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Fetches and installs a snapshot, or waits for the transfer that is already doing so.
+async fn transfer_snapshot<W: World>(service: Arc<MetadataService<W>>, from: HostId) {
+    let context = &service.context;
+    let Ok(timeout) = service.transfers.snapshot.try_lock() else {
+        drop(service.transfers.snapshot.lock().await);
+        return;
+    };
+    let deadline = Deadline(context.now().after(timeout.get()));
+    let reply = context
+        .ask_peer(from, PeerRequest::MetadataSnapshot, deadline)
+        .await;
+    timeout.record(is_timeout(&reply));
+    if let Ok(PeerReply::MetadataSnapshot(Some(bytes))) = reply
+        && let Err(error) = service.install_snapshot(&bytes).await
+    {
+        tracing::error!(%error, "failed to install a metadata snapshot from a peer; this node's schema and topology are out of date");
+    }
+}
