@@ -14,6 +14,7 @@ mod diversion;
 mod lag;
 mod load;
 mod participation;
+pub(crate) mod queue_shares;
 pub(crate) mod storage_error;
 mod superseded;
 mod trailer;
@@ -58,6 +59,7 @@ pub(crate) struct LocalReplica<W: World> {
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
     diversion: diversion::Diversion,
+    pub(crate) queue_shares: queue_shares::QueueShares,
     /// Whether a schema change is missing from the commit log, so that the archive has a gap.
     lacks_catalog: AtomicBool,
     /// Counts the requests from which `load.rs` takes its sample.
@@ -79,6 +81,7 @@ impl<W: World> LocalReplica<W> {
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
             diversion: diversion::Diversion::default(),
+            queue_shares: queue_shares::QueueShares::default(),
             lacks_catalog: AtomicBool::new(false),
             client_requests: AtomicU32::new(0),
             suspect_checks: RateLimit::default(),

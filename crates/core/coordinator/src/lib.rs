@@ -15,6 +15,7 @@ mod cluster_time;
 mod error_budget;
 pub mod forward;
 mod hint;
+mod hint_delivery;
 mod latency;
 mod nearest;
 mod operation;
@@ -34,6 +35,7 @@ pub use clock::HybridClock;
 pub use cluster_time::{ClockFault, ClockTrust, ClockVote, ClusterTime};
 pub use error_budget::ErrorBudget;
 pub use hint::{HintPolicy, HintRefusal, is_past_gc_grace};
+pub use hint_delivery::{HeldHints, HintShare};
 pub use latency::LatencyTracker;
 pub use nearest::{NearestRead, NearestStep};
 pub use receipt::{

@@ -1,7 +1,8 @@
 //! Hinted handoff: [`HintDispatcher`] delivers the hints that `hints.rs` has stored.
 //!
-//! Each target is served by its own task, in rounds that send every hint once. A hint that the target rejects is
-//! appended again, so that it does not block the others. It expires after its table's `gc_grace_seconds` at the latest.
+//! Each target is served by its own task, in rounds that send every hint once. A hint that the target rejects, or
+//! whose range is moving, is appended again, so that it does not block the others.
+//! It expires after its table's `gc_grace_seconds` at the latest.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -10,24 +11,29 @@ use crate::coordinator::hints::{HintStore, accepts_late_writes};
 use crate::coordinator::write_path::Writer;
 use crate::metrics::HintOutcome;
 use crate::replica::LocalReplica;
+use crate::replica::queue_shares::BUSY;
 use futures_util::future::join_all;
 use quorate_cluster::Setting;
-use quorate_coordinator::is_past_gc_grace;
+use quorate_coordinator::{HeldHints, HintShare, is_past_gc_grace};
 use quorate_data::Mutation;
 use quorate_engine::{Engine, EngineError, Hint};
+use quorate_gossip::ApplicationState;
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, HostId};
-use std::collections::BTreeSet;
+use quorate_types::{Deadline, Epoch, FailureReason, HostId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The bytes of hints that are sent before waiting for acknowledgements.
+/// The bytes of hints that are read, and then deleted, together.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 /// The maximum bytes of hints appended again in one round. This bounds the cost of a target that rejects all
 /// hints.
 const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
 /// The number of hints appended again concurrently. It is below the capacity of the engine's queue.
 const REWRITTEN_AT_ONCE: usize = 512;
+/// How often a hint is offered to a busy target in one round. The pause grows by this much after each attempt.
+const BUSY_ATTEMPTS_MAX: u32 = 8;
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The recipient of a hint.
 enum HintRoute {
@@ -35,9 +41,24 @@ enum HintRoute {
     ToTarget(Epoch),
     /// The current replicas of the row.
     ToOthers,
-    /// None until the range movement ends: data delivered to a single replica now might be lost with that
-    /// replica.
-    Later,
+}
+
+/// The reason why a hint is kept.
+enum Undelivered {
+    /// Its range is moving. Data delivered to a single replica now might be lost with that replica.
+    RangeMoves,
+    /// The target is rebuilding its table.
+    TableRebuilds,
+    Failed(PeerFailure),
+}
+
+/// The result of sending a page.
+#[derive(Default)]
+struct PageOutcome {
+    /// The hints to retry.
+    left: Vec<Hint>,
+    /// The number of those whose range is moving.
+    held: u64,
 }
 
 /// Delivers stored hints in the background.
@@ -48,6 +69,7 @@ pub(crate) struct HintDispatcher<W: World> {
     writer: Arc<Writer<W>>,
     /// The targets for which a delivery task is running.
     served: Mutex<BTreeSet<HostId>>,
+    held: Mutex<BTreeMap<HostId, HeldHints>>,
 }
 
 impl<W: World> HintDispatcher<W> {
@@ -63,6 +85,7 @@ impl<W: World> HintDispatcher<W> {
             hint_store: hint_store.clone(),
             writer: writer.clone(),
             served: Mutex::default(),
+            held: Mutex::default(),
         })
     }
 
@@ -106,11 +129,12 @@ impl<W: World> HintDispatcher<W> {
             .collect()
     }
 
-    /// Sends each of a target's `count` hints once, page by page.
-    async fn deliver_round(&self, target: HostId, count: u64) {
+    /// Sends each of the `backlog` hints of a target once, page by page.
+    async fn deliver_round(&self, target: HostId, backlog: u64) {
         let context = &self.context;
+        let layout = context.current_metadata().layout.changed;
         let (mut offered, mut refused, mut rewritten_bytes) = (0, 0, 0);
-        while offered < count && rewritten_bytes < REWRITTEN_BYTES_MAX {
+        while offered < backlog && rewritten_bytes < REWRITTEN_BYTES_MAX {
             let page = match context.engine().hints(target, PAGE_BYTES_MAX).await {
                 Ok(page) => page,
                 Err(failure) => {
@@ -128,11 +152,23 @@ impl<W: World> HintDispatcher<W> {
             let expired = page.iter().filter(|hint| self.has_expired(hint));
             let expired = expired.count() as u64;
             let bytes = bytes_of(&page);
-            let left = self.deliver_page(target, page).await;
+            let share = self.share_of(target);
+            let started_at = context.now();
+            let PageOutcome { left, held } = self.deliver_page(target, page, share).await;
             let is_gone = !context.is_peer_up(target) && !context.cluster.has_left(target);
-            let is_moving = context.current_metadata().movement.is_some();
-            if !left.is_empty() && (is_gone || is_moving) {
-                // The target has not rejected the hints, so the page stays in place.
+            // A movement applies this node's hints for itself (DV1), so they must not change places meanwhile.
+            let may_be_diverted =
+                target == context.me() && context.current_metadata().movement.is_some();
+            if !left.is_empty() && (is_gone || may_be_diverted) {
+                return;
+            }
+            if held < count {
+                lock(&self.held).remove(&target);
+            } else if !lock(&self.held)
+                .entry(target)
+                .or_default()
+                .may_hide_others(layout, backlog, count)
+            {
                 return;
             }
             let delivered = count.saturating_sub(expired + left.len() as u64);
@@ -152,7 +188,9 @@ impl<W: World> HintDispatcher<W> {
             context.metrics.hints(HintOutcome::Expired, expired);
             context.metrics.hints(HintOutcome::Delivered, delivered);
             let rate = context.live.get(Setting::HintRate);
-            let pause = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+            let pause = share
+                .time_for(bytes, rate)
+                .saturating_sub(context.now().since(started_at));
             context
                 .live
                 .sleep_unless_changed(pause, Setting::HintRate, rate)
@@ -168,58 +206,112 @@ impl<W: World> HintDispatcher<W> {
         }
     }
 
-    /// Sends one page. Returns the hints that were not accepted and should be retried.
-    async fn deliver_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
-        let deadline = Deadline(self.context.now().after(self.context.config.write_timeout));
+    /// Returns this node's share of a target, from the number of live peers that gossip that it has missed writes.
+    fn share_of(&self, target: HostId) -> HintShare {
+        let name = target.to_string();
+        let gossip = self.context.gossip();
+        let senders = gossip.peers().filter(|(_, state, verdict)| {
+            verdict.up
+                && state
+                    .value(ApplicationState::Missed)
+                    .is_some_and(|missed| missed.contains(&name))
+        });
+        HintShare::beside(senders.count())
+    }
+
+    /// Sends one page, in groups that fit this node's share.
+    async fn deliver_page(&self, target: HostId, page: Vec<Hint>, share: HintShare) -> PageOutcome {
         let (expired, live): (Vec<_>, Vec<_>) =
             page.into_iter().partition(|hint| self.has_expired(hint));
         for hint in expired {
             self.context.lag.record_lost_write(target, &hint.mutation);
         }
-        let sends = live.into_iter().map(|hint| async move {
-            let mutation = hint.mutation.clone();
-            let failure = match self.route_of_hint(target, &hint) {
-                HintRoute::ToTarget(epoch) => {
-                    let sent = self.writer.send_late(
-                        target,
-                        mutation,
-                        (hint.created_millis, epoch),
-                        deadline,
-                    );
-                    sent.await.err()?
+        let mut outcome = PageOutcome::default();
+        let mut first_failure = None;
+        let mut unsent = live.as_slice();
+        while !unsent.is_empty() {
+            let (group, rest) =
+                unsent.split_at(share.group_len(unsent.iter().map(|hint| hint.mutation.len())));
+            unsent = rest;
+            let sends: Vec<_> = group
+                .iter()
+                .map(|hint| self.deliver_hint(target, hint))
+                .collect();
+            let results = join_all(sends).await;
+            let mut is_stuck = false;
+            let is_any_accepted = results.iter().any(Result::is_ok);
+            for (hint, result) in group.iter().zip(results) {
+                match result {
+                    Ok(()) => continue,
+                    Err(Undelivered::RangeMoves) => outcome.held += 1,
+                    Err(Undelivered::TableRebuilds) => {}
+                    Err(Undelivered::Failed(failure)) => {
+                        is_stuck |=
+                            failure.reason == FailureReason::Timeout || failure.message == BUSY;
+                        first_failure.get_or_insert(failure);
+                    }
                 }
-                HintRoute::ToOthers if self.write_to_current_replicas(&hint).await => return None,
-                HintRoute::ToOthers => PeerFailure::stale(),
-                HintRoute::Later => return Some((hint, None)),
-            };
-            Some((hint, Some(failure)))
-        });
-        let left: Vec<_> = join_all(sends).await.into_iter().flatten().collect();
-        let mut failures = left.iter().filter_map(|(_, failure)| failure.as_ref());
-        if let Some(PeerFailure { message, .. }) = failures.next() {
+                outcome.left.push(hint.clone());
+            }
+            if is_stuck && !is_any_accepted {
+                // Each further group would wait just as long.
+                break;
+            }
+        }
+        if let Some(PeerFailure { message, .. }) = first_failure {
             tracing::warn!(
                 target = self.context.cluster.named(target),
-                count = left.len(),
+                count = outcome.left.len() as u64 - outcome.held,
                 error = message,
                 "failed to deliver hints; will retry"
             );
         }
-        left.into_iter().map(|(hint, _)| hint).collect()
+        // The unsent hints come first next time, in case the failed ones always time out.
+        outcome.left = [unsent, outcome.left.as_slice()].concat();
+        outcome
     }
 
-    fn route_of_hint(&self, target: HostId, hint: &Hint) -> HintRoute {
+    async fn deliver_hint(&self, target: HostId, hint: &Hint) -> Result<(), Undelivered> {
+        let context = &self.context;
+        let mut attempts = 0;
+        loop {
+            let epoch = match self.route_of_hint(target, hint)? {
+                HintRoute::ToTarget(epoch) => epoch,
+                HintRoute::ToOthers if self.write_to_current_replicas(hint).await => return Ok(()),
+                HintRoute::ToOthers => return Err(Undelivered::Failed(PeerFailure::stale())),
+            };
+            let deadline = Deadline(context.now().after(context.config.write_timeout));
+            let sent = self.writer.send_late(
+                target,
+                hint.mutation.clone(),
+                (hint.created_millis, epoch),
+                deadline,
+            );
+            attempts += 1;
+            match sent.await {
+                Err(failure) if failure.message == BUSY && attempts < BUSY_ATTEMPTS_MAX => {
+                    context.world.sleep(BUSY_PAUSE * attempts).await;
+                }
+                result => return result.map_err(Undelivered::Failed),
+            }
+        }
+    }
+
+    fn route_of_hint(&self, target: HostId, hint: &Hint) -> Result<HintRoute, Undelivered> {
         let metadata = self.context.current_metadata();
         let partition = Mutation::peek(&hint.mutation).ok();
         let replicas = partition.and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
-            _ if self.context.cluster.has_left(target) => HintRoute::ToOthers,
+            _ if self.context.cluster.has_left(target) => Ok(HintRoute::ToOthers),
             _ if partition.is_some_and(|(table, ..)| self.context.is_rebuilding(target, table)) => {
-                HintRoute::Later
+                Err(Undelivered::TableRebuilds)
             }
-            Some(set) if set.gaining().chain(set.losing()).next().is_some() => HintRoute::Later,
-            Some(set) if !set.is_natural(target) => HintRoute::ToOthers,
+            Some(set) if set.gaining().chain(set.losing()).next().is_some() => {
+                Err(Undelivered::RangeMoves)
+            }
+            Some(set) if !set.is_natural(target) => Ok(HintRoute::ToOthers),
             // The target reports a corrupt hint, or a hint for a dropped table.
-            Some(_) | None => HintRoute::ToTarget(metadata.epoch),
+            Some(_) | None => Ok(HintRoute::ToTarget(metadata.epoch)),
         }
     }
 

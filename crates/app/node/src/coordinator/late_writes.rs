@@ -9,10 +9,12 @@ use futures_util::future::BoxFuture;
 use quorate_cluster::Access;
 use quorate_coordinator::is_past_gc_grace;
 use quorate_data::EncodedMutation;
-use quorate_engine::EngineError;
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_internode::PeerRequest;
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, TokenRange};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
 
 impl<W: World> Writer<W> {
     /// Sends a late write to a replica, as planned at an epoch. The replica checks whether it is too old.
@@ -58,15 +60,35 @@ impl<W: World> Writer<W> {
             .wait_for_plan_epoch(from, epoch.max(mutation.epoch), None)
             .await?;
         let metadata = self.context.current_metadata();
-        let Some(schema) = metadata.table_by_id(mutation.table) else {
-            return Ok(());
-        };
-        if predates_legacy_truncation(self.context.engine(), mutation.table, created_millis) {
+        if metadata.table_by_id(mutation.table).is_none()
+            || predates_legacy_truncation(self.context.engine(), mutation.table, created_millis)
+        {
             return Ok(());
         }
         if self.lacks_view_entries(&mutation) {
             self.write_entries_for_late(&metadata, &mutation).await?;
         }
+        // The wait follows the view entries, which may need places themselves, and precedes the checks, which it could outlast.
+        let timeout = self.context.config.write_timeout;
+        let age = Duration::from_millis(
+            self.context
+                .clock
+                .unix_millis()
+                .saturating_sub(created_millis),
+        );
+        let shares = &self.replica.queue_shares;
+        let share = if age < timeout {
+            &shares.recent_writes
+        } else {
+            &shares.old_writes
+        };
+        let place = share
+            .enter_within(&self.context.world, mutation.bytes().len(), timeout / 2)
+            .await?;
+        let metadata = self.context.current_metadata();
+        let Some(schema) = metadata.table_by_id(mutation.table) else {
+            return Ok(());
+        };
         let range = || TokenRange::only(mutation.token());
         let admitted = self
             .replica
@@ -97,7 +119,14 @@ impl<W: World> Writer<W> {
             self.context.lag.drop_late_write(mutation.table, token);
             return Ok(());
         }
-        match self.replica.apply_here(mutation).await {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        // A broken connection cancels this future, but the write stays in the queue.
+        self.replica
+            .apply_here_then(mutation, DiskAdmission::Everything, move |applied| {
+                drop(place);
+                drop(reply_tx.send(applied));
+            });
+        match reply_rx.await.unwrap_or(Err(EngineError::Closed)) {
             Ok(()) | Err(EngineError::Stale(_)) if !self.replica.is_still_valid(admitted) => {
                 Err(PeerFailure::stale())
             }

@@ -42,6 +42,7 @@ impl<W: World> LocalReplica<W> {
         self: &Arc<Self>,
         mutation: EncodedMutation,
     ) -> Result<(), EngineError> {
+        let _place = self.queue_shares.copies.enter(mutation.bytes().len()).await;
         match self.apply_here(mutation).await {
             Err(EngineError::Stale(_)) => Ok(()),
             Err(EngineError::UnknownTable(id))

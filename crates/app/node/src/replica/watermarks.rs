@@ -13,8 +13,8 @@ use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
 use quorate_internode::RangeCommand;
 use quorate_repair::{
-    ComparisonHistory, RepairWatermark, RepairWatermarks, ReplicaState, WatermarkError,
-    WatermarkReport, replicated_grace_secs,
+    ComparisonHistory, PAGE_TIMEOUT, RepairWatermark, RepairWatermarks, ReplicaState,
+    WatermarkError, WatermarkReport, replicated_grace_secs,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, FailureReason, NowInSeconds, TableId, Token, TokenRange};
@@ -209,6 +209,11 @@ impl<W: World> LocalReplica<W> {
         mutation: EncodedMutation,
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
+        let _place = self
+            .queue_shares
+            .copies
+            .enter_within(&self.context.world, mutation.bytes().len(), PAGE_TIMEOUT)
+            .await?;
         let (table, token) = (mutation.table, mutation.token());
         let watermarks = self.repair_state().watermarks.load_full();
         if watermarks.is_read_before_watermark(

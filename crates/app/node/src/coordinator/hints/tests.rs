@@ -287,3 +287,95 @@ fn hint_is_held_during_a_range_movement_and_then_sent_to_the_new_replicas() {
         assert_eq!(cluster.node(3).engine().count(table.id), own);
     });
 }
+
+#[test]
+fn flood_of_hints_leaves_the_queue_to_clients() {
+    for (key_bytes, sent, queued_max) in [(1, 5_000, 4_096), (60_000, 20, 8)] {
+        with_nodes(1, async |cluster| {
+            let table = cluster.create_table(1, WEEK);
+            let node = cluster.node(1);
+            let epoch = node.context().epoch();
+            let mutation = Mutation::new(table.id, epoch, vec![0; key_bytes].into()).encode();
+            let send = |age_millis| {
+                let created_millis = node.context().clock.unix_millis() - age_millis;
+                let deadline = Deadline(node.now().after(HOUR));
+                let sent = node.writer().send_late(
+                    host(1),
+                    mutation.clone(),
+                    (created_millis, epoch),
+                    deadline,
+                );
+                node.world().spawn(async move {
+                    assert_eq!(
+                        sent.await.unwrap_err().message,
+                        crate::replica::queue_shares::BUSY
+                    );
+                });
+            };
+            node.engine().set_faults(Faults {
+                writes_stall: true,
+                ..Faults::default()
+            });
+            // Release 0.4.0 sends all hints of a page at once.
+            (0..sent).for_each(|_| send(60_000));
+            cluster.sleep(MINUTE).await;
+            assert_eq!(node.engine().stalled(), queued_max);
+            send(0);
+            cluster.sleep(MINUTE).await;
+            assert_eq!(
+                node.engine().stalled(),
+                queued_max + 1,
+                "an LWT commit waited behind old hints"
+            );
+        });
+    }
+}
+
+#[test]
+fn hints_for_a_moving_range_do_not_hold_back_later_pages() {
+    with_nodes(3, async |cluster| {
+        let moving = cluster.create_table(3, WEEK);
+        let factor = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor':";
+        cluster.publish(&cluster.changed(&format!("CREATE KEYSPACE other {factor} 3}}")));
+        cluster.publish(&cluster.changed("CREATE TABLE other.t (k int PRIMARY KEY)"));
+        let holder = cluster.node(1);
+        let hint = Hint {
+            created_millis: holder.context().clock.unix_millis(),
+            gc_grace_secs: WEEK,
+            mutation: Mutation::new(moving.id, moving.epoch, vec![0; 60_000].into()).encode(),
+        };
+        for _ in 0..50 {
+            holder
+                .engine()
+                .store_hint(host(3), hint.clone())
+                .await
+                .unwrap();
+        }
+        cluster.set_up(3, false);
+        cluster
+            .execute(
+                1,
+                "INSERT INTO other.t (k) VALUES (1)",
+                ConsistencyLevel::Quorum,
+            )
+            .await
+            .unwrap();
+        cluster.sleep(MINUTE).await;
+        cluster.set_up(3, true);
+        cluster.publish(&cluster.changed(&format!("ALTER KEYSPACE ks {factor} 1}}")));
+        holder
+            .world()
+            .spawn(holder.hint_dispatcher().clone().dispatch_hints());
+        cluster.sleep(MINUTE).await;
+        let other = holder.current_metadata().table("other", "t").unwrap().id;
+        assert_eq!(cluster.node(3).engine().count(other), 1);
+        assert_eq!(holder.engine().hints_for(host(3)), 50);
+        let first = holder.engine().hints(host(3), 1).await.unwrap()[0].0;
+        cluster.sleep(MINUTE).await;
+        assert_eq!(
+            holder.engine().hints(host(3), 1).await.unwrap()[0].0,
+            first,
+            "the held hints are still being rewritten"
+        );
+    });
+}

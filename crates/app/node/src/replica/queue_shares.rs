@@ -1,0 +1,113 @@
+//! Limits the part of the commit log's queue that background writes hold, so that it has room for those of clients.
+//!
+//! The replica enforces the limits, so they hold for any number of senders and for every release. Together, the shares
+//! have 10,240 of the queue's 16,384 entries, and about half of the bytes of the smallest queue.
+
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use futures_util::future::{Either, select};
+use quorate_types::FailureReason;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The message for a write that got no place. The sender may repeat it after a pause.
+pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
+
+/// The writes that may wait for one share.
+const WAITING_MAX: u32 = 16_384;
+const WAITING_BYTES_MAX: usize = 16 << 20;
+
+/// The shares of one replica.
+pub(crate) struct QueueShares {
+    /// Old hints and replayed batches. They get half of the bytes that a table may queue while its compactions are behind.
+    pub(crate) old_writes: QueueShare,
+    /// Late writes that a client may still be waiting for, such as LWT commits. They do not wait behind old hints.
+    pub(crate) recent_writes: QueueShare,
+    /// Streamed and repaired rows.
+    pub(crate) copies: QueueShare,
+}
+
+impl Default for QueueShares {
+    fn default() -> Self {
+        Self {
+            old_writes: QueueShare::new(4_096, 512 << 10),
+            recent_writes: QueueShare::new(2_048, 4 << 20),
+            copies: QueueShare::new(4_096, 4 << 20),
+        }
+    }
+}
+
+/// A limit on both the number and the size of writes. A write that exceeds it takes all slots.
+struct Slots {
+    free: Arc<Semaphore>,
+    count: u32,
+    slot_bytes: usize,
+}
+
+impl Slots {
+    fn new(count: u32, bytes: usize) -> Self {
+        Self {
+            free: Arc::new(Semaphore::new(count as usize)),
+            count,
+            slot_bytes: bytes / count as usize,
+        }
+    }
+
+    fn needed_for(&self, bytes: usize) -> u32 {
+        bytes
+            .div_ceil(self.slot_bytes)
+            .clamp(1, self.count as usize) as u32
+    }
+
+    fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.free
+            .clone()
+            .try_acquire_many_owned(self.needed_for(bytes))
+            .ok()
+    }
+}
+
+/// One kind of write's part of the queue. Writes enter in the order of their arrival.
+pub(crate) struct QueueShare {
+    queued: Slots,
+    waiting: Slots,
+}
+
+impl QueueShare {
+    fn new(count: u32, bytes: usize) -> Self {
+        Self {
+            queued: Slots::new(count, bytes),
+            waiting: Slots::new(WAITING_MAX, WAITING_BYTES_MAX),
+        }
+    }
+
+    /// Waits for a place, which the caller holds until the write is applied. The caller bounds the number that wait.
+    pub(crate) async fn enter(&self, bytes: usize) -> OwnedSemaphorePermit {
+        let place = self
+            .queued
+            .free
+            .clone()
+            .acquire_many_owned(self.queued.needed_for(bytes));
+        place.await.expect("the semaphore is never closed")
+    }
+
+    /// Like [`Self::enter`], but fails with [`BUSY`] after `timeout`, or if too many writes are waiting.
+    pub(crate) async fn enter_within(
+        &self,
+        world: &impl World,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<OwnedSemaphorePermit, PeerFailure> {
+        if let Some(place) = self.queued.try_take(bytes) {
+            return Ok(place);
+        }
+        let busy = || PeerFailure::new(FailureReason::Unknown, BUSY);
+        let _waiting = self.waiting.try_take(bytes).ok_or_else(busy)?;
+        match select(pin!(self.enter(bytes)), pin!(world.sleep(timeout))).await {
+            Either::Left((place, _)) => Ok(place),
+            Either::Right(_) => Err(busy()),
+        }
+    }
+}
