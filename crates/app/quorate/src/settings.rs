@@ -587,6 +587,9 @@ impl Settings {
                 .min(quorate_internode::PAYLOAD_BYTES_MAX),
             prepared_statements_max: self.prepared_statements_max,
             leader_memory_bytes: self.budget().clients,
+            // Decoded pages of small rows take several times this much.
+            stream_bytes_max: (self.budget().limit / 128)
+                .min(NodeConfig::default().stream_bytes_max),
             overflow_memory_bytes: self.budget().limit / 4,
             prepared_statements_bytes_max: self.budget().clients / 4,
             node_certificate_name: (!self.internode_tls_name.is_empty())

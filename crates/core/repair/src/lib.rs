@@ -19,6 +19,7 @@ mod pages;
 mod paxos_pages;
 mod range_repair;
 mod round;
+pub mod stream_window;
 mod sweeps;
 #[cfg(test)]
 mod testing;

@@ -78,6 +78,8 @@ pub struct NodeConfig {
     pub prepared_statements_bytes_max: usize,
     /// The memory for evaluating the LWTs that the node leads.
     pub leader_memory_bytes: usize,
+    /// The maximum size of the pages that a range movement has requested and not yet received.
+    pub stream_bytes_max: usize,
     /// The overflow pool: memory for the values of large writes, beyond the limit for other requests.
     pub overflow_memory_bytes: usize,
     /// A name for which node certificates, and no other certificates of their CA, are valid. `None` means
@@ -191,6 +193,7 @@ impl Default for NodeConfig {
             prepared_statements_max: 10_000,
             prepared_statements_bytes_max: 64 << 20,
             leader_memory_bytes: 256 << 20,
+            stream_bytes_max: 64 << 20,
             overflow_memory_bytes: 256 << 20,
             node_certificate_name: None,
             sweep_interval: Duration::from_hours(1),

@@ -9,6 +9,7 @@
 
 mod error;
 mod guard;
+mod lanes;
 mod layout;
 mod liveness;
 mod streaming;
@@ -30,7 +31,6 @@ use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigg
 use crate::{Condition, World};
 use error::MovementError;
 use futures_util::future::{Either, select};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::{
     Assignment, Metadata, MissingParticipants, Movement, MovementChange, MovementStep, ReplicaSet,
     TableSchema, Takeovers, Transformation,
@@ -43,8 +43,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The number of ranges that are streamed or repaired concurrently.
-const RANGES_AT_ONCE: usize = 4;
 /// How long a node that has left keeps serving, so that drivers can be notified and move to other nodes.
 const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a failure.
@@ -243,29 +241,12 @@ impl<W: World> MovementService<W> {
             step = step.name(),
             "starting a step of the range movement"
         );
-        let mut ranges = metadata.assigned_ranges(step, host);
-        if step == MovementStep::Copying {
-            let done = self.progress_tracker.streamed_ranges(movement);
-            ranges.retain(|(table, range)| !done.contains(&(table.id, *range)));
-        }
-        self.progress_tracker
-            .begin_step(ranges.iter().map(|(table, range)| (table.id, *range)));
-        let parts = ranges.into_iter().map(|(table, range)| async move {
-            match step {
-                MovementStep::Copying => {
-                    self.stream_range(movement, &table, range).await?;
-                    self.progress_tracker
-                        .record_streamed_range(movement, (table.id, range))
-                        .await?;
-                    Ok(())
-                }
-                MovementStep::Settling => self.repair_moved_range(movement, &table, range).await,
+        let done = match step {
+            MovementStep::Copying => Either::Left(self.stream_ranges(metadata, movement, host)),
+            MovementStep::Settling => {
+                Either::Right(self.repair_moved_ranges(metadata, movement, host))
             }
-        });
-        let parts: Vec<_> = parts.collect();
-        let done = stream::iter(parts)
-            .buffer_unordered(RANGES_AT_ONCE)
-            .try_collect::<()>();
+        };
         let host_returned = async {
             if !yields {
                 pending::<()>().await;
@@ -342,7 +323,15 @@ impl<W: World> MovementService<W> {
                 continue;
             }
             let compared = match self.repair_participants(&metadata, &set) {
-                Ok(hosts) => {
+                Ok(mut hosts) => {
+                    // Of the replicas with equal digests, the first one sends its rows.
+                    let here = &self.context.identity().datacenter;
+                    hosts.sort_by_key(|host| {
+                        metadata
+                            .nodes
+                            .get(host)
+                            .is_none_or(|node| *node.datacenter != **here)
+                    });
                     // A replica that is down may return with the rows of a corrupt block.
                     let is_complete = set.all().all(|one| {
                         hosts.contains(&one.host_id) || metadata.is_declared_dead(one.host_id)

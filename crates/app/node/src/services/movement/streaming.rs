@@ -3,18 +3,19 @@
 
 use super::MovementService;
 use super::error::MovementError;
+use super::lanes::Lanes;
 use crate::World;
 use crate::context::is_paused;
 use crate::replica::storage_error::StorageError;
 use quorate_cluster::{MovementStep, Replica, TableSchema};
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
-use quorate_types::{Deadline, Epoch, TokenRange};
+use quorate_repair::stream_window::{SourceRank, StreamWindow};
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, Epoch, TableId, TokenRange};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// The size of a streamed page in bytes.
-const PAGE_BYTES: u32 = 256 << 10;
 
 /// The timeout for reading one page from a source.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,6 +24,7 @@ impl<W: World> MovementService<W> {
     /// Streams a range from any of its replicas, retrying as often as necessary.
     pub(super) async fn stream_range(
         &self,
+        lanes: &Lanes,
         movement: Epoch,
         table: &TableSchema,
         range: TokenRange,
@@ -48,12 +50,12 @@ impl<W: World> MovementService<W> {
                     (table.id, metadata.epoch),
                     ReadTarget::Copy(range),
                     self.context.clock.expiry_time(),
-                    PAGE_BYTES,
+                    0, // Set for each source.
                 )
             };
             let streamed = match self.replica.keeps_diverting(table.id).await {
-                Ok(true) => self.ingest_pages(&set.natural, command).await,
-                Ok(false) => self.log_page(&set.natural, &command).await,
+                Ok(true) => self.ingest_pages(lanes, &set.natural, command).await,
+                Ok(false) => self.log_page(lanes, &set.natural, &command).await,
                 Err(error) => Err(StorageError::Engine(error).into()),
             };
             match streamed {
@@ -68,10 +70,11 @@ impl<W: World> MovementService<W> {
     /// Writes the next page through the commit log, and returns the position at which it ended.
     pub(super) async fn log_page(
         &self,
+        lanes: &Lanes,
         sources: &[Arc<Replica>],
         command: &ReadCommand,
     ) -> Result<Option<Position>, MovementError> {
-        let page = self.read_page(sources, command).await?;
+        let page = self.read_page(lanes, sources, command).await?;
         let bytes = page.bytes();
         let pieces = |copied| {
             self.context
@@ -100,11 +103,12 @@ impl<W: World> MovementService<W> {
     /// ended.
     async fn ingest_pages(
         &self,
+        lanes: &Lanes,
         sources: &[Arc<Replica>],
         mut command: ReadCommand,
     ) -> Result<Option<Position>, MovementError> {
         let context = &self.context;
-        let mut next = Some(self.read_page(sources, &command).await?);
+        let mut next = Some(self.read_page(lanes, sources, &command).await?);
         let (mut ingestion, mut total) =
             (context.engine().ingest((command.table, command.epoch)), 0);
         while let Some(page) = next.take() {
@@ -124,38 +128,78 @@ impl<W: World> MovementService<W> {
                 && total < INGESTION_BYTES
                 && context.epoch() == command.epoch
             {
-                next = self.read_page(sources, &command).await.ok();
+                next = self.read_page(lanes, sources, &command).await.ok();
             }
         }
         ingestion.finish().await.map_err(StorageError::Engine)?;
         Ok(command.after)
     }
 
-    /// Reads a page from the first replica that replies.
+    /// Returns the replicas of a range in the order in which they are tried. Those that are down come last.
+    pub(super) fn ranked_sources(
+        &self,
+        replicas: &[Arc<Replica>],
+        table: TableId,
+        range: TokenRange,
+    ) -> Vec<Arc<Replica>> {
+        let context = &self.context;
+        let me = context.identity();
+        let is_up = context.liveness_for(table);
+        let read_last = context.health.read_last();
+        let mut sources = replicas.to_vec();
+        sources.sort_by_cached_key(|source| {
+            let host = source.host_id;
+            let rank = SourceRank::new(
+                source,
+                (&*me.datacenter, &*me.rack),
+                range,
+                read_last.contains(&host),
+            );
+            // A silent source would delay every page by the timeout.
+            (!is_up(host), context.silence.contains(host), rank)
+        });
+        sources
+    }
+
+    /// Reads a page from the nearest replica that replies. The window of its datacenter decides the size.
     async fn read_page(
         &self,
+        lanes: &Lanes,
         sources: &[Arc<Replica>],
         command: &ReadCommand,
     ) -> Result<DataReply, MovementError> {
+        let context = &self.context;
         let mut failed = MovementError::NoSource;
-        let is_up = self.context.liveness_for(command.table);
-        let mut sources: Vec<_> = sources
-            .iter()
-            .filter(|source| is_up(source.host_id))
-            .collect();
-        // A silent source would delay every page by the timeout.
-        sources.sort_by_key(|source| self.context.silence.contains(source.host_id));
-        for source in sources {
-            let deadline = Deadline(self.context.now().after(PAGE_TIMEOUT));
-            match self
+        let mut command = command.clone();
+        for source in self.ranked_sources(sources, command.table, command.target.tokens()) {
+            if !context.liveness_for(command.table)(source.host_id) {
+                continue;
+            }
+            let used = lock(&lanes.windows)
+                .get(&source.datacenter)
+                .copied()
+                .unwrap_or(StreamWindow::NEAR);
+            command.limits.reply_bytes = used.page_bytes(lanes.count.load(Ordering::Relaxed));
+            let sent_at = context.now();
+            let deadline = Deadline(sent_at.after(PAGE_TIMEOUT));
+            let read = self
                 .replica
-                .read_from(source.host_id, command, deadline)
-                .await
-            {
+                .read_from(source.host_id, &command, deadline)
+                .await;
+            if let Some(window) = lock(&lanes.windows).get_mut(&source.datacenter) {
+                match &read {
+                    Ok(page) => window.on_page(
+                        used,
+                        context.now().since(sent_at),
+                        page.stopped_at.is_some(),
+                    ),
+                    Err(_) => window.on_failure(),
+                }
+            }
+            match read {
                 Ok(page) => return Ok(page),
                 Err(failure) => {
-                    failed =
-                        MovementError::Replica(self.context.name_peer_in(source.host_id, failure));
+                    failed = MovementError::Replica(context.name_peer_in(source.host_id, failure));
                 }
             }
         }

@@ -231,7 +231,10 @@ fn the_pieces_of_a_large_row_are_queued_one_at_a_time() {
             node.context().clock.expiry_time(),
             1,
         );
-        let streamed = node.movements().log_page(&replicas.natural, &command);
+        let lanes = lanes::Lanes::default();
+        let streamed = node
+            .movements()
+            .log_page(&lanes, &replicas.natural, &command);
         select(pin!(streamed), cluster.sleep(RETRY_PAUSE)).await;
         assert_eq!(node.engine().stalled(), 1);
     });
