@@ -2,6 +2,7 @@
 //! node's disk and clock persist across its incarnations.
 
 pub(crate) mod convergence;
+mod founding;
 mod losses;
 
 use crate::bugs::InjectedBug;

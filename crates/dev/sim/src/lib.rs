@@ -22,6 +22,7 @@ pub mod network;
 mod phases;
 pub mod plan;
 pub mod rng;
+pub mod scale;
 pub mod scenarios;
 mod statements;
 mod store;

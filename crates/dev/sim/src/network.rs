@@ -6,6 +6,7 @@
 //! reply, may be duplicated.
 
 mod description;
+mod links;
 mod profile;
 mod tampering;
 
@@ -34,6 +35,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
+pub use links::{Traffic, WideArea};
 pub use profile::NetworkProfile;
 
 /// The cluster's name.
@@ -56,6 +58,8 @@ struct Inner {
 struct State {
     rng: Rng,
     profile: NetworkProfile,
+    /// `None` if all nodes are equally near, and no traffic is counted.
+    links: Option<links::Links>,
     listeners: BTreeMap<Endpoint, Listener>,
     /// The cut links as (from, to), each with the number of active faults that cut it.
     cuts: BTreeMap<(NodeIndex, NodeIndex), u32>,
@@ -126,6 +130,7 @@ impl Network {
             state: Mutex::new(State {
                 rng,
                 profile: NetworkProfile::HEALTHY,
+                links: None,
                 listeners: BTreeMap::new(),
                 cuts: BTreeMap::new(),
                 is_late: |_, _| false,
@@ -217,6 +222,21 @@ impl Network {
         let (proposal_watcher, proposer) = oneshot::channel();
         lock(&self.0.state).proposal_watcher = Some(proposal_watcher);
         proposer
+    }
+
+    /// Puts a distance between the datacenters, and starts to count the traffic.
+    pub(crate) fn set_wide_area(&self, datacenters: usize, wide_area: WideArea) {
+        lock(&self.0.state).links = Some(links::Links::new(datacenters, wide_area));
+    }
+
+    /// Returns the traffic since the last call, or since [`Self::set_wide_area`].
+    pub(crate) fn take_traffic(&self) -> Traffic {
+        let mut state = lock(&self.0.state);
+        state
+            .links
+            .as_mut()
+            .map(|links| std::mem::take(&mut links.traffic))
+            .unwrap_or_default()
     }
 
     /// Sets the delay and loss parameters of all links.
@@ -384,6 +404,10 @@ impl Network {
             return (Delivery::Refused(delay), None);
         };
         let index = listener.index;
+        let delay = delay
+            + state.links.as_mut().map_or(Duration::ZERO, |links| {
+                links.on_request(from, index, request)
+            });
         let is_cut = |from, to| state.cuts.contains_key(&(from, to));
         let delivery = if index == from {
             Delivery::Arrives(Duration::from_micros(10), listener, None)
@@ -402,8 +426,8 @@ impl Network {
                     PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_)
                 )
                 && state.rng.chance(0.05);
-            let own = state.listeners.values().find(|other| other.index == from);
-            if let Some(own) = own.filter(|_| misled) {
+            if misled && let Some(own) = state.listeners.values().find(|other| other.index == from)
+            {
                 Delivery::Arrives(delay, own.clone(), None)
             } else {
                 let breaks = state.rng.chance(state.profile.loss_chance);
@@ -549,10 +573,15 @@ impl Network {
     }
 
     fn answer(&self, from: NodeIndex, to: NodeIndex, answered: Answered, reply: Reply) {
+        let now = Duration::from_micros(self.0.executor.now_micros());
         let (delay, lost) = {
             let mut state = lock(&self.0.state);
             let state = &mut *state;
             let delay = state.profile.delay(&mut state.rng);
+            let delay = delay
+                + state.links.as_mut().map_or(Duration::ZERO, |links| {
+                    links.on_reply(from, to, &answered.reply, now)
+                });
             let loss = state.rng.chance(state.profile.loss_chance);
             let cut = state.cuts.contains_key(&(from, to));
             (delay, from != to && (cut || loss))

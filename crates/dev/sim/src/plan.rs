@@ -117,6 +117,8 @@ pub struct Plan {
     pub late: Option<usize>,
     /// The number of datacenters. If there are several, the first has two replicas and each other has one.
     pub datacenters: usize,
+    /// The number of racks in each datacenter.
+    pub racks: usize,
     /// The initial replication factor.
     pub replication_factor: u32,
     /// The number of tokens per node.
@@ -243,6 +245,7 @@ impl Plan {
             nodes: nodes + late.unwrap_or(0),
             late,
             datacenters,
+            racks: 2,
             replication_factor,
             num_tokens: 1 << rng.below(3),
             crashes_while_forming: if rng.chance(0.6) {
@@ -334,13 +337,9 @@ impl Plan {
         node % self.datacenters + 1
     }
 
-    /// Returns the name of a node's rack. Each datacenter has two.
-    pub const fn rack_of(&self, node: usize) -> &'static str {
-        if (node / self.datacenters).is_multiple_of(2) {
-            "r1"
-        } else {
-            "r2"
-        }
+    /// Returns the name of a node's rack.
+    pub fn rack_of(&self, node: usize) -> String {
+        format!("r{}", node / self.datacenters % self.racks + 1)
     }
 
     /// Returns the replication property of the keyspace in the beginning.

@@ -1,5 +1,8 @@
 //! Runs simulated clusters under faults for many seeds, and tests the simulator itself.
 
+#[path = "seeds/scale.rs"]
+mod scale;
+
 use clap::ValueEnum;
 use quorate_sim::bugs::InjectedBug;
 use quorate_sim::checkers::receipts::Coverage;
