@@ -11,6 +11,7 @@ mod bulk_writes;
 mod catalog_log;
 pub(crate) mod cleanup;
 mod diversion;
+pub(crate) mod journal;
 mod lag;
 mod load;
 mod participation;
@@ -56,6 +57,7 @@ pub(crate) struct LocalReplica<W: World> {
     context: Arc<NodeContext<W>>,
     acceptor: Acceptor,
     repair_state: RepairState,
+    pub(crate) journals: journal::Journals<W>,
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
     diversion: diversion::Diversion,
@@ -78,6 +80,7 @@ impl<W: World> LocalReplica<W> {
             context: context.clone(),
             acceptor,
             repair_state,
+            journals: journal::Journals::new(context),
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
             diversion: diversion::Diversion::default(),

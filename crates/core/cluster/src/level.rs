@@ -61,6 +61,8 @@ impl Level {
     pub const BACKUP_CHOICE: Self = Self(5);
     /// The first level at which a node records when it last took part in a repair.
     pub const REPAIR_PARTICIPATION: Self = Self(5);
+    /// The first level with change journals, and the repairs and backups that use them.
+    pub const JOURNALS: Self = Self(5);
     /// The first level with the `consistency` table option, replica lag and the reads that depend on it.
     pub const CONSISTENCY: Self = Self(4);
     /// The first level at which nodes store and exchange the clocks of finished runs.

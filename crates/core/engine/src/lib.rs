@@ -6,6 +6,7 @@
 mod damage;
 mod error;
 mod ingestion;
+pub mod journal;
 mod large_partition;
 mod latencies;
 mod log_tail;
@@ -22,6 +23,7 @@ pub use read_origin::ReadOrigin;
 pub use snapshots::{SnapshotRequest, StoredSnapshot};
 
 use bytes::Bytes;
+use journal::{ChangePage, Cursor, Visit};
 use quorate_cluster::TableSchema;
 use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
@@ -186,6 +188,30 @@ pub trait Engine: Send + Sync + 'static {
     /// Writes memtables to files: of one table, or of all.
     fn flush(&self, table: Option<TableId>)
     -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Makes all acknowledged writes durable, and returns a cursor after them for each table that can have a journal.
+    /// Starts the missing journals, which requires format level 5.
+    fn journal_cursors(
+        &self,
+        _tables: Vec<TableId>,
+    ) -> impl Future<Output = Result<Vec<(TableId, Cursor)>, EngineError>> + Send {
+        std::future::ready(Ok(Vec::new()))
+    }
+
+    /// Returns the first page of the changes since the start of a visit, or `None` if either cursor is invalid (**CJ1**).
+    fn changes(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+        _since: Visit,
+    ) -> impl Future<Output = Result<Option<ChangePage>, EngineError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Durably invalidates all cursors.
+    fn end_journals(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Returns a mark that stays the same until the table is written to in this token range. All writes acknowledged
     /// before the call are then durable, regardless of the sync mode.

@@ -91,6 +91,11 @@ impl LagTracker {
         self.epoch
     }
 
+    /// Returns the epoch at which replica placement last changed.
+    pub const fn layout(&self) -> Epoch {
+        self.layout
+    }
+
     /// Counts a barrier to a member and returns the losses to acknowledge, or `None` if no barrier should be sent.
     pub fn begin_barrier(&mut self, host: HostId) -> Option<LossCursor> {
         let member = self

@@ -3,9 +3,9 @@
 //!
 //! 1. A [`RepairRound`] spreads the ranges over the repair interval.
 //! 2. A [`RangeRepair`] plans a *session* for each part of a range that has a single replica set, and retries it.
-//! 3. The session asks each replica for its state, which forms the [`Baseline`]. If the [`ComparisonHistory`] shows
-//!    that nothing was written since the replicas were last found equal, it reads no data.
-//! 4. Otherwise it compares them page by page. A [`PaxosPager`] sizes the pages of Paxos state, and a [`RowPager`]
+//! 3. The session asks each replica for its state, which forms the [`Baseline`]. With a [`Checkpoint`], it reads
+//!    only the rows that were written since. Without change journals, the [`ComparisonHistory`] skips unwritten ranges.
+//! 4. It compares the replicas page by page. A [`PaxosPager`] sizes the pages of Paxos state, and a [`RowPager`]
 //!    those of rows. A [`Bisection`] narrows down corrupt blocks.
 //! 5. If all replicas took part, the [`Baseline`] yields a new watermark, which each stores in its
 //!    [`RepairWatermarks`].
@@ -13,6 +13,8 @@
 
 mod baseline;
 mod bisection;
+mod checkpoints;
+mod deliveries;
 mod handover;
 mod history;
 mod pages;
@@ -30,6 +32,8 @@ pub use baseline::{
     watermark_to_distribute,
 };
 pub use bisection::Bisection;
+pub use checkpoints::{Checkpoint, Checkpoints, Evidence, RepairGoal, is_full_pass_due};
+pub use deliveries::{Deliveries, JournalState};
 pub use handover::{DirectoryHistory, PARTICIPATION_INTERVAL_SECS};
 pub use history::{COMPARISON_AGE_MAX, ComparisonHistory};
 pub use pages::{PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, RowPager, throttle_pause};

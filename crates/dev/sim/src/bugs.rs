@@ -35,6 +35,8 @@ pub enum InjectedBug {
     LoseRanges,
     /// Replicas report no writes, so repair skips a range although it was written.
     OverlookWrites,
+    /// The change journal omits some partitions.
+    JournalDropsEntry,
     /// Nodes keep the rows of ranges that they lose, or gain again.
     KeepRanges,
     /// Writes that were planned before a movement are accepted after it.
@@ -162,6 +164,7 @@ impl InjectedBug {
             Self::WatermarkAtReply => ProtocolBug::WatermarkAtReply,
             Self::RestartUnnoticed => ProtocolBug::RestartUnnoticed,
             Self::BarrierIgnoresEpoch => ProtocolBug::BarrierIgnoresEpoch,
+            Self::JournalDropsEntry => ProtocolBug::JournalDropsEntry,
             Self::OldRepairClosesGap => ProtocolBug::OldRepairClosesGap,
             Self::LagAfterRows => ProtocolBug::LagAfterRows,
             Self::TrustMinimumEarly => ProtocolBug::TrustMinimumEarly,

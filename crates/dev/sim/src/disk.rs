@@ -6,6 +6,7 @@
 
 mod exports;
 mod held_log;
+mod journals;
 
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -35,6 +36,7 @@ pub struct Disk {
     pub(crate) corrupt: BTreeMap<TableId, TokenRange>,
     exports: exports::Exports,
     pub(crate) held_log: held_log::HeldLog,
+    pub(crate) journals: journals::Journals,
 }
 
 /// The hints for one target, by sequence number.
@@ -54,6 +56,7 @@ impl Disk {
             return Err(EngineError::Stale(id));
         }
         table.apply(mutation);
+        self.journals.note(mutation);
         self.log_position += 1;
         Ok(())
     }
@@ -64,6 +67,7 @@ impl Disk {
         if schema.truncated > self.truncated.get(&schema.id).copied().unwrap_or_default() {
             *table = MemoryTable::default();
             self.flushed.remove(&schema.id);
+            self.journals.end(schema.id);
             self.corrupt.remove(&schema.id);
             self.truncated.insert(schema.id, schema.truncated);
         }
@@ -85,6 +89,7 @@ impl Disk {
 
     /// Durably deletes the rows of the given ranges.
     pub(crate) fn clear(&mut self, id: TableId, ranges: &[TokenRange]) {
+        self.journals.end(id);
         let tables = [self.tables.get_mut(&id), self.flushed.get_mut(&id)];
         for table in tables.into_iter().flatten() {
             for range in ranges {
@@ -105,6 +110,7 @@ impl Disk {
     pub(crate) fn lose_log(&mut self) -> bool {
         (self.log_position, self.has_lost_log) = (0, true);
         self.held_log.lose();
+        self.journals.end_all();
         let before = self.tables.clone();
         for (id, table) in &mut self.tables {
             *table = self.flushed.get(id).cloned().unwrap_or_default();

@@ -26,6 +26,7 @@ use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, ReadError};
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
+use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::{
     DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, Ingestion, LogPage,
     PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
@@ -114,6 +115,9 @@ impl SimEngine {
     ) -> Self {
         let unsynced_view = {
             let mut disk = lock(&parts.disk);
+            disk.journals
+                .begin_run(parts.incarnation, parts.executor.now_micros());
+            disk.journals.overlooks_writes = parts.injected == Some(InjectedBug::OverlookWrites);
             disk.takes_old_plans = parts.injected == Some(InjectedBug::TakeOldPlans);
             if parts.injected == Some(InjectedBug::TruncateAgain) {
                 disk.truncated.clear();
@@ -518,6 +522,35 @@ impl Engine for SimEngine {
             return Err(EngineError::UnknownTable(id));
         }
         self.submit(QueueKind::Log, Effect::Flush(table)).await
+    }
+
+    async fn journal_cursors(
+        &self,
+        mut tables: Vec<TableId>,
+    ) -> Result<Vec<(TableId, Cursor)>, EngineError> {
+        if let Some(log) = &mut lock(&self.0.state).periodic_sync {
+            log.sync();
+        }
+        let mut disk = lock(&self.0.disk);
+        tables.retain(|table| disk.tables.contains_key(table));
+        Ok(tables
+            .into_iter()
+            .map(|table| (table, disk.journals.cursor(table)))
+            .collect())
+    }
+
+    async fn changes(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        since: Visit,
+    ) -> Result<Option<ChangePage>, EngineError> {
+        Ok(lock(&self.0.disk).journals.changes(table, range, since))
+    }
+
+    async fn end_journals(&self) -> Result<(), EngineError> {
+        lock(&self.0.disk).journals.end_all();
+        Ok(())
     }
 
     async fn write_mark(

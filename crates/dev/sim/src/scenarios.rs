@@ -51,6 +51,8 @@ pub enum Scenario {
     ReadOutlastsMovement,
     /// A replica misses deletions, and is down while the others run repair and tombstone GC.
     ReplicaIsAway,
+    /// A replica misses deletions after a full repair, and only incremental repairs precede tombstone GC.
+    RepairIsIncremental,
     /// Deletions are in flight during a repair, and reach all replicas but one.
     DeletionOutlastsAntiEntropy,
     /// A read sees a row on a replica that lacks its deletion, and reaches the others after a repair.
@@ -168,6 +170,9 @@ impl Scenario {
             InjectedBug::ServeOldWrites => Self::WriteOutlastsMovement,
             InjectedBug::ServeOldReads => Self::ReadOutlastsMovement,
             InjectedBug::WatermarkWithoutAll | InjectedBug::ReadByAge => Self::ReplicaIsAway,
+            InjectedBug::JournalDropsEntry | InjectedBug::OverlookWrites => {
+                Self::RepairIsIncremental
+            }
             InjectedBug::WatermarkWithoutGrace => Self::DeletionOutlastsAntiEntropy,
             InjectedBug::WatermarkWithoutDelay => Self::ReadOutlastsAntiEntropy,
             InjectedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
@@ -229,7 +234,7 @@ impl Scenario {
             num_tokens: 4,
             request_timeout: REQUEST_TIMEOUT,
             sweep_interval: MOMENT,
-            repair_interval: None,
+            repair_interval: (self == Self::RepairIsIncremental).then_some(GRACE),
             gc_grace: GRACE,
             hint_window: if has_hints { GRACE } else { Duration::ZERO },
             disk: crate::disk_profile::DiskProfile::HEALTHY,
@@ -257,6 +262,7 @@ impl Scenario {
             Self::WriteOutlastsMovement => runner.write_outlasts_movement().await,
             Self::ReadOutlastsMovement => runner.read_outlasts_movement().await,
             Self::ReplicaIsAway => runner.replica_is_away().await,
+            Self::RepairIsIncremental => runner.repair_is_incremental().await,
             Self::DeletionOutlastsAntiEntropy => runner.deletion_outlasts_anti_entropy().await,
             Self::ReadOutlastsAntiEntropy => runner.read_outlasts_anti_entropy().await,
             Self::RepairOutlastsDeletion => runner.repair_outlasts_deletion().await,
@@ -342,6 +348,15 @@ impl ScenarioRunner {
         self.query_each_key(0, DELETE, Quorum).await?;
         self.purge_tombstones().await?;
         self.start(LAGGING_NODE).await?;
+        self.query_each_key(0, SELECT, All).await
+    }
+
+    async fn repair_is_incremental(&self) -> Result<usize, String> {
+        self.create_cluster(3).await?;
+        self.query_each_key(0, INSERT, All).await?;
+        self.repair(0).await?;
+        self.without_lagging_node(DELETE).await?;
+        self.sleep(5 * GRACE).await;
         self.query_each_key(0, SELECT, All).await
     }
 

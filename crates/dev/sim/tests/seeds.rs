@@ -275,7 +275,6 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         InjectedBug::CountAllDatacenters => 10,
         InjectedBug::ManifestWithoutData => 12,
         InjectedBug::SkipReadRepair => 18,
-        InjectedBug::OverlookWrites => 24,
         InjectedBug::DropHints | InjectedBug::LosePromises => 28,
         InjectedBug::DropIdempotencyKeys => 83,
         _ => 0,

@@ -3,6 +3,7 @@
 
 mod backup_status;
 mod gossip;
+mod journal;
 mod metadata;
 
 use crate::forward::Forward;
@@ -79,6 +80,9 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
         PeerRequest::MutateChecked(bytes) => RequestBody::MutateChecked(bytes),
         PeerRequest::Lag(bytes) => RequestBody::Lag(bytes),
         PeerRequest::Verify(bytes) => RequestBody::Verify(bytes),
+        PeerRequest::Journal(epoch, query) => {
+            RequestBody::Journal(journal::request_to_proto(epoch, *query))
+        }
         PeerRequest::Samples(bytes) => RequestBody::Samples(bytes),
         PeerRequest::Report(bytes) => RequestBody::Report(bytes),
         PeerRequest::ReadWithLag {
@@ -165,6 +169,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
         RequestBody::MutateChecked(bytes) => PeerRequest::MutateChecked(bytes),
         RequestBody::Lag(bytes) => PeerRequest::Lag(bytes),
         RequestBody::Verify(bytes) => PeerRequest::Verify(bytes),
+        RequestBody::Journal(request) => journal::request_from_proto(request)?,
         RequestBody::Samples(bytes) => PeerRequest::Samples(bytes),
         RequestBody::Report(bytes) => PeerRequest::Report(bytes),
         RequestBody::ReadWithLag(read) => PeerRequest::ReadWithLag {
@@ -227,6 +232,7 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
         PeerReply::Data(rows) => ReplyBody::Data(rows),
         PeerReply::Lag(bytes) => ReplyBody::Lag(bytes),
         PeerReply::Verify(bytes) => ReplyBody::Verify(bytes),
+        PeerReply::Journal(reply) => ReplyBody::Journal(journal::reply_to_proto(*reply)),
         PeerReply::Samples(bytes) => ReplyBody::Samples(bytes),
         PeerReply::Report(bytes) => ReplyBody::Report(bytes),
         PeerReply::Superseded { written, winner } => {
@@ -287,6 +293,9 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::Data(rows) => PeerReply::Data(rows),
         ReplyBody::Lag(bytes) => PeerReply::Lag(bytes),
         ReplyBody::Verify(bytes) => PeerReply::Verify(bytes),
+        ReplyBody::Journal(reply) => {
+            PeerReply::Journal(Box::new(journal::reply_from_proto(reply)?))
+        }
         ReplyBody::Samples(bytes) => PeerReply::Samples(bytes),
         ReplyBody::Report(bytes) => PeerReply::Report(bytes),
         ReplyBody::Superseded(proto::Superseded { written, winner }) => {

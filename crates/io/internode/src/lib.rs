@@ -17,6 +17,7 @@ mod data;
 mod error;
 mod forward;
 mod introduction;
+mod journal;
 mod limits;
 mod message;
 mod outages;
@@ -43,6 +44,7 @@ pub use compression::Compression;
 pub use config::{PeersConfig, TransportOptions};
 pub use error::{AdmissionError, CallError};
 pub use forward::{Forward, ForwardStep, WriteMode};
+pub use journal::{JournalQuery, JournalReply};
 pub use limits::PAYLOAD_BYTES_MAX;
 pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,

@@ -3,6 +3,7 @@
 use crate::backup_status::BackupStatus;
 use crate::error::AdmissionError;
 use crate::forward::Forward;
+use crate::{JournalQuery, JournalReply};
 use bytes::Bytes;
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{ReplyTrailer, RowDigest, ScanCounts};
@@ -96,6 +97,8 @@ pub enum PeerRequest {
     Lag(Bytes),
     /// An encoded request for the peer's part of a verification.
     Verify(Bytes),
+    /// A request about change journals that was planned at this epoch.
+    Journal(Epoch, Box<JournalQuery>),
     /// An encoded request for the peer's latency samples.
     Samples(Bytes),
     /// A request to the peer's report service, as JSON.
@@ -199,6 +202,8 @@ pub enum PeerReply {
     Lag(Bytes),
     /// The encoded reply to [`PeerRequest::Verify`].
     Verify(Bytes),
+    /// The reply to [`PeerRequest::Journal`].
+    Journal(Box<JournalReply>),
     /// The encoded reply to [`PeerRequest::Samples`].
     Samples(Bytes),
     /// The reply to [`PeerRequest::Report`], as JSON.
@@ -257,6 +262,7 @@ impl PeerRequest {
             }
             Self::Lag(_) => |reply| matches!(reply, PeerReply::Lag(_)),
             Self::Verify(_) => |reply| matches!(reply, PeerReply::Verify(_)),
+            Self::Journal(..) => |reply| matches!(reply, PeerReply::Journal(_)),
             Self::Samples(_) => |reply| matches!(reply, PeerReply::Samples(_)),
             Self::Report(_) => |reply| matches!(reply, PeerReply::Report(_)),
             Self::Repair { .. } | Self::Hint { .. } | Self::Gossip { .. } => {

@@ -80,6 +80,12 @@ impl PreparedEntries {
         }
     }
 
+    pub(crate) fn note_in_journal(&self, table: &Table, position: LogPosition) {
+        table
+            .journal
+            .note(&self.prefix, position.ordinal(), &self.mutation);
+    }
+
     fn derived_bytes(&self) -> usize {
         self.derived.as_ref().map_or(0, |it| it.entries.bytes())
     }
@@ -311,6 +317,7 @@ impl ApplySink {
                 }
             });
         write.table.written.note(&write.entries.prefix);
+        write.entries.note_in_journal(&write.table, position);
         let mutation = &write.entries.mutation;
         let (bytes, entries) = (mutation.bytes().len(), mutation.entries.len());
         if let Some((token, samples)) = self.sampler.note(&write.entries.prefix, bytes, entries) {

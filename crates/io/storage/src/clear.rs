@@ -19,6 +19,7 @@ const KEYS_END: [u8; 9] = [0xFF; 9];
 /// Deletes the files that lie entirely within the ranges. This may uncover older row versions, which are never read.
 /// Must run before [`clear`], because afterwards it could remove the range deletion too.
 pub(crate) fn drop_files(state: &State, table: &Table, ranges: &[TokenRange]) {
+    table.journal.end(table.id);
     for_space(state, table, ranges, |family, lower, upper| {
         state.db.delete_file_in_range_cf(family, lower, upper)
     });

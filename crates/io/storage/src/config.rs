@@ -145,6 +145,10 @@ impl EngineConfig {
         self.directory.join("rocksdb")
     }
 
+    pub(crate) fn journal_directory(&self) -> PathBuf {
+        self.directory.join("journal")
+    }
+
     pub(crate) fn hints_directory(&self) -> PathBuf {
         self.directory.join("hints")
     }

@@ -22,14 +22,15 @@ use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
-    Counts, EngineConfig, Space, bulk, corruption, deferred_exports, error, log_hold, maintenance,
-    measurement, snapshot, stepwise, sweep, write_stall,
+    Counts, EngineConfig, Space, bulk, corruption, deferred_exports, error, journal, log_hold,
+    maintenance, measurement, snapshot, stepwise, sweep, write_stall,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{LogWriter, WriterConfig, spawn_writer};
 use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
+use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::{
     DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, Ingestion,
     LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot, SweepReport,
@@ -533,6 +534,39 @@ impl Engine for DiskEngine {
         self.on_thread("flush", move |inner| match table {
             Some(id) => inner.state.flush(&*inner.state.table(id)?),
             None => inner.flush_all(),
+        })
+    }
+
+    fn journal_cursors(
+        &self,
+        tables: Vec<TableId>,
+    ) -> impl Future<Output = Result<Vec<(TableId, Cursor)>, EngineError>> + Send {
+        self.on_thread("journal", move |inner| {
+            journal::cursors(&inner.state, &inner.writer, tables)
+        })
+    }
+
+    fn changes(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        since: Visit,
+    ) -> impl Future<Output = Result<Option<ChangePage>, EngineError>> + Send {
+        self.on_thread("journal", move |inner| {
+            let table = inner.state.table(table)?;
+            Ok(journal::changes(
+                &inner.state.journals,
+                &table,
+                range,
+                since,
+            ))
+        })
+    }
+
+    fn end_journals(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("journal", |inner| {
+            inner.state.journals.end(|_| true);
+            inner.state.health.check_not_poisoned()
         })
     }
 

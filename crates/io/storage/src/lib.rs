@@ -42,6 +42,7 @@ mod health;
 mod hints;
 mod index;
 mod index_set;
+mod journal;
 mod large_partitions;
 mod log_hold;
 mod maintenance;

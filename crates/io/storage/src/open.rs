@@ -11,6 +11,7 @@ use crate::dirty::{DirtyTables, note_dirty};
 use crate::dropping::resume_drops;
 use crate::file_removal::FileRemover;
 use crate::health::{Health, corrupt_file_name};
+use crate::journal::{self, Journals};
 use crate::log_hold::{self, LogHold};
 use crate::rocks::{
     BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
@@ -117,6 +118,7 @@ pub(crate) fn open_files(
     };
     state.log.acknowledged.store(start.ordinal(), Relaxed);
     resume_drops(&state, snapshots)?;
+    journal::load(&state, start.segment);
     finish_truncations(&state, &mut report)?;
     for table in state.all_tables() {
         match index::load_generations(&state, &table) {
@@ -134,6 +136,7 @@ pub(crate) fn open_files(
     let path = state.config.lost_writes_file();
     let reason = read_checked(&path).map_err(|error| error::io("read", &path, &error))?;
     report.lost_writes = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned());
+    journal::resume(&state, report.lost_writes.is_some());
     if report.lost_writes.is_some() || !has_exports {
         snapshot::skip_new(&state, snapshots);
     } else {
@@ -211,6 +214,7 @@ fn open_rocksdb(
     let db = open_database(options, &path, &families, &health)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
+        journals: Journals::new(config.journal_directory(), &health),
         log_hold: LogHold::new(config.log.is_held.then_some(0)),
         config,
         db,
@@ -395,6 +399,20 @@ impl<'a> Replayer<'a> {
             return;
         };
         if self.files.get(&id).is_some_and(|files| position < *files) {
+            if table
+                .journal
+                .last()
+                .is_some_and(|last| last < position.ordinal())
+            {
+                match EncodedMutation::decode(payload) {
+                    Ok(mutation) => table.journal.note(
+                        &mutation.token().to_sorted_bytes(),
+                        position.ordinal(),
+                        &mutation,
+                    ),
+                    Err(_) => table.journal.end(id),
+                }
+            }
             report.records_durable += 1;
             return;
         }
@@ -408,6 +426,7 @@ impl<'a> Replayer<'a> {
         }
         if let Some(family) = table.handle(&self.state.db) {
             let entries = PreparedEntries::new(&table, mutation);
+            entries.note_in_journal(&table, position);
             entries.stage(&table, &family, &mut self.batch, &mut self.key, |_| {});
             self.touched.insert(id, position);
             note_dirty(&mut self.dirty, &table, position, after(position));

@@ -30,6 +30,7 @@ pub const BLOBS: &[&str] = &[
     "peer-progress",
     "promises",
     "proofs",
+    "repair-checkpoints",
     "repaired",
     "restore",
     "run-clocks",
@@ -99,9 +100,10 @@ impl EngineConfig {
         self.directory.join("blobs.erased")
     }
 
-    fn subdirectories(&self) -> [Subdirectory; 5] {
+    fn subdirectories(&self) -> [Subdirectory; 6] {
         let directory = |path, is_own: fn(&Path) -> bool| Subdirectory { path, is_own };
         [
+            directory(self.journal_directory(), is_journal_file),
             directory(self.rocksdb_directory(), is_rocksdb_file),
             directory(self.log_config().directory, is_commit_log_file),
             directory(self.hints_directory(), is_named_by_id),
@@ -127,6 +129,11 @@ impl Subdirectory {
         // The directory stays if it has other files, or if it is a mount point or a symbolic link.
         fs::remove_dir(&self.path).or_else(|_| sync_directory(&self.path))
     }
+}
+
+/// Returns whether a file belongs to the change journals.
+pub fn is_journal_file(path: &Path) -> bool {
+    has_name(path, &["#.keys", "manifest", "manifest.tmp"])
 }
 
 fn remove_entries(directory: &Path, is_own: fn(&Path) -> bool) -> io::Result<()> {

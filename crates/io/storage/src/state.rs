@@ -4,6 +4,7 @@
 
 use crate::deferred_exports::DeferredExports;
 use crate::health::Health;
+use crate::journal::Journals;
 use crate::log_hold::LogHold;
 use crate::rocks::Shared;
 use crate::signal::Signal;
@@ -39,6 +40,7 @@ pub(crate) struct State {
     pub(crate) health: Arc<Health>,
     pub(crate) log: LogState,
     pub(crate) log_hold: LogHold,
+    pub(crate) journals: Arc<Journals>,
     pub(crate) counts: Arc<Counts>,
     /// One sweep at a time.
     pub(crate) sweep_lock: Mutex<()>,

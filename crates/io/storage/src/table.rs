@@ -4,6 +4,7 @@
 
 use crate::damage::Damage;
 use crate::index_set::{CleanupQueue, Indexes};
+use crate::journal::TableJournal;
 use crate::large_partitions::LargePartitions;
 use crate::write_stall::QueueShare;
 use crate::write_tracker::WriteTracker;
@@ -51,6 +52,7 @@ pub(crate) struct Table {
     pub(crate) counters: Counters,
     pub(crate) queue_share: QueueShare,
     pub(crate) written: WriteTracker,
+    pub(crate) journal: TableJournal,
     /// The table's indexes. Written only in commit batches.
     indexes: RwLock<Arc<Indexes>>,
     /// Whether the table has indexes, so that tables without any need not take the lock.
@@ -114,6 +116,7 @@ impl Table {
             counters: Counters::default(),
             queue_share: QueueShare::default(),
             written: WriteTracker::default(),
+            journal: TableJournal::default(),
             indexes: RwLock::default(),
             is_indexed: AtomicBool::new(false),
             suspects: CleanupQueue::default(),
@@ -191,8 +194,9 @@ impl Table {
         }
     }
 
-    /// Runs a change whose keys are not noted in the skip index.
+    /// Runs a change whose keys are noted neither in the skip index nor in the change journal.
     pub(crate) fn change_any_keys<R>(&self, change: impl FnOnce() -> R) -> R {
+        self.journal.end(self.id);
         self.skip_index().reset();
         self.non_row_sequence.fetch_or(1, AcqRel);
         let result = change();

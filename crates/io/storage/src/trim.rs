@@ -7,7 +7,7 @@ use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
 use crate::signal::Signal;
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::table::CLEAN;
-use crate::{error, log_hold};
+use crate::{error, journal, log_hold};
 use quorate_commitlog::{LogPosition, LogWriter, SegmentInfo};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
@@ -115,6 +115,7 @@ fn flush_through(state: &State, last: u64) -> Result<(), EngineError> {
 fn discard(state: &State, writer: &LogWriter<ApplySink>) -> Result<Vec<SegmentInfo>, EngineError> {
     let allowance = log_hold::allowance(state);
     let durable = durable_positions(state)?;
+    journal::save_due(state, writer, &durable)?;
     run_on_writer(state, writer, move |context| {
         discard_before(context, &durable, allowance)
     })
@@ -140,6 +141,7 @@ fn discard_before(
     }
     let oldest = context.dirty.values().map(|dirty| dirty.from).min();
     let needed = oldest.unwrap_or(context.position).min(context.position);
+    let needed = needed.min(context.state.journals.needed_from());
     let deletable =
         log_hold::deletable_before(context.state, &context.log.segments(), needed, allowance);
     let discarded = context

@@ -35,6 +35,7 @@ pub(crate) fn empty(
     table: &Table,
     truncation: Truncation,
 ) -> Result<(), EngineError> {
+    table.journal.end(table.id);
     state.truncations.record(table.id, truncation)?;
     // If the truncation is recorded but the old rows remain, no further write may be accepted.
     state

@@ -14,7 +14,7 @@ use quorate_lag::{
     Backlog, Demand, GapCause, HintLedger, LagTracker, LossLog, ReplicaLag, SuspendDetector,
 };
 use quorate_types::sync::lock;
-use quorate_types::{HostId, Monotonic, TableId, Token, TokenRange};
+use quorate_types::{Epoch, HostId, Monotonic, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -192,6 +192,19 @@ impl<W: World> Lag<W> {
         } else {
             state.tracker.peer_lag(host, table, now)
         }
+    }
+
+    /// Returns this replica's lag in its ranges of a table, unless placement has changed since `epoch`.
+    pub(crate) fn lag_as_placed(&self, table: TableId, epoch: Epoch) -> Option<Duration> {
+        let (state, now) = self.state();
+        state
+            .table_lag(table, now)
+            .filter(|_| state.tracker.layout() <= epoch)
+    }
+
+    /// Returns whether a client has recently asked for a bound on the lag of a table.
+    pub(crate) fn is_in_demand(&self, table: TableId, now: Monotonic) -> bool {
+        lock(&self.state).demand.is_in_use(table, now)
     }
 
     /// Returns a time such that every replica has all writes to a table that were begun before it.

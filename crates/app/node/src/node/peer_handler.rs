@@ -24,7 +24,7 @@ use quorate_cluster::{Access, Ancestry, Level, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::ReadOrigin;
-use quorate_internode::{MessageHeader, PeerReply, PeerRequest, RangeCommand};
+use quorate_internode::{JournalQuery, MessageHeader, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{LagRequest, Wire};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange};
 use std::ops::ControlFlow;
@@ -97,6 +97,19 @@ impl<W: World> PeerHandler<W> {
             Some(request) => PeerReply::Lag(self.barriers.answer(from, request).await),
             None => failed(PeerFailure::corrupt("malformed replica lag request")),
         }
+    }
+
+    async fn journal_for(
+        &self,
+        from: HostId,
+        epoch: Epoch,
+        query: JournalQuery,
+    ) -> Result<PeerReply, PeerFailure> {
+        self.metadata_service
+            .wait_for_plan_epoch(from, epoch, None)
+            .await?;
+        let reply = self.replica.journals.answer(epoch, query).await?;
+        Ok(PeerReply::Journal(Box::new(reply)))
     }
 
     /// Executes a repair's command for a range, and replies with the range's state.
@@ -348,6 +361,10 @@ impl<W: World> PeerHandler<W> {
             PeerRequest::Report(request) => Box::pin(self.reports.answer(request, timeout))
                 .await
                 .map_or_else(failed, PeerReply::Report),
+            PeerRequest::Journal(epoch, query) => self
+                .journal_for(from, epoch, *query)
+                .await
+                .unwrap_or_else(failed),
             PeerRequest::Samples(request) => {
                 answer_samples(&self.context, &request).unwrap_or_else(failed)
             }

@@ -392,6 +392,11 @@ impl<W: World> Startup<W> {
         );
         jobs.spawn("repair", &self.repairer, RepairService::repair_rounds);
         jobs.spawn("gap repair", &self.repairer, RepairService::repair_gaps);
+        jobs.spawn(
+            "repair checkpoints",
+            &self.repairer,
+            RepairService::keep_checkpoints,
+        );
         jobs.spawn("barriers", &self.barriers, BarrierService::barrier_rounds);
         jobs.spawn("loss records", &self.context, share_losses);
         jobs.spawn("view builds", &self.views, ViewService::build_views);

@@ -3,6 +3,7 @@
 //! The first live replica of each range repairs it. No agreement is needed, because it is harmless if two nodes repair
 //! the same range. `quorate_repair` makes the decisions, and [`session`] compares the replicas.
 
+mod checkpoints;
 mod gaps;
 pub(crate) mod session;
 mod status;
@@ -20,7 +21,7 @@ use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use quorate_cluster::{Setting, TableSchema};
 use quorate_repair::{
-    RangeRepair, RepairRound, RepairTotals, first_part, idle_pause, repaired_part,
+    RangeRepair, RepairGoal, RepairRound, RepairTotals, first_part, idle_pause, repaired_part,
     replicated_ranges,
 };
 use quorate_types::TokenRange;
@@ -215,7 +216,13 @@ impl<W: World> RepairService<W> {
                 Vec::new()
             };
             let mut left_of_part = Some(part);
-            let compared = session.repair(&mut left_of_part, gc_grace_secs).await;
+            let goal = if trigger == RepairTrigger::Background {
+                RepairGoal::Routine(self.context.clock.now_in_seconds())
+            } else {
+                RepairGoal::Full
+            };
+            let compared =
+                Box::pin(session.repair_for(goal, &set, &mut left_of_part, gc_grace_secs)).await;
             self.close_gaps(table.id, repaired_part(part, left_of_part), marks)
                 .await;
             repair.advance(part, left_of_part);

@@ -7,8 +7,8 @@
 use crate::permissions::LOST_AND_FOUND;
 use anyhow::{Context, ensure};
 use quorate_storage::ownership::{
-    has_name, is_blob_file, is_commit_log_file, is_hint_file, is_named_by_id, is_rocksdb_file,
-    is_snapshot_entry,
+    has_name, is_blob_file, is_commit_log_file, is_hint_file, is_journal_file, is_named_by_id,
+    is_rocksdb_file, is_snapshot_entry,
 };
 use std::fs::{self, File};
 use std::io::Read;
@@ -39,6 +39,7 @@ enum Kind {
     Database,
     Hints,
     HintsOfHost,
+    Journal,
     Snapshots,
     Snapshot,
     /// Work in progress, which a node deletes at its next start.
@@ -52,6 +53,7 @@ impl Kind {
             (Self::Node, "commitlog") => Self::CommitLog,
             (Self::Node, "rocksdb" | "quarantine") => Self::Database,
             (Self::Node, "hints") => Self::Hints,
+            (Self::Node, "journal") => Self::Journal,
             (Self::Node, "snapshots") => Self::Snapshots,
             (Self::Hints, _) if is_named_by_id(path) => Self::HintsOfHost,
             (Self::Snapshots, _) if has_name(path, &["#"]) => Self::Snapshot,
@@ -77,6 +79,7 @@ impl Kind {
             Self::CommitLog => is_commit_log_file(path),
             Self::Database => is_rocksdb_file(path),
             Self::HintsOfHost => is_hint_file(path),
+            Self::Journal => is_journal_file(path),
             Self::Snapshots => is_snapshot_entry(path),
             Self::Hints | Self::Snapshot => false,
             Self::Scratch => true,

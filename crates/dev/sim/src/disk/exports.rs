@@ -85,6 +85,7 @@ impl Disk {
         target: (TableId, Epoch),
     ) -> Result<bool, EngineError> {
         let id = self.check_target(target)?;
+        self.journals.end(id);
         let Some(export) = self
             .exports
             .snapshots
@@ -107,6 +108,7 @@ impl Disk {
         partitions: Vec<PartitionData>,
     ) -> Result<(), EngineError> {
         let id = self.check_target(target)?;
+        self.journals.end(id);
         let table = self.tables.entry(id).or_default();
         for partition in partitions {
             table.apply(&Mutation::of_copy(id, target.1, partition));

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use quorate_cluster::{Level, Metadata};
 use quorate_engine::Engine;
 use quorate_lag::{GapMark, LagRequest, Wire};
-use quorate_repair::{RangeRepair, merged_ranges, repaired_part};
+use quorate_repair::{RangeRepair, RepairGoal, merged_ranges, repaired_part};
 use quorate_types::{HostId, TableId, TokenRange};
 use std::sync::Arc;
 use std::time::Duration;
@@ -196,7 +196,8 @@ impl<W: World> RepairService<W> {
             return false;
         }
         let mut left = Some(part);
-        if let Err(failure) = session.repair(&mut left, None).await {
+        let goal = RepairGoal::Gap(metadata.layout.changed);
+        if let Err(failure) = Box::pin(session.repair_for(goal, &set, &mut left, None)).await {
             tracing::warn!(%table, error = failure.message, "failed to repair a gap; bounded reads use more replicas until a retry succeeds");
         }
         self.close_gaps(table, repaired_part(part, left), marks)

@@ -13,6 +13,7 @@
 //!   data.
 
 mod corruption;
+pub(crate) mod incremental;
 mod merged_page;
 mod watermarks;
 
@@ -24,6 +25,7 @@ use crate::services::movement_progress::ProgressTracker;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use incremental::Shortcut;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
@@ -82,6 +84,15 @@ impl<W: World> RepairSession<'_, W> {
         left: &mut Option<TokenRange>,
         gc_grace_secs: Option<u32>,
     ) -> Result<u64, PeerFailure> {
+        self.repair_from(None, left, gc_grace_secs).await
+    }
+
+    async fn repair_from(
+        &self,
+        shortcut: Option<&mut Shortcut>,
+        left: &mut Option<TokenRange>,
+        gc_grace_secs: Option<u32>,
+    ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
         let me = self.comparer.context.me();
         if self.trigger != RepairTrigger::Requested
@@ -95,11 +106,15 @@ impl<W: World> RepairSession<'_, W> {
             ));
         }
         let baseline = self.exchange_watermarks(range).await?;
-        let is_unchanged =
-            self.trigger == RepairTrigger::Background && self.is_unchanged(&baseline);
+        let has_journals = shortcut.is_some();
+        let is_unchanged = !has_journals
+            && self.trigger == RepairTrigger::Background
+            && self.is_unchanged(&baseline);
         let compared = if is_unchanged {
             *left = None;
             Ok(0)
+        } else if let Some(shortcut) = shortcut {
+            Box::pin(self.compare_changes(shortcut, left)).await
         } else {
             self.compare(left).await
         };
@@ -115,7 +130,12 @@ impl<W: World> RepairSession<'_, W> {
         let done = repaired_part(range, *left);
         if let Some((done, gc_grace_secs)) = done.zip(gc_grace_secs) {
             let advanced = self
-                .advance_watermark(baseline, done, gc_grace_secs, !is_unchanged)
+                .advance_watermark(
+                    baseline,
+                    done,
+                    gc_grace_secs,
+                    !is_unchanged && !has_journals,
+                )
                 .await;
             if let Err(PeerFailure { message, .. }) = advanced {
                 tracing::info!(table = %self.table, error = message, "failed to record a completed repair; tombstones are kept until the next one");
@@ -153,7 +173,7 @@ impl<W: World> RepairSession<'_, W> {
                         *left = TokenRange::new(token.value() - 1, range.end());
                     }
                 };
-                repaired += self.repair_rows(part, on_page).await?;
+                repaired += self.repair_rows(ReadTarget::Range(part), on_page).await?;
             }
             repaired += self.repair_paxos_state(&page, read_at).await?;
             *left = page.remaining(range);
@@ -274,10 +294,11 @@ impl<W: World> RepairSession<'_, W> {
     /// Calls `on_page` with the first token that is not repaired completely.
     async fn repair_rows(
         &self,
-        range: TokenRange,
+        target: ReadTarget,
         mut on_page: impl FnMut(Token),
     ) -> Result<u64, PeerFailure> {
-        let mut command = self.command(ReadTarget::Range(range));
+        let range = target.tokens();
+        let mut command = self.command(target);
         let mut pager = RowPager::new(command.limits.reply_bytes);
         let mut repaired = 0;
         loop {

@@ -1,0 +1,143 @@
+//! Answers and sends requests about change journals, and stores this node's repair checkpoints.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use quorate_cluster::Level;
+use quorate_engine::{Engine, EngineError};
+use quorate_internode::{JournalQuery, JournalReply, PeerReply, PeerRequest};
+use quorate_repair::{Checkpoint, Checkpoints, JournalState, PAGE_TIMEOUT};
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, Epoch, HostId, TableId};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+/// The blob with the [`Checkpoints`].
+const BLOB: &str = "repair-checkpoints";
+
+/// The access to the change journals of this node and its peers.
+pub(crate) struct Journals<W: World> {
+    context: Arc<NodeContext<W>>,
+    checkpoints: Mutex<Checkpoints>,
+    /// The fence's count of losses when the journals were last ended.
+    losses: AtomicU64,
+}
+
+impl<W: World> Journals<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Self {
+        // An unreadable file only makes the next repair longer.
+        let stored = context
+            .world
+            .load_blob(BLOB)
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+        Self {
+            context: context.clone(),
+            checkpoints: Mutex::new(Checkpoints::decode(&stored)),
+            losses: AtomicU64::new(0),
+        }
+    }
+
+    /// Asks a node, which may be this one. The reply is empty below format level 5.
+    pub(crate) async fn ask(
+        &self,
+        host: HostId,
+        epoch: Epoch,
+        query: JournalQuery,
+    ) -> Result<JournalReply, PeerFailure> {
+        let context = &self.context;
+        if context.current_metadata().level < Level::JOURNALS {
+            return Ok(JournalReply::default());
+        }
+        if host == context.me() {
+            return self.answer(epoch, query).await;
+        }
+        let deadline = Deadline(context.now().after(PAGE_TIMEOUT));
+        match context
+            .ask_peer(host, PeerRequest::Journal(epoch, Box::new(query)), deadline)
+            .await
+        {
+            Ok(PeerReply::Journal(reply)) => Ok(*reply),
+            Ok(_) => Err(PeerFailure::corrupt(
+                "the replica did not answer from its change journal",
+            )),
+            Err(failure) => Err(context.name_peer_in(host, failure)),
+        }
+    }
+
+    /// Answers a request whose epoch this node has reached.
+    pub(crate) async fn answer(
+        &self,
+        epoch: Epoch,
+        query: JournalQuery,
+    ) -> Result<JournalReply, PeerFailure> {
+        self.end_after_loss().await?;
+        let mut reply = JournalReply::default();
+        match query {
+            JournalQuery::States(tables) => reply.states = self.states(epoch, tables).await?,
+            JournalQuery::Checkpoints(table, range) => {
+                reply.checkpoints = lock(&self.checkpoints).covering(table, range)
+            }
+            JournalQuery::Changes(table, range, since) => {
+                let changes = self.context.engine().changes(table, range, since).await?;
+                reply.changes = changes.filter(|_| !self.context.fence.covers(table));
+            }
+            JournalQuery::Record(checkpoints) => {
+                for checkpoint in checkpoints {
+                    self.record(checkpoint);
+                }
+            }
+        }
+        Ok(reply)
+    }
+
+    async fn states(
+        &self,
+        epoch: Epoch,
+        mut tables: Vec<TableId>,
+    ) -> Result<BTreeMap<TableId, JournalState>, EngineError> {
+        let context = &self.context;
+        let corrupt = context.engine().corrupt_tables();
+        tables.retain(|table| !corrupt.contains(table) && !context.fence.covers(*table));
+        // Take the lag first, so that the cursor follows every write that the lag accounts for.
+        let mut lags = BTreeMap::new();
+        for table in &tables {
+            lags.insert(*table, context.lag.lag_as_placed(*table, epoch));
+        }
+        let cursors = context.engine().journal_cursors(tables).await?;
+        let states = cursors.into_iter().map(|(table, cursor)| {
+            let lag = lags.get(&table).copied().flatten();
+            (table, JournalState { lag, cursor })
+        });
+        Ok(states.collect())
+    }
+
+    /// Ends the journals if this node was fenced for lost writes, which the engine cannot always detect.
+    pub(crate) async fn end_after_loss(&self) -> Result<(), EngineError> {
+        let losses = self.context.fence.losses();
+        if losses > self.losses.load(Ordering::Acquire) {
+            self.context.engine().end_journals().await?;
+            self.losses.fetch_max(losses, Ordering::AcqRel);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn record(&self, checkpoint: Checkpoint) {
+        lock(&self.checkpoints).record(checkpoint);
+    }
+
+    /// Stores the checkpoints if they have changed, and returns the number of bytes written.
+    pub(crate) async fn persist(&self) -> usize {
+        let metadata = self.context.current_metadata();
+        let encoded = lock(&self.checkpoints)
+            .encode_if_changed(|table| metadata.table_by_id(table).is_some());
+        let Some(encoded) = encoded else { return 0 };
+        let bytes = encoded.len();
+        if let Err(error) = self.context.world.persist_blob(BLOB, encoded.into()).await {
+            tracing::warn!(%error, "failed to store the repair checkpoints; after a restart, repair may read more rows");
+        }
+        bytes
+    }
+}
