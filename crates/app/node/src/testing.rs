@@ -18,8 +18,8 @@ use quorate_data::memory::MemoryTable;
 use quorate_data::partition::{PartitionEstimate, estimate_partitions};
 use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
 use quorate_engine::{
-    Engine, EngineError, Hint, HintPosition, HintSummary, Ingestion, LogPage, PurgePolicy,
-    SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
+    Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion, LogPage,
+    PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_internode::{Answered, CallError, Destination, Handler, MessageHeader, PeerRequest};
 use quorate_query::Plan;
@@ -785,6 +785,15 @@ impl Engine for TestEngine {
             swept.unwrap();
         }
         Ok(SweepReport::default())
+    }
+
+    async fn garbage(&self, table: TableId) -> Result<Vec<FileGarbage>, EngineError> {
+        let stored = lock(&self.0);
+        let file = stored
+            .tables
+            .get(&table)
+            .and_then(|rows| FileGarbage::of_memory(rows, TokenRange::FULL));
+        Ok(file.into_iter().collect())
     }
 
     async fn compact(&self, _: TableId) -> Result<(), EngineError> {

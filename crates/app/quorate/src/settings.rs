@@ -148,6 +148,7 @@ pub(crate) struct Settings {
     pub(crate) gossip_interval_ms: u64,
     pub(crate) phi_threshold: f64,
     pub(crate) sweep_interval_ms: u64,
+    pub(crate) full_sweep_interval_ms: u64,
     pub(crate) repair_interval_ms: u64,
     pub(crate) history_sample_rate: u32,
     pub(crate) log_format: String,
@@ -259,6 +260,7 @@ impl Default for Settings {
             gossip_interval_ms: millis(node.gossip_interval),
             phi_threshold: node.phi_threshold,
             sweep_interval_ms: millis(node.sweep_interval),
+            full_sweep_interval_ms: millis(node.full_sweep_interval),
             repair_interval_ms: node.repair_interval.map_or(0, millis),
             history_sample_rate: node.history_sample_rate,
             log_format: "text".to_owned(),
@@ -381,6 +383,10 @@ impl Settings {
         ensure!(
             self.gossip_interval_ms > 0,
             "gossip_interval_ms is 0, expected at least 1 ms"
+        );
+        ensure!(
+            self.full_sweep_interval_ms > 0,
+            "full_sweep_interval_ms is 0, expected at least 1 ms"
         );
         ensure!(
             self.hint_bytes_per_second > 0,
@@ -595,6 +601,7 @@ impl Settings {
             node_certificate_name: (!self.internode_tls_name.is_empty())
                 .then(|| self.internode_tls_name.clone()),
             sweep_interval: Duration::from_millis(self.sweep_interval_ms),
+            full_sweep_interval: Duration::from_millis(self.full_sweep_interval_ms),
             purge_delay: NodeConfig::default().purge_delay,
             repair_interval: (self.repair_interval_ms > 0)
                 .then(|| Duration::from_millis(self.repair_interval_ms)),

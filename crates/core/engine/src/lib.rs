@@ -1,10 +1,11 @@
 //! The storage engine interface: the [`Engine`] trait and the types in its signatures.
 //!
 //! The disk engine (`io/storage`) and the simulator's in-memory engine both implement the trait, so the node's services
-//! run the same code on either. This crate contains no storage logic.
+//! run the same code on either. Both compute their garbage statistics with [`SummaryBuilder`].
 
 mod damage;
 mod error;
+mod garbage;
 mod ingestion;
 pub mod journal;
 mod large_partition;
@@ -15,6 +16,9 @@ mod snapshots;
 
 pub use damage::{damaged_ranges, equal_parts};
 pub use error::EngineError;
+pub use garbage::{
+    Deletions, FileGarbage, GarbageSummary, Samples, Shadowed, SummaryBuilder, extend_span,
+};
 pub use ingestion::{INGESTION_BYTES, Ingestion};
 pub use large_partition::LargePartition;
 pub use latencies::{Distribution, Latencies};
@@ -230,6 +234,31 @@ pub trait Engine: Send + Sync + 'static {
         policy: PurgePolicy,
     ) -> impl Future<Output = Result<SweepReport, EngineError>> + Send;
 
+    /// Estimates the garbage in each file of a table, and in its memtables, without scanning the files.
+    fn garbage(
+        &self,
+        table: TableId,
+    ) -> impl Future<Output = Result<Vec<FileGarbage>, EngineError>> + Send;
+
+    /// Compacts a range, which frees the space of the entries that background sweeps have purged from it.
+    fn reclaim(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Verifies the checksums of a range's files at a limited rate, and treats a corrupt one as a read does. Each file
+    /// belongs to one token, so ranges that cover the ring verify every file once.
+    fn verify(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Compacts a table's files, which removes overwritten data.
     fn compact(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
@@ -415,6 +444,8 @@ pub struct PurgePolicy {
     pub purge_before_secs: u32,
     /// Decided Paxos state with a ballot before this second may be purged, if tombstones of that age may.
     pub paxos_before_secs: u32,
+    /// Whether the sweep limits its rate, and leaves the compaction to [`Engine::reclaim`].
+    pub is_background: bool,
     /// Returns whether the policy is still valid, and is called immediately before each purge. A range that starts to
     /// move during the sweep may receive rows that are older than their tombstones.
     pub is_still_valid: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -427,6 +458,7 @@ impl PurgePolicy {
             now,
             purge_before_secs: now.0,
             paxos_before_secs: now.0,
+            is_background: false,
             is_still_valid: Arc::new(|| true),
         }
     }
@@ -446,6 +478,10 @@ pub struct SweepReport {
     pub tombstones_postponed: u64,
     /// Corrupt entries, which are kept.
     pub entries_corrupt: u64,
+    /// Entries that were read a second time, while writes waited.
+    pub entries_read_again: u64,
+    /// The uncompressed size of the data that the scan found to purge.
+    pub bytes_purged: u64,
 }
 
 impl AddAssign for SweepReport {
@@ -455,6 +491,8 @@ impl AddAssign for SweepReport {
         self.entries_rewritten += other.entries_rewritten;
         self.tombstones_postponed += other.tombstones_postponed;
         self.entries_corrupt += other.entries_corrupt;
+        self.entries_read_again += other.entries_read_again;
+        self.bytes_purged += other.bytes_purged;
     }
 }
 

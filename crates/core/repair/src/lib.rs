@@ -9,7 +9,8 @@
 //!    those of rows. A [`Bisection`] narrows down corrupt blocks.
 //! 5. If all replicas took part, the [`Baseline`] yields a new watermark, which each stores in its
 //!    [`RepairWatermarks`].
-//! 6. Tombstones older than the watermark may then be purged, at the times that the [`SweepSchedule`] sets.
+//! 6. Tombstones older than the watermark may then be purged, when the [`CollectionPlanner`] or the
+//!    [`SweepSchedule`] selects their span.
 
 mod baseline;
 mod bisection;
@@ -42,5 +43,5 @@ pub use range_repair::{
     RangeRepair, RepairTotals, SessionPlan, first_part, merged_ranges, remainder, repaired_part,
 };
 pub use round::{RepairRound, idle_pause, replicated_ranges};
-pub use sweeps::{LastWrite, SweepSchedule};
+pub use sweeps::{Collection, CollectionPlanner, GarbageMap, PassStep, SweepRange, SweepSchedule};
 pub use watermarks::{RepairWatermark, RepairWatermarks, replicated_grace_secs};

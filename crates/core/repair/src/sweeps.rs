@@ -1,134 +1,172 @@
-//! Schedules tombstone GC: decides when a scan (*sweep*) of a range may find data to purge.
+//! Schedules tombstone GC.
+//!
+//! In each round, a [`GarbageMap`] locates a table's garbage, and the [`CollectionPlanner`] chooses the spans that are
+//! worth rewriting. The [`SweepSchedule`] spreads a *full pass* over a much longer period. That pass verifies every
+//! file, and sweeps the garbage that is too sparse for a collection.
 
-use quorate_engine::WriteMark;
-use quorate_types::{Monotonic, NowInSeconds, TableId, Token, TokenRange};
+mod collection;
+mod map;
+#[cfg(test)]
+mod tests;
+
+pub use collection::{Collection, CollectionPlanner};
+pub use map::{GarbageMap, SweepRange};
+
+use bytes::{Buf, BufMut};
+use quorate_engine::LargePartition;
+use quorate_types::{NowInSeconds, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use uuid::Uuid;
 
-/// A range is swept after this time even if its purge cutoff has not advanced, to remove overwritten and expired
-/// rows.
-const SWEEP_AGE_MAX: Duration = Duration::from_hours(24);
+const VERSION: u8 = 1;
+/// The time for which an overdue round waits after a start, so that the node can first confirm its clock.
+const START_DELAY: Duration = Duration::from_mins(1);
+/// Partitions that slow down reads are swept in one round of this many.
+const PARTITION_ROUNDS: u32 = 24;
+/// The number of tombstones from which a partition may slow down reads.
+const PARTITION_TOMBSTONES_MIN: u64 = 1_000;
 
-/// The write position of a range, and a time by which it had been reached.
+/// The progress of a table's full pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LastWrite {
-    mark: WriteMark,
-    seen_at: NowInSeconds,
+struct Pass {
+    /// The token after which the pass continues.
+    position: i64,
+    /// The time at which the pass was due to reach the position.
+    due_millis: u64,
 }
 
-#[derive(Debug)]
-struct Sweep {
-    at: Monotonic,
-    purge_before_secs: u32,
-    last_write: LastWrite,
+/// The next part of a table's full pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PassStep {
+    /// The tokens to verify and sweep.
+    pub tokens: TokenRange,
+    due_millis: u64,
 }
 
-/// The last sweep of each range, by table and end token.
-#[derive(Debug, Default)]
-pub struct SweepSchedule(BTreeMap<(TableId, Token), Sweep>);
+/// The part of the schedule that survives a restart.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct SweepSchedule {
+    last_round_secs: u32,
+    rounds: u32,
+    passes: BTreeMap<TableId, Pass>,
+}
 
 impl SweepSchedule {
-    /// Returns whether the purge cutoff of a range has advanced by more than a tenth of `gc_grace_seconds` since its
-    /// last sweep, or there has been no recent sweep.
-    pub fn is_due(
-        &self,
-        (table, range): (TableId, TokenRange),
-        purge_before_secs: u32,
-        gc_grace_secs: u32,
-        now: Monotonic,
-    ) -> bool {
-        self.0.get(&(table, range.end())).is_none_or(|last| {
-            purge_before_secs > last.purge_before_secs.saturating_add(gc_grace_secs / 10)
-                || now.since(last.at) >= SWEEP_AGE_MAX
-        })
-    }
-
-    /// Removes old sweeps, so that [`Self::begin`] does not skip their ranges.
-    pub fn expire(&mut self, now: Monotonic) {
-        self.0.retain(|_, last| now.since(last.at) < SWEEP_AGE_MAX);
-    }
-
-    /// Begins the sweep of a range whose write position is `mark`, and returns the value to pass to
-    /// [`Self::finish`]. Returns `None` if the last sweep could already purge all of its tombstones.
-    pub fn begin(
-        &self,
-        (table, range): (TableId, TokenRange),
-        mark: WriteMark,
-        now: impl FnOnce() -> NowInSeconds,
-    ) -> Option<LastWrite> {
-        let last = self.0.get(&(table, range.end()));
-        match last.filter(|last| last.last_write.mark == mark) {
-            Some(last) if last.last_write.seen_at.0 < last.purge_before_secs => None,
-            Some(last) => Some(last.last_write),
-            None => Some(LastWrite {
-                mark,
-                seen_at: now(),
-            }),
+    /// Returns the schedule of a node that has none stored.
+    pub fn new(now: NowInSeconds) -> Self {
+        Self {
+            last_round_secs: now.0,
+            ..Self::default()
         }
     }
 
-    /// Records a completed sweep.
-    pub fn finish(
+    /// Returns the time from the start of the node to its first round.
+    pub fn first_delay(&self, interval: Duration, now: NowInSeconds) -> Duration {
+        let elapsed = Duration::from_secs(now.0.saturating_sub(self.last_round_secs).into());
+        interval
+            .saturating_sub(elapsed)
+            .max(interval.min(START_DELAY))
+    }
+
+    /// Records the start of a round, and removes the state of dropped tables.
+    pub fn begin_round(&mut self, now: NowInSeconds, exists: impl Fn(TableId) -> bool) {
+        self.last_round_secs = now.0;
+        self.rounds = self.rounds.wrapping_add(1);
+        self.passes.retain(|table, _| exists(*table));
+    }
+
+    /// Returns the partitions to sweep in this round because reads step over many tombstones in them, however small
+    /// their share of the table.
+    pub fn due_partitions(&self, measured: impl FnOnce() -> Vec<LargePartition>) -> Vec<Token> {
+        if !self.rounds.is_multiple_of(PARTITION_ROUNDS) {
+            return Vec::new();
+        }
+        measured()
+            .iter()
+            .filter(|partition| {
+                partition.tombstones >= PARTITION_TOMBSTONES_MIN.max(partition.rows)
+            })
+            .map(|partition| partition.token)
+            .collect()
+    }
+
+    /// Returns the next step of a table's full pass if it is due. Each span has an equal part of `period`.
+    pub fn due_step(
         &mut self,
-        (table, range): (TableId, TokenRange),
-        last_write: LastWrite,
-        purge_before_secs: u32,
-        at: Monotonic,
-    ) {
-        let sweep = Sweep {
-            at,
-            purge_before_secs,
-            last_write,
+        table: TableId,
+        map: &GarbageMap,
+        period: Duration,
+        now: NowInSeconds,
+    ) -> Option<PassStep> {
+        let now_millis = u64::from(now.0) * 1_000;
+        let period_millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
+        let pass = self.passes.entry(table).or_insert(Pass {
+            position: i64::MIN,
+            due_millis: now_millis,
+        });
+        // After an outage or a clock jump, at most one pass is made up for, and none is postponed.
+        pass.due_millis = pass
+            .due_millis
+            .clamp(now_millis.saturating_sub(period_millis), now_millis);
+        let span = map
+            .spans
+            .iter()
+            .find(|span| span.tokens.end().value() > pass.position)?;
+        let tokens = TokenRange::new(pass.position, span.tokens.end())?;
+        let share = tokens.fraction() / span.tokens.fraction() / map.spans.len() as f64;
+        let due_millis = pass
+            .due_millis
+            .saturating_add((period_millis as f64 * share).ceil() as u64);
+        (due_millis <= now_millis).then_some(PassStep { tokens, due_millis })
+    }
+
+    /// Records that a step has been carried out.
+    pub fn finish_step(&mut self, table: TableId, step: PassStep) {
+        let end = step.tokens.end();
+        let position = if end == Token::MAX {
+            i64::MIN
+        } else {
+            end.value()
         };
-        self.0.insert((table, range.end()), sweep);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{TABLE, mark};
-
-    const RANGE: (TableId, TokenRange) = (TABLE, TokenRange::FULL);
-
-    /// Sweeps after this number of writes unless the schedule skips it. Returns whether it did.
-    fn sweep(
-        schedule: &mut SweepSchedule,
-        writes: u64,
-        now_secs: u32,
-        purge_before_secs: u32,
-    ) -> bool {
-        let Some(last_write) = schedule.begin(RANGE, mark(1, writes), || NowInSeconds(now_secs))
-        else {
-            return false;
-        };
-        schedule.finish(RANGE, last_write, purge_before_secs, Monotonic(0));
-        true
-    }
-
-    #[test]
-    fn range_is_due_when_its_cutoff_has_advanced_or_after_a_day() {
-        let mut schedule = SweepSchedule::default();
-        assert!(schedule.is_due(RANGE, 0, 100, Monotonic(0)));
-        sweep(&mut schedule, 1, 600, 500);
-        assert!(!schedule.is_due(RANGE, 510, 100, Monotonic(0)));
-        assert!(schedule.is_due(RANGE, 511, 100, Monotonic(0)));
-        assert!(schedule.is_due(RANGE, 500, 100, Monotonic(0).after(SWEEP_AGE_MAX)));
-    }
-
-    #[test]
-    fn unwritten_range_is_skipped_once_the_cutoff_has_passed_its_last_write() {
-        let mut schedule = SweepSchedule::default();
-        assert!(sweep(&mut schedule, 1, 600, 500));
-        assert!(sweep(&mut schedule, 1, 700, 600));
-        assert!(sweep(&mut schedule, 1, 701, 601));
-        assert!(!sweep(&mut schedule, 1, 900, 800));
-        assert!(
-            schedule
-                .begin(RANGE, mark(1, 2), || NowInSeconds(900))
-                .is_some()
+        self.passes.insert(
+            table,
+            Pass {
+                position,
+                due_millis: step.due_millis,
+            },
         );
-        schedule.expire(Monotonic(0).after(SWEEP_AGE_MAX));
-        assert!(sweep(&mut schedule, 1, 900, 800));
+    }
+
+    /// Returns the stored form, which `docs/formats/garbage-summary.md` describes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![VERSION];
+        out.put_u32(self.last_round_secs);
+        out.put_u32(self.rounds);
+        for (table, pass) in &self.passes {
+            out.put_u128(table.0.as_u128());
+            out.put_i64(pass.position);
+            out.put_u64(pass.due_millis);
+        }
+        out
+    }
+
+    /// Decodes the result of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut input = bytes.strip_prefix(&[VERSION])?;
+        let mut schedule = Self {
+            last_round_secs: input.try_get_u32().ok()?,
+            rounds: input.try_get_u32().ok()?,
+            passes: BTreeMap::new(),
+        };
+        while !input.is_empty() {
+            let table = TableId(Uuid::from_u128(input.try_get_u128().ok()?));
+            let pass = Pass {
+                position: input.try_get_i64().ok()?,
+                due_millis: input.try_get_u64().ok()?,
+            };
+            schedule.passes.insert(table, pass);
+        }
+        Some(schedule)
     }
 }

@@ -508,6 +508,7 @@ impl Cluster {
             },
             mutation_bytes_max: 1 << 20,
             sweep_interval: plan.sweep_interval,
+            full_sweep_interval: plan.sweep_interval * 3,
             repair_interval: plan.repair_interval,
             // Longer than any read takes, including the write of its read repair on a slow disk.
             purge_delay: plan.request_timeout * 2 + Duration::from_secs(4),

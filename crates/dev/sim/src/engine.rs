@@ -28,8 +28,8 @@ use quorate_data::partition::{PartitionEstimate, ReadError};
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::{
-    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, Ingestion, LogPage,
-    PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
+    DiskAdmission, Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion,
+    LogPage, PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
@@ -598,6 +598,28 @@ impl Engine for SimEngine {
         counters.sweeps += 1;
         counters.swept_entries += sweep.entries_purged();
         Ok(sweep)
+    }
+
+    /// Presents each quarter of the ring as a huge file, so that tombstone GC schedules the quarters separately.
+    async fn garbage(&self, table: TableId) -> Result<Vec<FileGarbage>, EngineError> {
+        let disk = lock(&self.0.disk);
+        let rows = disk
+            .tables
+            .get(&table)
+            .ok_or(EngineError::UnknownTable(table))?;
+        let files = (-2..2_i64).filter_map(|quarter| {
+            let start = quarter << 62;
+            let range = TokenRange::new(start, Token::new(start.saturating_add(1 << 62)))?;
+            Some(FileGarbage {
+                bytes_on_disk: 1 << 40,
+                ..FileGarbage::of_memory(rows, range)?
+            })
+        });
+        Ok(files.collect())
+    }
+
+    async fn verify(&self, table: TableId, range: TokenRange) -> Result<(), EngineError> {
+        lock(&self.0.disk).check_readable(table, range)
     }
 
     async fn compact(&self, _: TableId) -> Result<(), EngineError> {

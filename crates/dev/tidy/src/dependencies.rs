@@ -135,6 +135,8 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-engine",
             "quorate-commitlog",
             "quorate-random",
+            // Its tests count the work of the real schedule of tombstone GC.
+            "quorate-repair",
         ],
     ),
     (

@@ -32,9 +32,9 @@ use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::{
-    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, Ingestion,
-    LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot, SweepReport,
-    TableStats, WriteMark,
+    DiskAdmission, Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
+    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
+    SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
@@ -595,6 +595,35 @@ impl Engine for DiskEngine {
         self.on_thread("sweep", move |inner| {
             let table = inner.state.table(table)?;
             sweep::sweep(&inner.state, &inner.writer, &table, &policy, range)
+        })
+    }
+
+    fn garbage(
+        &self,
+        table: TableId,
+    ) -> impl Future<Output = Result<Vec<FileGarbage>, EngineError>> + Send {
+        self.on_thread("sweep", move |inner| {
+            sweep::survey(&inner.state, &*inner.state.table(table)?)
+        })
+    }
+
+    fn reclaim(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("sweep", move |inner| {
+            sweep::reclaim(&inner.state, &*inner.state.table(table)?, range)
+        })
+    }
+
+    fn verify(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("verify", move |inner| {
+            sweep::verify(&inner.state, &*inner.state.table(table)?, range)
         })
     }
 

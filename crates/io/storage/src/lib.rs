@@ -19,7 +19,7 @@
 //!   the commit log's writer thread.
 //! * **E4** Rows are stored as merge operands, except that a row which merging would leave unchanged
 //!   (`quorate_data::reconcile::Versions`) is put. Otherwise only sweeps, `operands` and `corruption` put or delete, after reading
-//!   the whole history of the key within a commit batch. Index entries are not rows: they are put and deleted (`index`).
+//!   the whole history of the key, with no write to it in between. Index entries are not rows: they are put and deleted (`index`).
 //! * **E10** A logged write is applied, however long it must wait for disk space, or the engine stops. If it were
 //!   rejected, the node could report a write as absent and then replay it at the next start.
 
@@ -38,6 +38,8 @@ mod engine;
 mod error;
 mod export;
 mod file_removal;
+mod garbage_cache;
+mod garbage_property;
 mod health;
 mod hints;
 mod index;
@@ -51,6 +53,7 @@ mod memtable_filters;
 mod open;
 mod operands;
 pub mod ownership;
+mod pacer;
 mod pairs;
 mod partition_sampler;
 mod read;

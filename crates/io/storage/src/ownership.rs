@@ -34,6 +34,7 @@ pub const BLOBS: &[&str] = &[
     "repaired",
     "restore",
     "run-clocks",
+    "sweeps",
 ];
 
 /// A directory that the engine fills.

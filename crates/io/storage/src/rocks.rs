@@ -164,7 +164,7 @@ impl Shared {
 
     /// The options that a column family shares with the files that are built for it.
     fn table_options(&self, schema: Option<&TableSchema>) -> Options {
-        let mut options = Options::default();
+        let mut options = crate::garbage_property::options();
         options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size(self.memtable_bytes);

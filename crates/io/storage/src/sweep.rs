@@ -2,12 +2,13 @@
 //!
 //! This module scans the entries and orders the removal of tombstones; `quorate_data::reconcile` determines which data
 //! is dead. A sweep proceeds in legs. In each leg it scans a snapshot on its own thread and only collects candidates.
-//! The writer thread then reads each candidate again and purges it, with no write in between. The sweep's puts and
+//! The writer thread then purges each candidate, after reading it again if it has been written since.
+//! The sweep's puts and
 //! deletes are therefore newer than everything they replace and older than all later writes, so RocksDB's sequence
 //! number rules cannot revive the data that they hide. See `docs/decisions/0002-tombstone-gc-through-the-writer.md`.
 //!
 //! ```text
-//!   leg:  watch writes ─▶ snapshot ─▶ scan partitions ─▶ candidates ─▶ writer: read, decide, write
+//!   leg:  watch writes ─▶ snapshot ─▶ scan partitions ─▶ candidates ─▶ writer: check, write
 //!           ▲                                                            │
 //!           └──────────────── some 10,000 entries later ◀────────────────┘
 //! ```
@@ -20,10 +21,16 @@
 //!   purged once the caller revokes the policy.
 
 mod chunk;
+mod files;
+mod reclaim;
 mod scan;
+mod survey;
 
 #[cfg(test)]
 pub(crate) use chunk::SweepChunk;
+pub(crate) use files::verify;
+pub(crate) use reclaim::reclaim;
+pub(crate) use survey::survey;
 
 use crate::apply::ApplySink;
 use crate::state::State;
@@ -44,7 +51,7 @@ fn purge_before(policy: &PurgePolicy, schema: &TableSchema) -> u32 {
     policy.purge_before_secs.min(allowed)
 }
 
-/// Sweeps a range of a table and reclaims the disk space. Blocks until it is done.
+/// Sweeps a range of a table and, except in the background, reclaims the disk space. Blocks until it is done.
 pub(crate) fn sweep(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -57,7 +64,7 @@ pub(crate) fn sweep(
         .disk_admission()
         .check(DiskAdmission::Deletions)?;
     let report = sweep_entries(state, writer, table, policy, range)?;
-    if report.entries_purged() > 0 {
+    if report.entries_purged() > 0 && !policy.is_background {
         compact_range(state, table, Some(range))?;
     }
     Ok(report)
@@ -104,6 +111,21 @@ pub(crate) fn compact_range(
     range: Option<TokenRange>,
 ) -> Result<(), EngineError> {
     state.flush(table)?;
+    // Otherwise RocksDB may move a file to the bottom level unchanged, with its deletes and its old compression.
+    run_compaction(
+        state,
+        table,
+        range,
+        BottommostLevelCompaction::ForceOptimized,
+    )
+}
+
+fn run_compaction(
+    state: &State,
+    table: &Table,
+    range: Option<TokenRange>,
+    bottom: BottommostLevelCompaction,
+) -> Result<(), EngineError> {
     let Some(family) = table.handle(&state.db) else {
         return Ok(());
     };
@@ -117,8 +139,7 @@ pub(crate) fn compact_range(
     let mut options = CompactOptions::default();
     // Allow other compactions to run concurrently.
     options.set_exclusive_manual_compaction(false);
-    // Otherwise RocksDB may move a file to the bottom level unchanged, with its deletes and its old compression.
-    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    options.set_bottommost_level_compaction(bottom);
     // RocksDB's C API reports the result only to the listener.
     let failures = &state.health.compaction_failures;
     lock(failures).remove(&table.id);

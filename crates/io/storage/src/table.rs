@@ -3,6 +3,7 @@
 //! A truncation replaces the column family, so access to its handle is synchronized here.
 
 use crate::damage::Damage;
+use crate::garbage_cache::GarbageCache;
 use crate::index_set::{CleanupQueue, Indexes};
 use crate::journal::TableJournal;
 use crate::large_partitions::LargePartitions;
@@ -47,6 +48,9 @@ pub(crate) struct Table {
     skip_index: Mutex<SkipIndex>,
     /// The skip index version of the last change that reads can see.
     visible_version: AtomicU64,
+    /// The number of calls of [`Table::change_any_keys`].
+    bulk_changes: AtomicU64,
+    pub(crate) garbage: Mutex<GarbageCache>,
     /// The segment of the oldest unflushed record. Written only in commit batches.
     pub(crate) dirty_segment: AtomicU64,
     pub(crate) counters: Counters,
@@ -112,6 +116,8 @@ impl Table {
             versions: Mutex::new(AllVersions::NONE),
             skip_index: Mutex::default(),
             visible_version: AtomicU64::new(0),
+            bulk_changes: AtomicU64::new(0),
+            garbage: Mutex::default(),
             dirty_segment: AtomicU64::new(CLEAN),
             counters: Counters::default(),
             queue_share: QueueShare::default(),
@@ -194,10 +200,16 @@ impl Table {
         }
     }
 
+    /// Returns a number that changes when entries are cleared or ingested.
+    pub(crate) fn bulk_changes(&self) -> u64 {
+        self.bulk_changes.load(Acquire)
+    }
+
     /// Runs a change whose keys are noted neither in the skip index nor in the change journal.
     pub(crate) fn change_any_keys<R>(&self, change: impl FnOnce() -> R) -> R {
         self.journal.end(self.id);
         self.skip_index().reset();
+        self.bulk_changes.fetch_add(1, AcqRel);
         self.non_row_sequence.fetch_or(1, AcqRel);
         let result = change();
         self.publish_changes();

@@ -85,8 +85,10 @@ pub struct NodeConfig {
     /// A name for which node certificates, and no other certificates of their CA, are valid. `None` means
     /// that the CA issues server certificates only to nodes.
     pub node_certificate_name: Option<String>,
-    /// The interval between tombstone GC scans.
+    /// The interval between the rounds of tombstone GC.
     pub sweep_interval: Duration,
+    /// The period in which tombstone GC verifies and sweeps all data once.
+    pub full_sweep_interval: Duration,
     /// How long a tombstone is kept after all replicas are known to have it, so that earlier reads can
     /// finish.
     pub purge_delay: Duration,
@@ -197,6 +199,7 @@ impl Default for NodeConfig {
             overflow_memory_bytes: 256 << 20,
             node_certificate_name: None,
             sweep_interval: Duration::from_hours(1),
+            full_sweep_interval: Duration::from_hours(30 * 24),
             purge_delay: Duration::from_mins(1),
             repair_interval: Some(duration(Setting::RepairInterval)),
             live: BTreeMap::new(),

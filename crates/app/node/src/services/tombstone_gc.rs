@@ -1,12 +1,13 @@
-//! Tombstone GC: scans (*sweeps*) each range that may contain purgeable data, and removes that data from disk.
-//! [`SweepSchedule`] decides when.
+//! Tombstone GC: scans (*sweeps*) ranges for purgeable data, and removes that data from disk. A manual compaction sweeps
+//! a whole table, whereas the automatic `rounds` choose the parts that have garbage.
+
+mod rounds;
 
 use crate::World;
 use crate::context::NodeContext;
 use crate::replica::LocalReplica;
-use quorate_cluster::{TableSchema, is_system_keyspace, system_tables};
+use quorate_cluster::{TableSchema, is_system_keyspace};
 use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport};
-use quorate_repair::SweepSchedule;
 use quorate_types::TokenRange;
 use std::sync::Arc;
 
@@ -56,14 +57,19 @@ impl<W: World> TombstoneGc<W> {
             .collect()
     }
 
-    async fn sweep_range(
+    fn is_paused_by_backup(&self, table: &TableSchema) -> bool {
+        !is_system_keyspace(&table.keyspace) && self.context.peek().backups.holds_tombstones()
+    }
+
+    fn policy(
         self: &Arc<Self>,
         table: &Arc<TableSchema>,
         range: TokenRange,
         purge_before_secs: u32,
-    ) -> Result<SweepReport, EngineError> {
+    ) -> PurgePolicy {
         let (service, of) = (self.clone(), Arc::clone(table));
-        let policy = PurgePolicy {
+        PurgePolicy {
+            is_background: false,
             now: self.context.clock.expiry_time(),
             purge_before_secs,
             paxos_before_secs: self
@@ -75,8 +81,7 @@ impl<W: World> TombstoneGc<W> {
                 (is_system_keyspace(&of.keyspace) || !metadata.backups.holds_tombstones())
                     && service.replica.purge_before(&metadata, &of, range) >= purge_before_secs
             }),
-        };
-        self.context.engine().sweep(table.id, range, policy).await
+        }
     }
 
     /// Persists the purge cutoffs before tombstones are purged. Otherwise a late write could resurrect their
@@ -125,7 +130,10 @@ impl<W: World> TombstoneGc<W> {
         // RocksDB reports no progress and cannot be interrupted, so the compaction counts as one last step.
         let steps = ranges.len() + 1;
         for (done, (range, cutoff)) in ranges.into_iter().enumerate() {
-            let swept = task.unless_cancelled(self.sweep_range(table, range, cutoff));
+            let policy = self.policy(table, range, cutoff);
+            let swept = task.unless_cancelled(async {
+                self.context.engine().sweep(table.id, range, policy).await
+            });
             report.sweep += swept.await.unwrap_or(Err(EngineError::Cancelled))?;
             task.set_fraction((done + 1) as f64 / steps as f64);
         }
@@ -134,73 +142,8 @@ impl<W: World> TombstoneGc<W> {
         Ok(report)
     }
 
-    /// Sweeps a range, unless the last sweep could already purge all of its tombstones.
-    async fn sweep_again(
-        self: &Arc<Self>,
-        table: &Arc<TableSchema>,
-        range: TokenRange,
-        purge_before_secs: u32,
-        schedule: &mut SweepSchedule,
-    ) -> Result<(), EngineError> {
-        let mark = self.context.engine().write_mark(table.id, range).await?;
-        if let Some(last_write) =
-            schedule.begin((table.id, range), mark, || self.context.clock.expiry_time())
-        {
-            let _task = self.context.tasks.begin(
-                "tombstone_gc",
-                Some(table),
-                self.context.clock.unix_millis(),
-            );
-            self.sweep_range(table, range, purge_before_secs).await?;
-            // A backup may have stopped the sweep.
-            if !self.context.current_metadata().backups.holds_tombstones() {
-                schedule.finish(
-                    (table.id, range),
-                    last_write,
-                    purge_before_secs,
-                    self.context.now(),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Sweeps the ranges that are due at each interval, until the node stops.
+    /// Runs a round of tombstone GC at each interval, until the node stops.
     pub(crate) async fn sweep_rounds(self: Arc<Self>) {
-        let context = &self.context;
-        let mut schedule = SweepSchedule::default();
-        loop {
-            context.world.sleep(context.config.sweep_interval).await;
-            let now = context.now();
-            let mut due = Vec::new();
-            for table in [context.tables("", ""), system_tables()].concat() {
-                let gc_grace_secs = table.options.gc_grace_secs();
-                for (range, cutoff) in self.sweepable(&table) {
-                    if schedule.is_due((table.id, range), cutoff, gc_grace_secs, now) {
-                        due.push((table.clone(), range, cutoff));
-                    }
-                }
-            }
-            // This comes after reading the clock for the purge times, so that no jump can fall in between.
-            if context.clock.purge_time().is_none() {
-                continue;
-            }
-            let written = self.persist_cutoffs(
-                due.iter()
-                    .map(|(table, range, _)| (table, *range))
-                    .collect(),
-            );
-            if let Err(failure) = written.await {
-                tracing::error!(%failure, "skipping tombstone GC: failed to store the repair times that it depends on");
-                continue;
-            }
-            schedule.expire(now);
-            for (table, range, purge_before_secs) in due {
-                let swept = self.sweep_again(&table, range, purge_before_secs, &mut schedule);
-                if let Err(failure) = swept.await {
-                    tracing::error!(table = table.full_name(), %failure, "tombstone GC failed; will retry");
-                }
-            }
-        }
+        rounds::Rounds::load(self).run().await;
     }
 }

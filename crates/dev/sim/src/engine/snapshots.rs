@@ -50,6 +50,7 @@ impl SimEngine {
                 now: NowInSeconds(0),
                 purge_before_secs: u32::MAX,
                 paxos_before_secs: 0,
+                is_background: false,
                 is_still_valid: Arc::new(|| true),
             };
             self.sweep(target.0, TokenRange::FULL, policy).await?;

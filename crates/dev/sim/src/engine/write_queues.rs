@@ -160,10 +160,12 @@ impl Effect {
                 disk.check_readable(id, range)?;
                 let table = disk.tables.get_mut(&id);
                 let table = table.ok_or(EngineError::UnknownTable(id))?;
+                let bytes_before = table.bytes();
                 table.purge_paxos_states(range, policy.paxos_before_secs);
                 let swept = table.sweep(range, policy.now, policy.purge_before_secs);
                 let swept = swept.map_err(|corruption| EngineError::Io(corruption.to_string()))?;
                 let mut report = lock(&report);
+                report.bytes_purged = bytes_before.saturating_sub(table.bytes());
                 report.entries_read = swept.read;
                 report.entries_dropped = swept.purged;
                 disk.flush(Some(id));

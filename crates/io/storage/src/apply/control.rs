@@ -12,7 +12,7 @@ use crate::truncation::truncate;
 use crate::truncation_file::Truncation;
 use quorate_commitlog::{CommitLog, LogPosition, LogWriter};
 use quorate_engine::EngineError;
-use quorate_types::Epoch;
+use quorate_types::{Epoch, TokenRange};
 use rocksdb::WriteOptions;
 use std::sync::mpsc;
 use std::thread;
@@ -56,10 +56,10 @@ impl Control {
 }
 
 impl WriterContext<'_> {
-    /// Starts tracking the written partitions of a table for a sweep (tombstone GC). Returns the table's
+    /// Starts tracking the written partitions of a range for a sweep (tombstone GC). Returns the table's
     /// generation (its truncation count).
-    pub(crate) fn watch_writes(&mut self, table: &Table) -> u64 {
-        *self.watch = Some(SweepWatch::new(table.id));
+    pub(crate) fn watch_writes(&mut self, table: &Table, range: TokenRange) -> u64 {
+        *self.watch = Some(SweepWatch::new(table, range));
         table.generation()
     }
 

@@ -20,6 +20,7 @@ mod crash;
 mod damage;
 mod dropping;
 mod failures;
+mod garbage;
 mod indexes;
 mod large_partitions;
 mod log_hold;

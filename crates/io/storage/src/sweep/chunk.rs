@@ -1,7 +1,8 @@
-//! The writer thread's part of a sweep: reads the candidates again, and drops or rewrites them.
+//! The writer thread's part of a sweep: drops or rewrites the candidates.
 
 use crate::apply::WriterContext;
 use crate::error;
+use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
 use quorate_data::paxos_state::is_purgeable;
 use quorate_data::reconcile::SweepVerdict;
@@ -18,6 +19,8 @@ pub(crate) struct Candidate {
     /// one sweep runs at a time.
     pub(crate) covering: Option<Tombstone>,
     pub(crate) what: CandidateKind,
+    /// The scan's verdict, which holds until the entry is written. Without one, the entry is read again.
+    pub(crate) verdict: Option<SweepVerdict>,
 }
 
 /// The kind of a candidate entry.
@@ -68,6 +71,7 @@ pub(crate) struct SweepCounts {
     pub(crate) rewritten: u64,
     pub(crate) postponed: u64,
     pub(crate) corrupt: u64,
+    pub(crate) read_again: u64,
     /// Whether nothing was done, because the table was truncated or dropped or the purge policy was revoked.
     pub(crate) is_cancelled: bool,
 }
@@ -86,7 +90,25 @@ impl SweepChunk {
             return Ok(counts);
         };
         let mut batch = WriteBatch::default();
+        let mut stage = |key: &[u8], verdict: &SweepVerdict| match verdict {
+            SweepVerdict::Keep => {}
+            SweepVerdict::Rewrite(fragment) => {
+                batch.put_cf(&family, key, fragment);
+                counts.rewritten += 1;
+            }
+            SweepVerdict::Drop => {
+                batch.delete_cf(&family, key);
+                counts.dropped += 1;
+            }
+        };
         for candidate in &self.candidates {
+            if let Some(verdict) = &candidate.verdict
+                && watch.is_some_and(|watch| self.is_current(candidate, watch))
+            {
+                stage(&candidate.key, verdict);
+                continue;
+            }
+            counts.read_again += 1;
             let stored = state
                 .db
                 .get_pinned_cf(&family, &candidate.key)
@@ -108,15 +130,7 @@ impl SweepChunk {
                 continue;
             }
             match self.decide(candidate, &stored, oldest_write.is_some()) {
-                Ok(SweepVerdict::Keep) => {}
-                Ok(SweepVerdict::Rewrite(fragment)) => {
-                    batch.put_cf(&family, &candidate.key, &fragment);
-                    counts.rewritten += 1;
-                }
-                Ok(SweepVerdict::Drop) => {
-                    batch.delete_cf(&family, &candidate.key);
-                    counts.dropped += 1;
-                }
+                Ok(verdict) => stage(&candidate.key, &verdict),
                 Err(_) => counts.corrupt += 1,
             }
         }
@@ -129,6 +143,17 @@ impl SweepChunk {
             self.table.publish_changes();
         }
         Ok(counts)
+    }
+
+    /// Returns whether nothing has happened since the scan that could change its verdict.
+    fn is_current(&self, candidate: &Candidate, watch: &SweepWatch) -> bool {
+        // E5: these tombstones also depend on the other entries of their partition.
+        let covers_others = matches!(
+            candidate.what,
+            CandidateKind::RangeTombstone | CandidateKind::Header { .. }
+        );
+        watch.is_unchanged(&self.table, &candidate.key)
+            && (!covers_others || watch.oldest_write(self.table.id, &candidate.key).is_none())
     }
 
     fn decide(
@@ -181,6 +206,14 @@ fn without_mark(stored: &[u8], verdict: SweepVerdict) -> Result<SweepVerdict, Co
 
 #[cfg(test)]
 impl SweepChunk {
+    /// A chunk that would replace one row.
+    pub(crate) fn of_row(table: &Arc<Table>, key: Vec<u8>, row: &Row) -> Self {
+        let mut chunk = Self::of_header(table, table.generation(), key);
+        chunk.candidates[0].what = CandidateKind::Row;
+        chunk.candidates[0].verdict = Some(SweepVerdict::Rewrite(row.encode()));
+        chunk
+    }
+
     /// A chunk that would purge one header.
     pub(crate) fn of_header(table: &Arc<Table>, generation: u64, key: Vec<u8>) -> Self {
         Self {
@@ -191,6 +224,7 @@ impl SweepChunk {
                 key,
                 covering: None,
                 what: CandidateKind::Header { clear_mark: false },
+                verdict: Some(SweepVerdict::Drop),
             }],
         }
     }

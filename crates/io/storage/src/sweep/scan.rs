@@ -6,6 +6,7 @@ use super::SweepReport;
 use super::chunk::{Candidate, CandidateKind, SweepChunk};
 use crate::apply::{ApplySink, Control, WriterContext, run_on_writer, submit_control};
 use crate::large_partitions::Meter;
+use crate::pacer::Pacer;
 use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::state::State;
 use crate::table::Table;
@@ -22,7 +23,9 @@ use std::sync::Arc;
 /// The number of entries to read from one snapshot. A leg ends after the partition in which it reaches this number.
 const LEG_ENTRIES: u64 = 16_384;
 /// The number of candidates in one control operation, which then takes well under a millisecond.
-const CHUNK_ENTRIES: usize = 128;
+const CHUNK_ENTRIES: usize = 256;
+/// The bytes to read between two pauses. This also bounds the rewritten rows that wait in memory.
+const STEP_BYTES: usize = 1 << 20;
 
 /// Sweeps all entries of a range.
 pub(super) fn scan(
@@ -38,6 +41,9 @@ pub(super) fn scan(
         writer,
         table,
         policy,
+        range,
+        pacer: Pacer::new(&state.health),
+        step_bytes: 0,
         generation: 0,
         candidates: Vec::new(),
         is_cancelled: false,
@@ -70,6 +76,10 @@ struct Sweeper<'a> {
     writer: &'a LogWriter<ApplySink>,
     table: Arc<Table>,
     policy: PurgePolicy,
+    range: TokenRange,
+    pacer: Pacer<'a>,
+    /// The bytes read since the last pause.
+    step_bytes: usize,
     generation: u64,
     candidates: Vec<Candidate>,
     is_cancelled: bool,
@@ -92,14 +102,14 @@ struct PartitionScan {
 
 struct HeaderScan {
     key: Vec<u8>,
-    purgeable: bool,
+    verdict: SweepVerdict,
     has_mark: bool,
 }
 
 struct RangeScan {
     key: Vec<u8>,
     range: (Slice, Tombstone),
-    purgeable: bool,
+    verdict: SweepVerdict,
 }
 
 impl Sweeper<'_> {
@@ -131,7 +141,14 @@ impl Sweeper<'_> {
             self.report.entries_read += 1;
             self.meter.add(key, fragment);
             self.entry(&mut partition, key, fragment);
-            if self.candidates.len() >= CHUNK_ENTRIES {
+            self.step_bytes += key.len() + fragment.len();
+            if self.step_bytes >= STEP_BYTES {
+                self.step_bytes = 0;
+                self.send()?;
+                if self.policy.is_background {
+                    self.pacer.pause()?;
+                }
+            } else if self.candidates.len() >= CHUNK_ENTRIES {
                 self.send()?;
             }
             if self.is_cancelled {
@@ -148,8 +165,9 @@ impl Sweeper<'_> {
 
     fn watch(&mut self) -> Result<(), EngineError> {
         let table = Arc::clone(&self.table);
+        let range = self.range;
         self.generation = run_on_writer(self.state, self.writer, move |context| {
-            Ok(context.watch_writes(&table))
+            Ok(context.watch_writes(&table, range))
         })?;
         Ok(())
     }
@@ -169,6 +187,7 @@ impl Sweeper<'_> {
             self.report.entries_rewritten += counts.rewritten;
             self.report.tombstones_postponed += counts.postponed;
             self.report.entries_corrupt += counts.corrupt;
+            self.report.entries_read_again += counts.read_again;
             self.is_cancelled |= counts.is_cancelled;
         }
         Ok(())
@@ -205,10 +224,12 @@ impl Sweeper<'_> {
             }
             Some(EntryKind::PaxosState) => {
                 if is_purgeable(fragment, self.policy.paxos_before_secs) {
+                    self.count_purged(key, fragment, &SweepVerdict::Drop);
                     self.candidates.push(Candidate {
                         key: key.to_vec(),
                         covering: None,
                         what: CandidateKind::PaxosState,
+                        verdict: Some(SweepVerdict::Drop),
                     });
                 }
                 Ok(())
@@ -226,19 +247,30 @@ impl Sweeper<'_> {
         tracing::warn!(table = %self.table.id, error = what, "tombstone GC is skipping a corrupt entry");
     }
 
-    fn verdict(&self, fragment: &[u8], covering: Option<Tombstone>) -> Result<bool, String> {
-        reconcile::sweep(
-            fragment,
-            covering,
-            self.policy.now,
-            self.policy.purge_before_secs,
-        )
-        .map(|verdict| verdict != SweepVerdict::Keep)
-        .map_err(|error| error.to_string())
+    fn verdict(
+        &mut self,
+        key: &[u8],
+        fragment: &[u8],
+        covering: Option<Tombstone>,
+        purge_before_secs: u32,
+    ) -> Result<SweepVerdict, String> {
+        let verdict = reconcile::sweep(fragment, covering, self.policy.now, purge_before_secs)
+            .map_err(|error| error.to_string())?;
+        self.count_purged(key, fragment, &verdict);
+        Ok(verdict)
+    }
+
+    fn count_purged(&mut self, key: &[u8], fragment: &[u8], verdict: &SweepVerdict) {
+        let bytes = match verdict {
+            SweepVerdict::Keep => 0,
+            SweepVerdict::Rewrite(rest) => fragment.len().saturating_sub(rest.len()),
+            SweepVerdict::Drop => key.len() + fragment.len(),
+        };
+        self.report.bytes_purged += bytes as u64;
     }
 
     fn header(
-        &self,
+        &mut self,
         partition: &mut PartitionScan,
         key: &[u8],
         fragment: &[u8],
@@ -247,7 +279,7 @@ impl Sweeper<'_> {
         partition.deletion = header.deletion;
         partition.header = Some(HeaderScan {
             key: key.to_vec(),
-            purgeable: self.verdict(fragment, None)?,
+            verdict: self.verdict(key, fragment, None, self.policy.purge_before_secs)?,
             has_mark: header.has_range_tombstones,
         });
         Ok(())
@@ -269,6 +301,7 @@ impl Sweeper<'_> {
                 key,
                 covering: Some(covering),
                 what: CandidateKind::Superseded,
+                verdict: None,
             });
         };
         if let Some(last) = partition
@@ -286,9 +319,14 @@ impl Sweeper<'_> {
             remove(last.key, tombstone);
         }
         partition.ranges.push(RangeScan {
+            verdict: self.verdict(
+                &key,
+                fragment,
+                partition.deletion,
+                self.policy.purge_before_secs,
+            )?,
             key,
             range,
-            purgeable: self.verdict(fragment, partition.deletion)?,
         });
         Ok(())
     }
@@ -301,12 +339,13 @@ impl Sweeper<'_> {
         what: CandidateKind,
     ) -> Result<(), String> {
         let purge_before_secs = what.purge_before_secs(self.policy.purge_before_secs);
-        let verdict = reconcile::sweep(fragment, covering, self.policy.now, purge_before_secs);
-        if verdict.map_err(|error| error.to_string())? != SweepVerdict::Keep {
+        let verdict = self.verdict(key, fragment, covering, purge_before_secs)?;
+        if verdict != SweepVerdict::Keep {
             self.candidates.push(Candidate {
                 key: key.to_vec(),
                 covering,
                 what,
+                verdict: Some(verdict),
             });
         }
         Ok(())
@@ -314,14 +353,18 @@ impl Sweeper<'_> {
 
     /// Adds the partition's range tombstones and header as candidates, after all its other entries (**E5**).
     fn finish(&mut self, partition: PartitionScan) {
-        let purgeable = partition.ranges.iter().filter(|range| range.purgeable);
+        let purgeable = partition
+            .ranges
+            .iter()
+            .filter(|range| range.verdict != SweepVerdict::Keep);
         let all_ranges_go = purgeable.clone().count() == partition.ranges.len();
         let header = partition.header.and_then(|header| {
             let clear_mark = header.has_mark && all_ranges_go;
-            (header.purgeable || clear_mark).then_some(Candidate {
+            (header.verdict != SweepVerdict::Keep || clear_mark).then_some(Candidate {
                 key: header.key,
                 covering: None,
                 what: CandidateKind::Header { clear_mark },
+                verdict: (!clear_mark).then_some(header.verdict),
             })
         });
         if partition.unreadable {
@@ -332,11 +375,12 @@ impl Sweeper<'_> {
         let ranges = partition
             .ranges
             .into_iter()
-            .filter(|range| range.purgeable)
+            .filter(|range| range.verdict != SweepVerdict::Keep)
             .map(|range| Candidate {
                 key: range.key,
                 covering: partition.deletion,
                 what: CandidateKind::RangeTombstone,
+                verdict: Some(range.verdict),
             });
         self.candidates.extend(ranges);
         self.candidates.extend(header);
@@ -353,7 +397,7 @@ impl PartitionScan {
     }
 }
 
-fn failed(stop: ReadStop) -> EngineError {
+pub(super) fn failed(stop: ReadStop) -> EngineError {
     match stop {
         ReadStop::Failed(error) => error,
         ReadStop::WouldBlock => {

@@ -292,6 +292,29 @@ fn periodic_tombstone_gc_skips_unchanged_tables() {
 }
 
 #[test]
+fn full_pass_purges_sparse_garbage_although_its_job_keeps_restarting() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, 0), cluster.node(1));
+        for key in 0..20 {
+            execute(
+                cluster,
+                &format!("INSERT INTO ks.t (k) VALUES ({key})"),
+                All,
+            )
+            .await;
+        }
+        execute(cluster, "DELETE FROM ks.t WHERE k = 99", All).await;
+        for entries in [21, 21, 20] {
+            tokio::select! {
+                () = node.tombstone_gc().clone().sweep_rounds() => {}
+                () = cluster.sleep(11 * 24 * HOUR) => {}
+            }
+            assert_eq!(node.engine().count(table.id), entries);
+        }
+    });
+}
+
+#[test]
 fn every_range_is_repaired_about_once_per_interval() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, GRACE_SECS);

@@ -257,7 +257,7 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
     let watched = Arc::clone(&table);
     let generation = run_on_writer(state, writer, move |context| {
-        Ok(context.watch_writes(&watched))
+        Ok(context.watch_writes(&watched, TokenRange::FULL))
     })
     .unwrap();
     // After the sweep looked, before it purges.
@@ -280,13 +280,53 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
 }
 
 #[test]
+fn verdict_of_the_scan_applies_only_to_an_unchanged_row() {
+    let after = |change: &dyn Fn(&DiskEngine)| {
+        let dir = temp_dir();
+        let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+        apply(&engine, insert(1, b"k", 1, b"scanned", 10));
+        let (state, writer) = (&engine.inner.state, &engine.inner.writer);
+        run_on_writer(state, writer, |context| {
+            Ok(context.watch_writes(&*context.state.table(table_id(1))?, TokenRange::FULL))
+        })
+        .unwrap();
+        change(&engine);
+        let mut key = quorate_data::key::partition_prefix(Token::of_key(b"k"), b"k");
+        key.extend_from_slice(&row_suffix(&clustering(1)));
+        let chunk = sweep::SweepChunk::of_row(
+            &state.table(table_id(1)).unwrap(),
+            key,
+            &live_row(b"swept", 10),
+        );
+        let counts = run_on_writer(state, writer, move |context| chunk.run(context)).unwrap();
+        (counts.read_again, value(&engine, 1, b"k", 1))
+    };
+    assert_eq!(
+        after(&|engine| apply(engine, insert(1, b"k", 2, b"other row", 20))),
+        (0, Some(Bytes::from("swept")))
+    );
+    assert_eq!(
+        after(&|engine| apply(engine, insert(1, b"k", 1, b"new", 20))),
+        (1, Some(Bytes::from("new")))
+    );
+    assert_eq!(
+        after(&|engine| apply(engine, delete_row(b"k", 1, 20, 1_000))),
+        (1, None)
+    );
+    assert_eq!(
+        after(&|engine| block_on(engine.clear(table_id(1), vec![TokenRange::FULL])).unwrap()),
+        (1, None)
+    );
+}
+
+#[test]
 fn newer_writes_do_not_keep_a_deletion_from_being_purged() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, delete_partition(b"k", 20, 1_000));
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
     let generation = run_on_writer(state, writer, |context| {
-        Ok(context.watch_writes(&*context.state.table(table_id(1))?))
+        Ok(context.watch_writes(&*context.state.table(table_id(1))?, TokenRange::FULL))
     });
     apply(&engine, insert(1, b"k", 1, b"new", 21));
     let key = [

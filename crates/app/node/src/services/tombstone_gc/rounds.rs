@@ -1,0 +1,235 @@
+//! Automatic tombstone GC: carries out the collections and full passes that `quorate_repair` schedules.
+
+use super::TombstoneGc;
+use crate::World;
+use quorate_cluster::{Level, TableSchema, system_tables};
+use quorate_engine::{DiskAdmission, Engine, EngineError, PurgePolicy};
+use quorate_repair::{CollectionPlanner, GarbageMap, SweepRange, SweepSchedule};
+use quorate_types::{Monotonic, TableId, TokenRange};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// The blob with the [`SweepSchedule`].
+const BLOB: &str = "sweeps";
+/// The first format level with that blob.
+const BLOB_LEVEL: Level = Level(5);
+/// The number of steps of a full pass after which other tables have their turn.
+const PASS_STEPS_MAX: usize = 16;
+
+/// A table with the purge cutoffs that were persisted for this round.
+struct Turn {
+    table: Arc<TableSchema>,
+    cutoffs: Vec<(TokenRange, u32)>,
+    is_first: bool,
+}
+
+/// The state of the background job.
+pub(super) struct Rounds<W: World> {
+    service: Arc<TombstoneGc<W>>,
+    schedule: SweepSchedule,
+    planner: CollectionPlanner,
+}
+
+impl<W: World> Rounds<W> {
+    pub(super) fn load(service: Arc<TombstoneGc<W>>) -> Self {
+        let context = &service.context;
+        let stored = context.world.load_blob(BLOB).unwrap_or_else(|failure| {
+            tracing::warn!(%failure, "failed to read the schedule of tombstone GC; starting a new one");
+            None
+        });
+        Self {
+            schedule: stored
+                .and_then(|bytes| SweepSchedule::decode(&bytes))
+                .unwrap_or_else(|| SweepSchedule::new(context.clock.expiry_time())),
+            planner: CollectionPlanner::new(context.config.sweep_interval),
+            service,
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let context = self.service.context.clone();
+        let interval = context.config.sweep_interval;
+        let mut delay = self
+            .schedule
+            .first_delay(interval, context.clock.expiry_time());
+        loop {
+            self.persist().await;
+            context.world.sleep(delay).await;
+            let next_round = context.now().after(interval);
+            self.round(next_round).await;
+            delay = next_round.since(context.now()).max(interval / 10);
+        }
+    }
+
+    async fn persist(&self) {
+        let context = &self.service.context;
+        if context.current_metadata().level < BLOB_LEVEL {
+            return;
+        }
+        if let Err(failure) = context
+            .world
+            .persist_blob(BLOB, self.schedule.encode().into())
+            .await
+        {
+            tracing::warn!(%failure, "failed to store the schedule of tombstone GC; a restart may repeat some of its work");
+        }
+    }
+
+    /// Gives every table one turn, and those with work further turns until the next round is due.
+    async fn round(&mut self, next_round: Monotonic) {
+        let context = self.service.context.clone();
+        let mut turns: VecDeque<Turn> = [context.tables("", ""), system_tables()]
+            .concat()
+            .into_iter()
+            .map(|table| Turn {
+                cutoffs: self.service.sweepable(&table),
+                table,
+                is_first: true,
+            })
+            .collect();
+        // This comes after reading the clock for the purge times, so that no jump can fall in between.
+        let Some(now) = context.clock.purge_time() else {
+            return;
+        };
+        let mut ranges = Vec::new();
+        for turn in &turns {
+            ranges.extend(turn.cutoffs.iter().map(|(range, _)| (&turn.table, *range)));
+        }
+        if let Err(failure) = self.service.persist_cutoffs(ranges).await {
+            tracing::error!(%failure, "skipping tombstone GC: failed to store the repair times that it depends on");
+            return;
+        }
+        let tables: BTreeSet<TableId> = turns.iter().map(|turn| turn.table.id).collect();
+        self.schedule
+            .begin_round(now, |table| tables.contains(&table));
+        self.planner.retain(|table| tables.contains(&table));
+        while let Some(turn) = turns.pop_front() {
+            if context.clock.purge_time().is_none() || !turn.is_first && context.now() >= next_round
+            {
+                return;
+            }
+            match self.take_turn(&turn).await {
+                Ok(true) => turns.push_back(Turn {
+                    is_first: false,
+                    ..turn
+                }),
+                Ok(false) => {}
+                Err(failure) => log_failure(&turn.table, &failure),
+            }
+        }
+    }
+
+    /// Runs at most one collection and [`PASS_STEPS_MAX`] steps of the full pass. Returns whether more may be due.
+    async fn take_turn(&mut self, turn: &Turn) -> Result<bool, EngineError> {
+        let context = self.service.context.clone();
+        let table = &turn.table;
+        let ranges = self.ranges_of(turn);
+        if ranges.is_empty() {
+            return Ok(false);
+        }
+        let engine = context.engine();
+        let files = engine.garbage(table.id).await?;
+        let now = context.clock.expiry_time();
+        let map = GarbageMap::new(&files, &ranges, now);
+        let begin_task = || {
+            context
+                .tasks
+                .begin("tombstone_gc", Some(table), context.clock.unix_millis())
+        };
+
+        let is_disk_full = engine.disk_admission() < DiskAdmission::Everything;
+        let collection = self
+            .planner
+            .choose(table.id, &map, is_disk_full, context.now());
+        if let Some(collection) = collection {
+            let _task = begin_task();
+            let mut bytes_purged = self.sweep(table, &map, collection.tokens).await;
+            if let Err(failure) = engine.reclaim(table.id, collection.tokens).await {
+                log_failure(table, &failure);
+                bytes_purged = 0;
+            }
+            self.planner
+                .finish(table.id, collection, bytes_purged, context.now());
+        }
+        if turn.is_first {
+            let tokens = self
+                .schedule
+                .due_partitions(|| engine.large_partitions(table.id));
+            for token in tokens {
+                let _task = begin_task();
+                self.sweep(table, &map, TokenRange::only(token)).await;
+            }
+        }
+        for _ in 0..PASS_STEPS_MAX {
+            let period = context.config.full_sweep_interval;
+            let Some(step) = self.schedule.due_step(table.id, &map, period, now) else {
+                return Ok(collection.is_some());
+            };
+            let _task = begin_task();
+            // The pass continues after a failure, or one corrupt file would hide all later ones.
+            match engine.verify(table.id, step.tokens).await {
+                Ok(()) => {}
+                Err(EngineError::Closed) => return Err(EngineError::Closed),
+                Err(failure) => log_failure(table, &failure),
+            }
+            if !files.is_empty() {
+                self.sweep(table, &map, step.tokens).await;
+            }
+            if self.service.is_paused_by_backup(table) {
+                return Ok(false);
+            }
+            self.schedule.finish_step(table.id, step);
+        }
+        self.persist().await;
+        Ok(true)
+    }
+
+    /// Returns the ranges of a turn that may still be swept.
+    fn ranges_of(&self, turn: &Turn) -> Vec<SweepRange> {
+        let service = &self.service;
+        if service.is_paused_by_backup(&turn.table) {
+            return Vec::new();
+        }
+        turn.cutoffs
+            .iter()
+            .map(|&(tokens, purge_before_secs)| SweepRange {
+                tokens,
+                purge_before_secs,
+                paxos_before_secs: service
+                    .replica
+                    .paxos_purge_before(turn.table.id, tokens)
+                    .min(purge_before_secs),
+            })
+            .collect()
+    }
+
+    /// Sweeps the local parts of `tokens`, and returns the bytes purged.
+    async fn sweep(&self, table: &Arc<TableSchema>, map: &GarbageMap, tokens: TokenRange) -> u64 {
+        let mut bytes_purged = 0;
+        for range in map.ranges_in(tokens) {
+            let policy = PurgePolicy {
+                is_background: true,
+                ..self
+                    .service
+                    .policy(table, range.tokens, range.purge_before_secs)
+            };
+            match self
+                .service
+                .context
+                .engine()
+                .sweep(table.id, range.tokens, policy)
+                .await
+            {
+                Ok(report) => bytes_purged += report.bytes_purged,
+                Err(failure) => log_failure(table, &failure),
+            }
+        }
+        bytes_purged
+    }
+}
+
+fn log_failure(table: &TableSchema, failure: &EngineError) {
+    if !matches!(failure, EngineError::Closed | EngineError::UnknownTable(_)) {
+        tracing::error!(table = table.full_name(), %failure, "tombstone GC failed; will retry");
+    }
+}
