@@ -609,6 +609,7 @@ impl Settings {
             probe_interval: NodeConfig::default().probe_interval,
             barrier_interval: NodeConfig::default().barrier_interval,
             barrier_interval_min: NodeConfig::default().barrier_interval_min,
+            patched_table_bytes_min: NodeConfig::default().patched_table_bytes_min,
             log_syncs_before_ack: !matches!(self.sync_mode()?, SyncMode::Periodic { .. }),
             shown_settings: self.shown()?,
             shown_descriptions: input::descriptions(),

@@ -80,6 +80,11 @@ impl ChunkBuilder {
             || self.bytes.len() >= CHUNK_BYTES_MIN && self.anchor % CHUNK_BYTES < size
     }
 
+    /// Returns the size so far.
+    pub const fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     fn end_block(&mut self) {
         if let Some((start, _)) = self.block.take() {
             let length = (self.bytes.len() - start) as u32;

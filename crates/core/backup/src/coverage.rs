@@ -40,10 +40,17 @@ impl Coverage {
                     start: covered,
                     ..part.clone()
                 };
-                clipped.chunks.retain(|chunk| chunk.last > covered);
+                clipped.retain_chunks(|chunk| chunk.last > covered);
                 match cover.last_mut() {
                     // An empty table takes one part, however many ranges the ring has.
-                    Some(last) if last.chunks.is_empty() && clipped.chunks.is_empty() => {
+                    Some(last)
+                        if last
+                            .all_chunks()
+                            .chain(clipped.all_chunks())
+                            .next()
+                            .is_none() =>
+                    {
+                        last.cursors = None;
                         last.end = clipped.end;
                         last.all_replicas &= clipped.all_replicas;
                     }
@@ -66,7 +73,7 @@ mod tests {
         #[test]
         fn filling_the_gaps_gives_an_exact_cover(spans in prop::collection::vec((-9_i64..9, 1_i64..6), 0..8)) {
             let version = TableVersion::from((uuid::Uuid::nil(), 0));
-            let part = |start, end| Part { start, end, all_replicas: true, chunks: Vec::new() };
+            let part = Part::empty;
             let mut coverage = Coverage::default();
             for (start, length) in spans {
                 coverage.add(version, part(start, start + length));

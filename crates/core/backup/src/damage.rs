@@ -38,17 +38,27 @@ impl Damage {
     pub fn lost_ranges(&self, table: &TableBackup) -> Vec<LostRange> {
         let mut ranges: Vec<LostRange> = Vec::new();
         let mut follows_loss = false;
-        for (tokens, chunk) in table.chunks() {
+        let mut chunks = table.chunks();
+        chunks.sort_by_key(|(tokens, _)| tokens.start());
+        let mut intact_until = i64::MIN;
+        for (tokens, chunk) in chunks {
             let is_lost = self.loses(chunk);
             if is_lost {
                 let end = tokens.end().value();
                 match ranges.last_mut() {
-                    Some(last) if follows_loss || tokens.start() <= last.end => last.end = end,
+                    Some(last)
+                        if follows_loss && intact_until <= last.end
+                            || tokens.start() <= last.end =>
+                    {
+                        last.end = last.end.max(end);
+                    }
                     _ => ranges.push(LostRange {
                         start: tokens.start(),
                         end,
                     }),
                 }
+            } else {
+                intact_until = intact_until.max(tokens.end().value());
             }
             follows_loss = is_lost;
         }
@@ -78,16 +88,14 @@ impl TableBackup {
 }
 
 fn clip(part: &Part, start: i64, end: i64) -> Option<Part> {
-    (start < end).then(|| Part {
-        start,
-        end,
-        chunks: part
-            .chunks
-            .iter()
-            .filter(|chunk| start < chunk.last && chunk.first <= end)
-            .cloned()
-            .collect(),
-        ..*part
+    (start < end).then(|| {
+        let mut clipped = Part {
+            start,
+            end,
+            ..part.clone()
+        };
+        clipped.retain_chunks(|chunk| start < chunk.last && chunk.first <= end);
+        clipped
     })
 }
 
@@ -119,10 +127,8 @@ mod tests {
     #[test]
     fn salvage_keeps_exactly_the_partitions_without_a_damaged_chunk() {
         let part = |start, end, chunks| Part {
-            start,
-            end,
-            all_replicas: true,
             chunks,
+            ..Part::empty(start, end)
         };
         let whole = TableBackup {
             version: (Uuid::nil(), 0).into(),

@@ -1,8 +1,8 @@
 //! Manifests and parts, which are stored as JSON. A field may be added with a default, but never renamed.
 
-use crate::{PackSlice, base64_field};
+use crate::{PackSlice, Part, base64_field};
 use bytes::Bytes;
-use quorate_types::{Epoch, TableId, Token, TokenRange};
+use quorate_types::{Epoch, TableId, TokenRange};
 use serde::{Deserialize, Serialize};
 use std::iter;
 use uuid::Uuid;
@@ -67,19 +67,6 @@ pub struct TableBackup {
     pub name: String,
     /// The parts in token order. They cover the ring exactly once.
     pub parts: Vec<Part>,
-}
-
-/// The rows of one token range.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
-    /// The token before the range.
-    pub start: i64,
-    /// The last token of the range.
-    pub end: i64,
-    /// Whether every page was read from all replicas.
-    pub all_replicas: bool,
-    /// The chunks in token order. Rows outside the range are ignored.
-    pub chunks: Vec<Chunk>,
 }
 
 /// A few MiB of consecutive entries, stored as a base object and at most one delta.
@@ -180,21 +167,16 @@ impl Manifest {
         self.tables
             .iter()
             .flat_map(|table| &table.parts)
-            .flat_map(|part| &part.chunks)
+            .flat_map(Part::all_chunks)
     }
 }
 
 impl TableBackup {
-    /// Returns the chunks in token order, each with the tokens that it contributes.
+    /// Returns the chunks of each part and of its patch, each with the tokens that it contributes.
     pub fn chunks(&self) -> Vec<(TokenRange, &Chunk)> {
         let clipped = self.parts.iter().flat_map(|part| {
-            part.chunks.iter().filter_map(|chunk| {
-                let start = part.start.max(chunk.first.saturating_sub(1));
-                Some((
-                    TokenRange::new(start, Token::new(part.end.min(chunk.last)))?,
-                    chunk,
-                ))
-            })
+            part.all_chunks()
+                .filter_map(|chunk| Some((part.tokens_of(chunk)?, chunk)))
         });
         clipped.collect()
     }
@@ -202,19 +184,18 @@ impl TableBackup {
     /// Frees the chunks that overlap none of the `ranges`, which must be in token order.
     pub fn retain_chunks_in(&mut self, ranges: &[TokenRange]) {
         for part in &mut self.parts {
-            part.chunks.retain(|chunk| {
+            part.retain_chunks(|chunk| {
                 let index = ranges.partition_point(|range| range.end().value() < chunk.first);
                 ranges
                     .get(index)
                     .is_some_and(|range| range.start() < chunk.last)
             });
-            part.chunks.shrink_to_fit();
         }
     }
 
     /// Returns the size of the table's objects.
     pub fn stored_bytes(&self) -> u64 {
-        let chunks = self.parts.iter().flat_map(|part| &part.chunks);
+        let chunks = self.parts.iter().flat_map(Part::all_chunks);
         chunks
             .flat_map(Chunk::objects)
             .map(ObjectRef::share_bytes)

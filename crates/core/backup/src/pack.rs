@@ -1,6 +1,6 @@
 //! Packs: objects that hold many small chunks. Without them, every token range of every table would cost requests.
 
-use crate::Manifest;
+use crate::{Chunk, Manifest};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,8 +44,12 @@ impl Manifest {
             }
         }
         for part in self.tables.iter_mut().flat_map(|table| &mut table.parts) {
-            part.chunks
-                .retain(|chunk| !chunk.is_packed() || reusable.contains(&chunk.base.id));
+            let is_reusable =
+                |chunk: &Chunk| !chunk.is_packed() || reusable.contains(&chunk.base.id);
+            // A small patch is packed anew whenever it changes, so its pack does not matter.
+            if !part.chunks.iter().all(is_reusable) {
+                part.retain_chunks(is_reusable);
+            }
         }
     }
 }

@@ -514,6 +514,7 @@ impl Cluster {
             purge_delay: plan.request_timeout * 2 + Duration::from_secs(4),
             barrier_interval: plan.barrier_interval,
             barrier_interval_min: plan.barrier_interval_min,
+            patched_table_bytes_min: 0,
             log_syncs_before_ack: !plan.periodic_sync,
             history_sample_rate: if plan.tuned.is_some() { 2 } else { 0 },
             ..NodeConfig::default()

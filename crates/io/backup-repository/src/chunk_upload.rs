@@ -8,7 +8,7 @@ use quorate_backup::{Chunk, ObjectRef, PackSlice, blocks};
 use uuid::Uuid;
 
 /// Of 256 reused chunks, this many are downloaded and checked.
-const READ_BACK_OF_256: u8 = 5;
+pub(crate) const READ_BACK_OF_256: u8 = 5;
 
 /// The result of an upload. Each chunk has the number that its writer gave it.
 pub(crate) enum Uploaded {

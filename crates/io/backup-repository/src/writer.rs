@@ -1,10 +1,12 @@
 //! Cuts the pages of token ranges into chunks, uploads them, and then records them in parts.
 
+mod patches;
+
 use crate::chunk_upload::{NewChunk, Uploaded};
 use crate::{PartGroup, Parts, Pipeline, Repository, RepositoryError};
 use quorate_backup::blocks::{ChunkBuilder, RawChunk};
 use quorate_backup::{
-    Chunk, Manifest, PACK_BYTES, PACKED_CHUNK_BYTES_MAX, Part, TableBackup, TableVersion,
+    Chunk, Manifest, PACK_BYTES, PACKED_CHUNK_BYTES_MAX, Part, PartCursors, TableVersion,
 };
 use quorate_data::{Entry, EntryKind, PartitionData};
 use quorate_types::{Token, TokenRange};
@@ -60,27 +62,43 @@ impl<'a> OpenRange<'a> {
     pub fn new(table: TableVersion, range: TokenRange, previous: Option<&'a Manifest>) -> Self {
         let previous =
             previous.and_then(|manifest| manifest.tables.iter().find(|old| old.version == table));
-        let chunks = previous.into_iter().flat_map(TableBackup::chunks);
-        let part = Part {
-            start: range.start(),
-            end: range.end().value(),
-            all_replicas: true,
-            chunks: Vec::new(),
-        };
+        let parts = previous.into_iter().flat_map(|table| &table.parts);
+        let chunks = parts.flat_map(|part| {
+            part.chunks.iter().filter(move |chunk| {
+                part.tokens_of(chunk)
+                    .is_some_and(|tokens| tokens.intersection(range).is_some())
+            })
+        });
+        Self::of_part(
+            table,
+            Part::empty(range.start(), range.end().value()),
+            chunks.collect(),
+        )
+    }
+
+    fn of_part(table: TableVersion, part: Part, previous: Vec<&'a Chunk>) -> Self {
         Self {
             pending: PendingPart {
                 table,
                 part,
                 chunk_numbers: Vec::new(),
             },
-            previous: chunks
-                .filter_map(|(tokens, chunk)| tokens.intersection(range).map(|_| chunk))
-                .collect(),
+            previous,
             next_previous: 0,
             part_bytes: 0,
             builder: ChunkBuilder::default(),
             last: None,
         }
+    }
+
+    /// Returns whether a part is likely to end within the next page, which has this size.
+    pub const fn may_end_part(&self, page_bytes: usize) -> bool {
+        self.part_bytes + self.builder.bytes() as u64 + 4 * page_bytes as u64 >= PART_BYTES
+    }
+
+    /// Sets the cursors of the parts that end from now on. They must cover every page of those parts.
+    pub fn set_cursors(&mut self, cursors: Option<PartCursors>) {
+        self.pending.part.cursors = cursors;
     }
 
     /// Returns the most similar chunk of the previous backup.
@@ -183,8 +201,14 @@ impl<'a> BackupWriter<'a> {
         while self.collect_upload().await? {}
         let mut batch = Vec::new();
         for mut pending in take(&mut self.finished) {
+            // Only a part that continues one of the previous backup has its chunks already.
+            let chunks = if pending.part.chunks.is_empty() {
+                &mut pending.part.chunks
+            } else {
+                &mut pending.part.patch
+            };
             for number in pending.chunk_numbers {
-                pending.part.chunks.push(
+                chunks.push(
                     self.stored
                         .remove(&number)
                         .expect("BR1: every upload has succeeded"),

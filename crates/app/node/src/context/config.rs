@@ -58,6 +58,8 @@ pub struct NodeConfig {
     pub barrier_interval: Duration,
     /// The shortest interval between rounds of barriers.
     pub barrier_interval_min: Duration,
+    /// The local size of a table from which a backup reads only its changes. A smaller one is cheaper to read whole.
+    pub patched_table_bytes_min: u64,
     /// Whether the commit log is synced before a write is acknowledged.
     pub log_syncs_before_ack: bool,
     /// The sampled history covers one partition in this many. Zero disables it.
@@ -185,6 +187,7 @@ impl Default for NodeConfig {
             hint_bytes_per_second: Setting::HintRate.default_value(),
             barrier_interval: Duration::from_secs(1),
             barrier_interval_min: Duration::from_millis(20),
+            patched_table_bytes_min: 512 << 10,
             log_syncs_before_ack: true,
             history_sample_rate: 4_096,
             probe_interval: Duration::from_millis(300),

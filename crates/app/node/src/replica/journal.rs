@@ -78,7 +78,7 @@ impl<W: World> Journals<W> {
         match query {
             JournalQuery::States(tables) => reply.states = self.states(epoch, tables).await?,
             JournalQuery::Checkpoints(table, range) => {
-                reply.checkpoints = lock(&self.checkpoints).covering(table, range)
+                reply.checkpoints = lock(&self.checkpoints).covering(table, range);
             }
             JournalQuery::Changes(table, range, since) => {
                 let changes = self.context.engine().changes(table, range, since).await?;

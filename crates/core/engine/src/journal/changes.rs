@@ -163,7 +163,7 @@ impl Change {
             Some(EntryKind::Static) => {}
             Some(EntryKind::PaxosState) => self.has_paxos_state = true,
             Some(EntryKind::Header) | None => {
-                self.slices.extend([Slice::everything(), Slice::hidden()])
+                self.slices.extend([Slice::everything(), Slice::hidden()]);
             }
         }
     }

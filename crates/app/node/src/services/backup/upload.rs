@@ -1,21 +1,20 @@
 //! This node's share of a backup: the ranges of which it is the first live replica and that no part covers yet.
 
+mod range;
+
 use super::own_parts::OwnParts;
-use super::{BackupError, RETRY_PAUSE, Worker, ranges_of};
+use super::{BackupError, Worker, ranges_of};
 use crate::World;
-use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
 use quorate_cluster::{Level, Metadata, ReplicaSet, SavedTable, Selection};
-use quorate_data::{DataReply, Position, ReadTarget, Slice};
 use quorate_engine::Engine;
-use quorate_repository::{BackupWriter, OpenRange, PartGroup, Parts, Repository};
+use quorate_repository::{BackupWriter, PartGroup, Parts, Repository};
 use quorate_types::{HostId, TokenRange};
+use range::RangeUpload;
 use std::collections::BTreeMap;
 
 /// The number of recent backups that are searched for one with the same scope, to upload deltas against.
 const PREVIOUS_SEARCHED_MAX: usize = 32;
-/// The number of attempts to read a page, before the unfinished part is given up.
-const PAGE_ATTEMPTS: u32 = 3;
 /// The work of an empty table, in bytes.
 const TABLE_WORK_MIN: u64 = 1 << 20;
 
@@ -69,9 +68,13 @@ impl<W: World> Worker<W> {
             let group = (metadata.level >= Level::PACKED_BACKUPS).then_some(group);
             let mut writer = BackupWriter::new(&repository, &directory, group);
             for (table, range) in ranges {
-                let open = OpenRange::new(version(table), range, upload.previous.as_ref());
-                match self
-                    .upload_range(task, &mut writer, &mut upload.finished, table, range, open)
+                let job = RangeUpload {
+                    worker: self,
+                    task,
+                    table,
+                    range,
+                };
+                match Box::pin(job.run(&mut writer, &mut upload.finished, upload.previous.as_ref()))
                     .await
                 {
                     // Other ranges may have enough replicas, and the finished ones must still be stored.
@@ -309,98 +312,6 @@ impl<W: World> Worker<W> {
         })
     }
 
-    async fn upload_range<'a>(
-        &self,
-        task: &BackupTask<'_>,
-        writer: &mut BackupWriter<'a>,
-        finished: &mut Finished,
-        table: &SavedTable,
-        range: TokenRange,
-        mut open: OpenRange<'a>,
-    ) -> Result<(), BackupError> {
-        let (context, weight) = (self.context(), self.weight(table));
-        let (mut after, mut failures) = (None::<Position>, 0);
-        loop {
-            if writer.needs_flush() {
-                self.flush(writer, finished).await?;
-                self.progress.clear_obstacle();
-            }
-            let read = Box::pin(self.read_page(task, table, range, after.clone()));
-            let (page, all_replicas) = match writer.alongside(read).await {
-                Err(BackupError::Unavailable(_)) if failures + 1 < PAGE_ATTEMPTS => {
-                    failures += 1;
-                    context.world.sleep(RETRY_PAUSE).await;
-                    continue;
-                }
-                read => read?,
-            };
-            let bytes = page.bytes();
-            writer
-                .push(&mut open, page.partitions, all_replicas)
-                .await?;
-            let start = after.map_or(range.start(), |after| after.token.value());
-            let covered = TokenRange::new(
-                start,
-                page.stopped_at
-                    .as_ref()
-                    .map_or(range.end(), |end| end.token),
-            );
-            self.progress.advance(
-                covered.map_or(0, |covered| share(weight, covered)),
-                bytes as u64,
-            );
-            (after, failures) = (page.stopped_at, 0);
-            if after.is_none() {
-                return Ok(writer.end_range(open).await?);
-            }
-            let pause = context.latencies().pace(context.now(), bytes);
-            if !pause.is_zero() {
-                writer.alongside(context.world.sleep(pause)).await;
-            }
-        }
-    }
-
-    /// Reads the next page from the current replicas. Also returns whether all of them were read.
-    async fn read_page(
-        &self,
-        task: &BackupTask<'_>,
-        table: &SavedTable,
-        range: TokenRange,
-        after: Option<Position>,
-    ) -> Result<(DataReply, bool), BackupError> {
-        let metadata = self.context().current_metadata();
-        let is_undivided = metadata
-            .ranges()
-            .iter()
-            .any(|whole| whole.intersection(range) == Some(range));
-        let replicas = metadata
-            .replicas_in(table.id, range.end())
-            .filter(|_| is_undivided && is_current(&metadata, table));
-        let replicas = replicas.ok_or(BackupError::Interrupted)?;
-        let hosts = self.sources(task, table, &replicas)?;
-        if !hosts.contains(&self.context().me()) || self.context().fence.covers(table.id) {
-            return Err(BackupError::Interrupted);
-        }
-        let all_replicas = hosts.len() == replicas.natural.len();
-        let session = RepairSession {
-            comparer: &self.service.comparer,
-            table: table.id,
-            epoch: metadata.epoch,
-            hosts,
-            read_only: Vec::new(),
-            trigger: RepairTrigger::Requested,
-        };
-        let mut command = session.command(ReadTarget::Range(range));
-        // This leaves out the hidden rows that hold the idempotency keys of counter updates.
-        (command.slices, command.after) = (vec![Slice::everything()], after);
-        match session.read_merged(&command).await {
-            Err(failure) if failure.is_corruption() && replicas.natural.len() == 1 => {
-                Err(BackupError::Replica(failure.message))
-            }
-            page => Ok((page?, all_replicas)),
-        }
-    }
-
     /// Returns the manifest, or `None` if ranges are still missing.
     fn manifest(
         &self,
@@ -424,12 +335,7 @@ impl<W: World> Worker<W> {
                 // The table was truncated, or has no replicas and so no rows.
                 None => {
                     omitted.push(table.full_name());
-                    vec![Part {
-                        start: i64::MIN,
-                        end: i64::MAX,
-                        all_replicas: true,
-                        chunks: Vec::new(),
-                    }]
+                    vec![Part::empty(i64::MIN, i64::MAX)]
                 }
             };
             tables.push(TableBackup {

@@ -5,13 +5,15 @@ use super::Step;
 use crate::World;
 use crate::services::backup::{BackupError, ranges_of};
 use futures_util::future::join;
-use quorate_backup::{Chunk, Manifest, shift_expiry};
+use quorate_backup::{Chunk, Manifest, Part, Patch, shift_expiry};
 use quorate_cluster::{LogReplay, LostRange};
 use quorate_data::{CorruptFragment, PartitionData};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
 use quorate_repository::{Pipeline, ReadAhead, Repository};
 use quorate_types::{TableId, TokenRange};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::Mutex;
 
 /// The origin of the rows.
 pub(super) struct Source {
@@ -21,12 +23,36 @@ pub(super) struct Source {
     pub(super) ttl_shift_secs: u32,
 }
 
+/// The patch that was loaded last, with its table and the start of its part.
+type LastPatch = Mutex<Option<((TableId, i64), Arc<Patch>)>>;
+
 /// A chunk that this node needs.
 struct Download<'m> {
     table: TableId,
     chunk: &'m Chunk,
+    part: &'m Part,
+    /// Whether the chunk belongs to the part's patch.
+    is_patch: bool,
     /// The ranges to keep, each with whether this node is its first replica.
     ranges: Vec<(TokenRange, bool)>,
+}
+
+impl Download<'_> {
+    /// Returns the patch that replaces rows of this chunk.
+    async fn patch(
+        &self,
+        repository: &Repository,
+        last: &LastPatch,
+    ) -> Result<Option<Arc<Patch>>, BackupError> {
+        if self.is_patch || self.part.patch.is_empty() {
+            return Ok(None);
+        }
+        let (mut last, part) = (last.lock().await, (self.table, self.part.start));
+        if last.as_ref().is_none_or(|(known, _)| *known != part) {
+            *last = Some((part, Arc::new(repository.read_patch(self.part).await?)));
+        }
+        Ok(last.as_ref().map(|(_, patch)| Arc::clone(patch)))
+    }
 }
 
 impl<W: World> Step<'_, W> {
@@ -96,6 +122,7 @@ impl<W: World> Step<'_, W> {
         // Each file is synced and added to its table while the next one is written.
         let (mut filled, mut checkpoint) = (None, self.checkpoint.clone());
         let step = &*self;
+        let last_patch = &LastPatch::default();
         let mut upcoming = downloads.iter().skip(checkpoint.items_done);
         let mut prefetched = Pipeline::default();
         while filled.is_some() || checkpoint.items_done < downloads.len() {
@@ -123,10 +150,11 @@ impl<W: World> Step<'_, W> {
                     (worker.context().engine().ingest((first.table, attempt)), 0);
                 while let Some(download) = downloads.get(checkpoint.items_done)
                     && download.table == first.table
+                    && download.is_patch == first.is_patch
                     && bytes < INGESTION_BYTES
                 {
                     prefetched.fill(&mut upcoming, |next| {
-                        (next.chunk.bytes, step.download(source, next))
+                        (next.chunk.bytes, step.download(source, next, last_patch))
                     });
                     let next = async {
                         prefetched
@@ -186,7 +214,16 @@ impl<W: World> Step<'_, W> {
                         ))
                     });
             let owned: Vec<_> = owned.collect();
-            for (tokens, chunk) in saved.chunks() {
+            // The patches follow all other chunks, because an ingestion needs its rows in order.
+            let rows = saved.parts.iter().map(|part| (part, &part.chunks, false));
+            let patches = saved.parts.iter().map(|part| (part, &part.patch, true));
+            let chunks = rows.chain(patches).flat_map(|(part, chunks, is_patch)| {
+                chunks.iter().map(move |chunk| (part, chunk, is_patch))
+            });
+            for (part, chunk, is_patch) in chunks {
+                let Some(tokens) = part.tokens_of(chunk) else {
+                    continue;
+                };
                 let ranges: Vec<_> = owned
                     .iter()
                     .filter_map(|(range, is_first)| Some((range.intersection(tokens)?, *is_first)))
@@ -195,6 +232,8 @@ impl<W: World> Step<'_, W> {
                     downloads.push(Download {
                         table: table.id,
                         chunk,
+                        part,
+                        is_patch,
                         ranges,
                     });
                 }
@@ -209,6 +248,7 @@ impl<W: World> Step<'_, W> {
         &self,
         source: &Source,
         download: &Download<'_>,
+        last_patch: &LastPatch,
     ) -> Result<(Vec<PartitionData>, u64), BackupError> {
         let Source {
             ref repository,
@@ -216,6 +256,10 @@ impl<W: World> Step<'_, W> {
             ttl_shift_secs,
         } = *source;
         let is_first_replica = download.ranges.iter().any(|(_, is_first)| *is_first);
+        let (patch, is_patch) = (
+            download.patch(repository, last_patch).await?,
+            download.is_patch,
+        );
         let all = repository
             .read_chunk(download.chunk, is_first_replica)
             .await?;
@@ -226,6 +270,14 @@ impl<W: World> Step<'_, W> {
         let selected = repository.offload(move || {
             let (mut kept, mut expired) = (Vec::with_capacity(all.len()), 0);
             for (token, mut partition) in all {
+                if is_patch {
+                    Patch::remove_markers(&mut partition);
+                } else if let Some(patch) = &patch {
+                    patch.remove_replaced(token, &mut partition);
+                }
+                if partition.entries.is_empty() {
+                    continue;
+                }
                 if let Some((_, is_first)) = ranges.iter().find(|(range, _)| range.contains(token))
                 {
                     if *is_first || ttl_shift_secs > 0 {

@@ -10,11 +10,13 @@ use quorate_internode::{JournalQuery, JournalReply};
 use quorate_repair::{Checkpoint, Evidence, RepairGoal};
 use quorate_types::{HostId, Token, TokenRange};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The number of partitions whose Paxos state is compared concurrently.
 const PAXOS_READS_AT_ONCE: usize = 16;
-/// The number of attempts to read a page of the journals, after which all rows are read instead.
-const JOURNAL_ATTEMPTS: u32 = 2;
+/// The number of attempts to ask the journals, and the pause between them. Giving up costs a read of all rows.
+const JOURNAL_ATTEMPTS: u32 = 3;
+const JOURNAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// The cursor of each replica.
 pub(crate) type Cursors = BTreeMap<HostId, Cursor>;
@@ -37,7 +39,7 @@ impl<W: World> RepairSession<'_, W> {
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
         let begun = self.comparer.context.clock.now_in_seconds();
-        let Some(before) = self.cursors().await? else {
+        let Some(before) = self.try_cursors().await? else {
             return self.repair_from(None, left, gc_grace_secs).await;
         };
         let replies = self
@@ -96,8 +98,18 @@ impl<W: World> RepairSession<'_, W> {
         try_join_all(calls).await
     }
 
-    /// Returns the current cursors, or `None` if a replica has no journal.
-    pub(crate) async fn cursors(&self) -> Result<Option<Cursors>, PeerFailure> {
+    /// Returns the current cursors, or `None` if a replica has no journal or does not answer.
+    pub(crate) async fn cursors(&self) -> Option<Cursors> {
+        for _ in 1..JOURNAL_ATTEMPTS {
+            if let Ok(cursors) = self.try_cursors().await {
+                return cursors;
+            }
+            self.comparer.context.world.sleep(JOURNAL_PAUSE).await;
+        }
+        self.try_cursors().await.ok()?
+    }
+
+    async fn try_cursors(&self) -> Result<Option<Cursors>, PeerFailure> {
         let replies = self
             .ask_journals(JournalQuery::States(vec![self.table]))
             .await?;
@@ -111,7 +123,7 @@ impl<W: World> RepairSession<'_, W> {
 
     /// Ends the visits that began at `before`. Returns `None` if a replica may have lost writes meanwhile.
     pub(crate) async fn visits_since(&self, before: &Cursors) -> Option<BTreeMap<HostId, Visit>> {
-        let after = self.cursors().await.ok()??;
+        let after = self.cursors().await?;
         let visits = before
             .iter()
             .map(|(host, before)| Some((*host, Visit::uninterrupted(*before, *after.get(host)?)?)));
@@ -146,6 +158,7 @@ impl<W: World> RepairSession<'_, W> {
                 }
                 return Some(union.finish());
             }
+            self.comparer.context.world.sleep(JOURNAL_PAUSE).await;
         }
         None
     }

@@ -1,0 +1,309 @@
+//! Uploads one token range: only the changed rows where the previous backup can be continued, and otherwise all rows.
+
+use super::{BackupTask, Finished, TABLE_WORK_MIN, is_current, share, version};
+use crate::World;
+use crate::services::backup::{BackupError, RETRY_PAUSE, Worker};
+use crate::services::repair::session::incremental::Cursors;
+use crate::services::repair::session::{RepairSession, RepairTrigger};
+use quorate_backup::{Manifest, Part, PartCursors, Patch};
+use quorate_cluster::SavedTable;
+use quorate_data::{DataReply, Position, ReadTarget, Slice};
+use quorate_engine::journal::Visit;
+use quorate_repair::is_full_pass_due;
+use quorate_repository::{BackupWriter, OpenRange};
+use quorate_types::{HostId, NowInSeconds, Token, TokenRange};
+use std::collections::BTreeMap;
+
+/// The number of attempts to read a page, before the unfinished part is given up.
+const PAGE_ATTEMPTS: u32 = 3;
+/// The size of the marker of a slice in a patch, apart from its bounds.
+const MARKER_BYTES: usize = 20;
+
+/// The upload of a range that has a single replica set.
+pub(super) struct RangeUpload<'j, W: World> {
+    pub(super) worker: &'j Worker<W>,
+    pub(super) task: &'j BackupTask<'j>,
+    pub(super) table: &'j SavedTable,
+    pub(super) range: TokenRange,
+}
+
+/// The replicas from which a series of pages has been read.
+struct Sources {
+    /// Their cursors before the first page, unless they have none or the pages came from different replicas.
+    before: Option<Cursors>,
+    are_all: bool,
+}
+
+impl<'j, W: World> RangeUpload<'j, W> {
+    pub(super) async fn run<'a>(
+        &self,
+        writer: &mut BackupWriter<'a>,
+        finished: &mut Finished,
+        mut previous: Option<&'a Manifest>,
+    ) -> Result<(), BackupError> {
+        let table = version(self.table);
+        let saved =
+            previous.and_then(|manifest| manifest.tables.iter().find(|old| old.version == table));
+        let parts: &[Part] = saved.map_or(&[], |saved| &saved.parts);
+        let mut done = self.range.start();
+        for old in parts {
+            let Some((range, cursors)) = self.continuable(old) else {
+                continue;
+            };
+            let mut sources = writer.alongside(self.begin()).await?;
+            let Some(changes) = writer
+                .alongside(self.read_changes(old, range, cursors, &mut sources))
+                .await?
+            else {
+                continue;
+            };
+            let cursors = writer
+                .alongside(self.end(&sources, cursors.read_secs))
+                .await;
+            let changes = Some(changes).filter(|changes| !changes.is_empty());
+            if !writer
+                .continue_part((table, old), changes, cursors, sources.are_all)
+                .await?
+            {
+                previous = None;
+                break;
+            }
+            self.worker
+                .progress
+                .advance(share(self.worker.weight(self.table), range), 0);
+            self.flush_if_due(writer, finished).await?;
+            if done < old.start
+                && let Some(skipped) = TokenRange::new(done, Token::new(old.start))
+            {
+                self.upload_all(writer, finished, skipped, previous).await?;
+            }
+            done = old.end;
+        }
+        match TokenRange::new(done, self.range.end()) {
+            Some(rest) => self.upload_all(writer, finished, rest, previous).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the range and cursors of a part of the previous backup, if this upload may continue it.
+    fn continuable<'a>(&self, old: &'a Part) -> Option<(TokenRange, &'a PartCursors)> {
+        let (range, cursors) = (
+            TokenRange::new(old.start, Token::new(old.end))?,
+            old.cursors.as_ref()?,
+        );
+        let (read_at, now) = (
+            NowInSeconds(cursors.read_secs),
+            NowInSeconds(self.task.started_secs),
+        );
+        let is_usable = self.range.intersection(range) == Some(range)
+            && !old.chunks.is_empty()
+            && !is_full_pass_due(self.table.id, self.range, read_at, now);
+        is_usable.then_some((range, cursors))
+    }
+
+    /// Reads the rows that have changed since a part was stored. Returns `None` if they are unknown or too many.
+    async fn read_changes(
+        &self,
+        old: &Part,
+        range: TokenRange,
+        cursors: &PartCursors,
+        sources: &mut Sources,
+    ) -> Result<Option<Patch>, BackupError> {
+        let mut visits = BTreeMap::new();
+        for (host, words) in &cursors.visits {
+            visits.insert(HostId(*host), Visit::from_words(*words));
+        }
+        let (mut patch, mut left, mut bytes) = (Patch::default(), Some(range), 0);
+        while let Some(rest) = left {
+            let session = self.session(sources)?.0;
+            let Some(changes) = session.changes(rest, &visits).await else {
+                return Ok(None);
+            };
+            for ((token, key), change) in &changes.partitions {
+                patch.replace(*token, key, &change.slices);
+                bytes += key.len() + MARKER_BYTES;
+                for slice in &change.slices {
+                    bytes += MARKER_BYTES + slice.start.0.len() + slice.end.0.len();
+                }
+            }
+            let (target, mut after, mut is_read) =
+                (changes.target(), None, changes.partitions.is_empty());
+            while !is_read {
+                let page = self.read_page(&target, after, sources).await?;
+                bytes += page.bytes();
+                if bytes as u64 > old.patch_allowance() {
+                    return Ok(None);
+                }
+                self.worker.progress.advance(0, page.bytes() as u64);
+                self.pace(page.bytes()).await;
+                patch.add(page.partitions);
+                after = page.stopped_at;
+                is_read = after.is_none();
+            }
+            left = TokenRange::new(changes.range.end().value(), range.end());
+        }
+        Ok(sources.before.is_some().then_some(patch))
+    }
+
+    async fn upload_all<'a>(
+        &self,
+        writer: &mut BackupWriter<'a>,
+        finished: &mut Finished,
+        range: TokenRange,
+        previous: Option<&'a Manifest>,
+    ) -> Result<(), BackupError> {
+        let mut open = OpenRange::new(version(self.table), range, previous);
+        let (weight, target) = (self.worker.weight(self.table), ReadTarget::Range(range));
+        let mut sources = writer.alongside(self.begin()).await?;
+        let mut after = None::<Position>;
+        loop {
+            self.flush_if_due(writer, finished).await?;
+            let read = Box::pin(self.read_page(&target, after.clone(), &mut sources));
+            let page = writer.alongside(read).await?;
+            let bytes = page.bytes();
+            let cursors = if page.stopped_at.is_none() || open.may_end_part(bytes) {
+                writer
+                    .alongside(self.end(&sources, self.task.started_secs))
+                    .await
+            } else {
+                None
+            };
+            open.set_cursors(cursors);
+            writer
+                .push(&mut open, page.partitions, sources.are_all)
+                .await?;
+            let start = after.map_or(range.start(), |after| after.token.value());
+            let end = page
+                .stopped_at
+                .as_ref()
+                .map_or(range.end(), |end| end.token);
+            let covered = TokenRange::new(start, end).map_or(0, |covered| share(weight, covered));
+            self.worker.progress.advance(covered, bytes as u64);
+            after = page.stopped_at;
+            if after.is_none() {
+                return Ok(writer.end_range(open).await?);
+            }
+            writer.alongside(self.pace(bytes)).await;
+        }
+    }
+
+    async fn flush_if_due(
+        &self,
+        writer: &mut BackupWriter<'_>,
+        finished: &mut Finished,
+    ) -> Result<(), BackupError> {
+        if writer.needs_flush() {
+            self.worker.flush(writer, finished).await?;
+            self.worker.progress.clear_obstacle();
+        }
+        Ok(())
+    }
+
+    async fn pace(&self, bytes: usize) {
+        let context = self.worker.context();
+        let pause = context.latencies().pace(context.now(), bytes);
+        if !pause.is_zero() {
+            context.world.sleep(pause).await;
+        }
+    }
+
+    /// Takes the replicas' cursors before the first page.
+    async fn begin(&self) -> Result<Sources, BackupError> {
+        let mut sources = Sources {
+            before: None,
+            are_all: true,
+        };
+        let bytes = self.worker.weight(self.table) - TABLE_WORK_MIN;
+        if bytes >= self.worker.context().config.patched_table_bytes_min {
+            let session = self.session(&mut sources)?.0;
+            sources.before = session.cursors().await;
+        }
+        Ok(sources)
+    }
+
+    /// Returns the cursors for the pages that have been read.
+    async fn end(&self, sources: &Sources, read_secs: u32) -> Option<PartCursors> {
+        let before = sources.before.as_ref()?;
+        let session = self.session_of(before.keys().copied().collect());
+        let visits = session.visits_since(before).await?.into_iter();
+        Some(PartCursors {
+            read_secs,
+            visits: visits
+                .map(|(host, visit)| (host.0, visit.to_words()))
+                .collect(),
+        })
+    }
+
+    async fn read_page(
+        &self,
+        target: &ReadTarget,
+        after: Option<Position>,
+        sources: &mut Sources,
+    ) -> Result<DataReply, BackupError> {
+        for _ in 1..PAGE_ATTEMPTS {
+            match self.try_page(target, after.clone(), sources).await {
+                Err(BackupError::Unavailable(_)) => {
+                    self.worker.context().world.sleep(RETRY_PAUSE).await
+                }
+                page => return page,
+            }
+        }
+        self.try_page(target, after, sources).await
+    }
+
+    async fn try_page(
+        &self,
+        target: &ReadTarget,
+        after: Option<Position>,
+        sources: &mut Sources,
+    ) -> Result<DataReply, BackupError> {
+        let (session, replicas) = self.session(sources)?;
+        let mut command = session.command(target.clone());
+        // This leaves out the hidden rows that hold the idempotency keys of counter updates.
+        (command.slices, command.after) = (vec![Slice::everything()], after);
+        match Box::pin(session.read_merged(&command)).await {
+            Err(failure) if failure.is_corruption() && replicas == 1 => {
+                Err(BackupError::Replica(failure.message))
+            }
+            page => Ok(page?),
+        }
+    }
+
+    /// Returns a session of the replicas to read now, and the number of all replicas.
+    fn session(&self, sources: &mut Sources) -> Result<(RepairSession<'j, W>, usize), BackupError> {
+        let (context, table, range) = (self.worker.context(), self.table, self.range);
+        let metadata = context.current_metadata();
+        let is_undivided = metadata
+            .ranges()
+            .iter()
+            .any(|whole| whole.intersection(range) == Some(range));
+        let replicas = metadata
+            .replicas_in(table.id, range.end())
+            .filter(|_| is_undivided && is_current(&metadata, table));
+        let replicas = replicas.ok_or(BackupError::Interrupted)?;
+        let hosts = self.worker.sources(self.task, table, &replicas)?;
+        if !hosts.contains(&context.me()) || context.fence.covers(table.id) {
+            return Err(BackupError::Interrupted);
+        }
+        sources.are_all &= hosts.len() == replicas.natural.len();
+        sources.before.take_if(|before| {
+            before.len() != hosts.len() || hosts.iter().any(|host| !before.contains_key(host))
+        });
+        let session = RepairSession {
+            epoch: metadata.epoch,
+            ..self.session_of(hosts)
+        };
+        Ok((session, replicas.natural.len()))
+    }
+
+    fn session_of(&self, hosts: Vec<HostId>) -> RepairSession<'j, W> {
+        RepairSession {
+            comparer: &self.worker.service.comparer,
+            table: self.table.id,
+            epoch: self.worker.context().epoch(),
+            hosts,
+            read_only: Vec::new(),
+            trigger: RepairTrigger::Requested,
+        }
+    }
+}
