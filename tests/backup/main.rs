@@ -2,6 +2,7 @@
 
 mod archive_gaps;
 mod backups;
+mod changes;
 mod choice;
 mod damage;
 mod datacenters;

@@ -22,6 +22,7 @@ mod dropping;
 mod failures;
 mod garbage;
 mod indexes;
+mod journal;
 mod large_partitions;
 mod log_hold;
 mod lost_writes;

@@ -1,0 +1,189 @@
+//! Counts the bytes that the users of the change journal read: the repair of gaps, background repair and backups.
+
+use crate::repository::TestRepository;
+use crate::shop::{self, WITHIN, admin, cql};
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_client::proto::Consistency::{All, One};
+use quorate_tests::{Cluster, integer, text, until, with_cluster};
+use std::fs;
+use std::path::Path;
+use std::time::Instant;
+
+const ROWS: u32 = 1_000;
+const ROW_BYTES: u32 = 8_000;
+/// A tenth of the table on three replicas.
+const READ_BYTES_MAX: u64 = 3 * (ROWS * ROW_BYTES / 10) as u64;
+
+fn rchar(task: &Path) -> anyhow::Result<u64> {
+    let io = fs::read_to_string(task.join("io"))?;
+    let bytes = io.lines().find_map(|line| line.strip_prefix("rchar: "));
+    Ok(bytes.context("no rchar")?.parse()?)
+}
+
+/// Returns the bytes that nodes 1 and 2 have read from files, scaled to three nodes. Node 3 is restarted.
+fn bytes_read(cluster: &Cluster) -> anyhow::Result<u64> {
+    let mut sum = 0;
+    for number in 1..=2 {
+        let process = cluster.process_directory(number)?;
+        // This thread measures the wide partitions up to 30 s after they were written.
+        let measure = fs::read_dir(process.join("task"))?
+            .filter_map(|task| Some(task.ok()?.path()))
+            .find(|task| fs::read(task.join("comm")).is_ok_and(|name| name == b"measure\n"))
+            .context("no measure thread")?;
+        sum += loop {
+            let (measured, total) = (rchar(&measure)?, rchar(&process)?);
+            if rchar(&measure)? == measured {
+                break total - measured;
+            }
+        };
+    }
+    Ok(sum / 2 * 3)
+}
+
+/// Fills an uncompressed table with two wide partitions and many narrow ones.
+async fn fill(cluster: &Cluster) -> anyhow::Result<()> {
+    cql(cluster, "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}").await?;
+    cql(cluster, "CREATE TABLE shop.t (k int, c int, s int STATIC, n int, v text, PRIMARY KEY (k, c)) WITH compression = {'enabled': false}").await?;
+    let node = cluster.direct(1)?;
+    let writes = (0..ROWS).map(|row| {
+        let key = if row < 600 { row % 2 } else { row };
+        let values = vec![
+            integer(key),
+            integer(row),
+            text("x".repeat(ROW_BYTES as usize)),
+        ];
+        let written = node.execute("INSERT INTO shop.t (k, c, v) VALUES (?, ?, ?)", values, All);
+        async move { written.await.map(drop) }
+    });
+    stream::iter(writes)
+        .buffer_unordered(16)
+        .try_collect::<()>()
+        .await?;
+    for number in 1..=3 {
+        cluster.admin(number, &["flush"]).await?;
+        // A later compaction would count as a read of the table.
+        cluster.admin(number, &["compact", "shop"]).await?;
+    }
+    Ok(())
+}
+
+/// Makes one change of each kind while node 3 is down.
+async fn change_without_node_3(cluster: &mut Cluster, round: u32) -> anyhow::Result<()> {
+    cluster.kill(3)?;
+    for statement in [
+        format!("INSERT INTO shop.t (k, c, n) VALUES (0, 500{round}, 1)"),
+        format!("UPDATE shop.t SET s = {round} WHERE k = 1"),
+        format!("DELETE FROM shop.t WHERE k = 0 AND c = {round}0"),
+        format!("DELETE FROM shop.t WHERE k = 0 AND c > {round}00 AND c < {round}04"),
+        format!("DELETE FROM shop.t WHERE k = 70{round}"),
+        format!("UPDATE shop.t SET n = {round} WHERE k = 800 AND c = 800"),
+    ] {
+        cql(cluster, &statement).await?;
+    }
+    cluster.start(3)?;
+    cluster.wait_until_ready().await
+}
+
+/// Checks that node 3 alone has the same rows in `table` as all replicas have in `shop.t`.
+async fn expect_equal(cluster: &Cluster, table: &str) -> anyhow::Result<()> {
+    let node = cluster.direct(3)?;
+    let select = |table: &str| format!("SELECT k, c, s, n, WRITETIME(v) FROM {table}");
+    let found = node.read_all_pages(&select(table), One, 5_000).await?;
+    ensure!(found == node.read_all_pages(&select("shop.t"), All, 5_000).await?);
+    Ok(())
+}
+
+#[test]
+fn gaps_after_a_crash_are_closed_without_reading_the_table() -> anyhow::Result<()> {
+    with_cluster(shop::setup(3), async |cluster| {
+        fill(cluster).await?;
+        cql(
+            cluster,
+            "ALTER TABLE shop.t WITH consistency = {'max_staleness': '1s'}",
+        )
+        .await?;
+        let checkpoints = cluster.data_directory(1)?.join("blobs/repair-checkpoints");
+        until("there is a checkpoint", WITHIN, async || {
+            Ok(checkpoints.metadata()?)
+        })
+        .await?;
+        let before = bytes_read(cluster)?;
+        change_without_node_3(cluster, 1).await?;
+        let restarted = Instant::now();
+        until("the gaps are closed", WITHIN, async || {
+            for number in 1..=3 {
+                let elapsed = restarted.elapsed().as_secs_f64();
+                ensure!(
+                    cluster
+                        .metric(number, "quorate_replica_lag_seconds")
+                        .await?
+                        < elapsed
+                );
+                ensure!(
+                    cluster
+                        .metric(
+                            number,
+                            r#"quorate_ranges_with_gap{keyspace="shop",table="t"}"#
+                        )
+                        .await?
+                        < 1.0
+                );
+            }
+            Ok(())
+        })
+        .await?;
+        let read = bytes_read(cluster)? - before;
+        ensure!(read < READ_BYTES_MAX, "{read} bytes");
+        expect_no_difference(cluster).await
+    })
+}
+
+/// Checks that a requested repair reads everything and finds nothing.
+async fn expect_no_difference(cluster: &Cluster) -> anyhow::Result<()> {
+    let before = bytes_read(cluster)?;
+    let repaired = shop::admin_field(cluster, "repair shop", "/partitions").await?;
+    let read = bytes_read(cluster)? - before;
+    ensure!(
+        repaired == "0" && read > 8 * READ_BYTES_MAX,
+        "{repaired} partitions, {read} bytes"
+    );
+    Ok(())
+}
+
+#[test]
+fn backups_and_background_repair_read_only_the_changes() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+        fill(cluster).await?;
+        expect_no_difference(cluster).await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        for round in 1..=2 {
+            change_without_node_3(cluster, round).await?;
+            let before = bytes_read(cluster)?;
+            admin(cluster, "backup run main").await?;
+            let read = bytes_read(cluster)? - before;
+            ensure!(read < READ_BYTES_MAX, "backup {round} read {read} bytes");
+        }
+        let before = bytes_read(cluster)?;
+        admin(cluster, "settings set repair_interval_ms 1s").await?;
+        until("every node has repaired its ranges", WITHIN, async || {
+            for number in 1..=3 {
+                let log = cluster.log(number)?;
+                ensure!(
+                    log.lines()
+                        .any(|line| line.contains("incomplete_ranges=0 failed_ranges=0"))
+                );
+            }
+            Ok(())
+        })
+        .await?;
+        let read = bytes_read(cluster)? - before;
+        ensure!(read < READ_BYTES_MAX, "repair read {read} bytes");
+        admin(cluster, "settings set repair_interval_ms 0").await?;
+        expect_no_difference(cluster).await?;
+        admin(cluster, "restore main shop --as store").await?;
+        expect_equal(cluster, "store.t").await
+    })
+}
