@@ -148,6 +148,34 @@ fn a_table_with_an_unreadable_footer_is_rebuilt() -> anyhow::Result<()> {
     heals_bad_sector("bad.st_size - 1")
 }
 
+#[test]
+#[ignore = "release tier: process"]
+fn peers_read_only_the_damaged_range() -> anyhow::Result<()> {
+    let bytes_read = |cluster: &Cluster| -> anyhow::Result<u64> {
+        let counters = fs::read_to_string(cluster.process_directory(1)?.join("io"))?;
+        let bytes = counters
+            .lines()
+            .find_map(|line| line.strip_prefix("rchar: "));
+        Ok(bytes.context("there is no rchar")?.parse()?)
+    };
+    with_cluster(setup().set("repair_interval_ms=0"), async |cluster| {
+        fill(cluster, "logs", 3_000).await?;
+        cluster.admin(1, &["flush"]).await?;
+        let table_bytes = largest_file(cluster, 1, "sst")?.metadata()?.len();
+        corrupt_largest_file(cluster, 3).await?;
+        let before = bytes_read(cluster)?;
+        // The compaction finds the block, unless a background job has already done so.
+        drop(cluster.admin(3, &["compact", "shop.logs"]).await);
+        until_logged(cluster, 3, "no longer fenced").await?;
+        let read = bytes_read(cluster)? - before;
+        ensure!(
+            read < table_bytes / 2,
+            "node 1 read {read} of {table_bytes} bytes"
+        );
+        expect_rows(cluster, 3, "logs", One).await
+    })
+}
+
 fn two_corrupt_nodes_heal(tables: [&str; 2]) -> anyhow::Result<()> {
     let [first, second] = tables;
     with_cluster(setup(), async |cluster| {
