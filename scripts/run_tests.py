@@ -71,6 +71,7 @@ class Job:
 class Outcome:
     job: Job
     seconds: float
+    cpu_seconds: float
     output: str
     passed: int
     failed: int
@@ -177,15 +178,21 @@ class Runner:
                     job.command, cwd=job.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
                 )
                 self.running.add(process.pid)
-            try:
-                ending = f"exit status {process.wait(JOB_SECONDS_MAX)}"
-            except subprocess.TimeoutExpired:
+            watchdog = threading.Timer(JOB_SECONDS_MAX, os.killpg, (process.pid, signal.SIGKILL))
+            watchdog.start()
+            # The usage includes the nodes for which the test has waited.
+            _, status, usage = os.wait4(process.pid, 0)
+            watchdog.cancel()
+            process.returncode = os.waitstatus_to_exitcode(status)
+            seconds = time.monotonic() - started
+            ending = f"exit status {process.returncode}"
+            if seconds >= JOB_SECONDS_MAX:
                 ending = f"killed after {JOB_SECONDS_MAX} s"
             with self.lock:
                 self.running.remove(process.pid)
                 with suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
-            succeeded = process.wait() == 0
+            succeeded = process.returncode == 0
             log.seek(0)
             output = f"{log.read()}\n{ending}"
         counts = re.findall(r"^test result: \w+\. (\d+) passed; (\d+) failed", output, re.MULTILINE)
@@ -193,7 +200,7 @@ class Runner:
         if not succeeded or job.expected_tests not in (None, passed):
             failed = max(failed, 1)
         skipped = re.findall(r"SKIPPED (.*)", output)[:passed]
-        return Outcome(job, time.monotonic() - started, output, passed - len(skipped), failed, skipped)
+        return Outcome(job, seconds, usage.ru_utime + usage.ru_stime, output, passed - len(skipped), failed, skipped)
 
     def stop(self) -> None:
         with self.lock:
@@ -212,7 +219,8 @@ class Runner:
                 verdict = "FAILED" if outcome.failed else "SKIPPED" if outcome.skipped else "ok"
                 self.finished += 1
                 position = f"{self.finished:3}/{self.total}"
-                print(f"{position} {verdict:7} {outcome.seconds:6.1f} s  {outcome.job.name}", flush=True)
+                times = f"{outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} CPU s"
+                print(f"{position} {verdict:7} {times}  {outcome.job.name}", flush=True)
                 outcomes.append(outcome)
         except BaseException:
             self.stop()
