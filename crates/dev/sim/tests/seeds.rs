@@ -116,6 +116,8 @@ fn every_guarantee_holds_under_every_seed() {
         reports = assert_seeds_pass(0..SEEDS);
     }
     assert_every_claim_is_checked(&reports);
+    reports.sort_by_key(|report| report.seed);
+    assert_most_restores_succeed(&reports);
     reports.retain(|report| report.seed < 20);
     assert_errors_hints_and_read_repair_occur(&reports);
 }
@@ -242,12 +244,9 @@ fn assert_every_claim_is_checked(reports: &[Report]) {
 }
 
 /// Some faults justify a failed restore, but the checkers see only the restores that succeed.
-#[test]
-fn most_restores_succeed() {
-    let seeds = (0..SEARCHED_SEEDS)
-        .filter(|seed| Plan::draw(*seed).backups)
-        .take(6);
-    let restores = seeds.map(|seed| run_seed(seed, None, None).restores);
+fn assert_most_restores_succeed(reports: &[Report]) {
+    let runs = reports.iter().filter(|run| Plan::draw(run.seed).backups);
+    let restores = runs.take(6).map(|run| run.restores);
     let (attempted, succeeded) = restores.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
     assert!(
         succeeded >= 12 && succeeded * 5 >= attempted * 4,
@@ -258,7 +257,7 @@ fn most_restores_succeed() {
 /// Returns the seed that is tried first for an injected bug, because it is known to catch it.
 ///
 /// A change to the nodes or the simulator can change what a seed does. The test then searches the other
-/// seeds, which takes longer. `quorate-sim --inject BUG --seeds 0..200` shows the current ones.
+/// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
         InjectedBug::KeepShardId => 1,
@@ -286,11 +285,12 @@ fn injected_bugs_are_caught() {
     let every = InjectedBug::value_variants().iter().copied();
     for injected in every.filter(|bug| Scenario::against(*bug).is_none()) {
         let likely = catching_seed(injected);
-        let is_caught_by = |seeds| !run_seeds(seeds, Some(injected), true).0.is_empty();
-        assert!(
-            is_caught_by(likely..likely + 1) || is_caught_by(0..SEARCHED_SEEDS),
-            "{injected:?} was not noticed"
-        );
+        let failure_in = |seeds| run_seeds(seeds, Some(injected), true).0.pop();
+        if failure_in(likely..likely + 1).is_none() {
+            let failure = failure_in(0..SEARCHED_SEEDS);
+            let failure = failure.unwrap_or_else(|| panic!("{injected:?} was not noticed"));
+            println!("{injected:?}: {}", failure.lines().next().unwrap());
+        }
     }
 }
 
@@ -333,10 +333,21 @@ fn a_copy_that_is_fenced_from_its_start_hands_over_no_rows() {
 
 #[test]
 fn each_scenario_detects_its_injected_bug() {
+    assert_scenarios_detect_bugs(0..1);
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn each_scenario_detects_its_injected_bug_with_other_timing() {
+    assert_scenarios_detect_bugs(1..SCENARIO_SEEDS);
+}
+
+fn assert_scenarios_detect_bugs(seeds: Range<u64>) {
     let mut unnoticed = Vec::new();
     for bug in InjectedBug::value_variants() {
         if let Some(scenario) = Scenario::against(*bug) {
-            let played = (0..SCENARIO_SEEDS)
+            let played = seeds
+                .clone()
                 .map(|seed| (bug, run_scenario(scenario, seed, Some(*bug), None)));
             unnoticed.extend(played.filter(|(_, wrong)| !matches!(wrong, Ok(1..))));
         }
