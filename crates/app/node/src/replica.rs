@@ -168,14 +168,6 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
-    /// Like [`Self::read_for`], for one of this node's services.
-    pub(crate) fn read_locally(
-        &self,
-        command: ReadCommand,
-    ) -> impl Future<Output = Result<DataReply, PeerFailure>> {
-        self.read_for(ReadOrigin::Node, command)
-    }
-
     /// Reads local data, unless a metadata change has invalidated the plan of the read.
     pub(crate) async fn read_for(
         &self,
@@ -235,7 +227,7 @@ impl<W: World> LocalReplica<W> {
         deadline: Deadline,
     ) -> Result<DataReply, PeerFailure> {
         if host == self.context.me() {
-            return self.read_locally(command.clone()).await;
+            return self.read_for(ReadOrigin::Node, command.clone()).await;
         }
         let request = PeerRequest::Read(command.encode());
         match self.context.ask_peer(host, request, deadline).await? {

@@ -8,7 +8,7 @@ use quorate_data::EncodedMutation;
 use quorate_diagnostics::audit::AuditLog;
 use quorate_diagnostics::logs::LogControl;
 use quorate_diagnostics::spans::SpanSink;
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, ReadOrigin};
 use quorate_internode::{
     Answered, CallError, ConnectionTraffic, Destination, MessageHeader, PeerRequest, Peers,
     RequestOwner,
@@ -147,6 +147,14 @@ impl World for RealWorld {
 
     fn engine(&self) -> &DiskEngine {
         &self.engine
+    }
+
+    fn process_replies<T: Send + 'static>(
+        &self,
+        origin: ReadOrigin,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, EngineError>> + Send {
+        self.engine().process_replies(origin, work)
     }
 
     fn free_bytes(&self) -> Option<u64> {

@@ -242,6 +242,15 @@ impl DiskEngine {
         Ok(table)
     }
 
+    /// Runs long work on the replies of a read in a pool of threads, in turn with that of other origins.
+    pub async fn process_replies<T: Send + 'static>(
+        &self,
+        origin: ReadOrigin,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.inner.readers.process_replies(origin, work).await
+    }
+
     /// Returns the statistics of the whole engine.
     pub fn stats(&self) -> EngineStats {
         engine_stats(&self.inner.state)

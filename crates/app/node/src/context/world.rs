@@ -8,7 +8,7 @@ use quorate_data::EncodedMutation;
 use quorate_diagnostics::audit::AuditLog;
 use quorate_diagnostics::logs::LogControl;
 use quorate_diagnostics::spans::SpanSink;
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::{Engine, EngineError, ReadOrigin};
 use quorate_internode::{
     Answered, CallError, ConnectionTraffic, Destination, MessageHeader, PeerRequest, RequestOwner,
 };
@@ -131,6 +131,15 @@ pub trait World: Clone + Send + Sync + 'static {
 
     /// Returns the storage engine.
     fn engine(&self) -> &Self::Engine;
+
+    /// Runs long work on the replies of a read where it does not delay other requests.
+    fn process_replies<T: Send + 'static>(
+        &self,
+        _origin: ReadOrigin,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, EngineError>> + Send {
+        std::future::ready(Ok(work()))
+    }
 
     /// Returns how many more bytes of data the disk can store, if known.
     fn free_bytes(&self) -> Option<u64> {

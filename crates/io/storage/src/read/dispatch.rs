@@ -37,6 +37,8 @@ pub(crate) struct Readers {
     pub(crate) short: Arc<Pool>,
     pub(crate) long: Arc<Pool>,
     pub(crate) bulk: Arc<Pool>,
+    /// Turns large replies into results.
+    results: Arc<Pool>,
 }
 
 impl Readers {
@@ -45,6 +47,7 @@ impl Readers {
             short: Pool::new("read", config.read_threads, config.read_threads / 8),
             long: Pool::new("scan", config.scan_threads, config.scan_threads / 2),
             bulk: Pool::new("read ranges", config.bulk_read_threads, 0),
+            results: Pool::new("results", config.scan_threads, config.scan_threads / 2),
         }
     }
 
@@ -61,8 +64,25 @@ impl Readers {
             .collect()
     }
 
-    const fn pools(&self) -> [&Arc<Pool>; 3] {
-        [&self.short, &self.long, &self.bulk]
+    /// See [`crate::DiskEngine::process_replies`].
+    pub(crate) async fn process_replies<T: Send + 'static>(
+        &self,
+        origin: ReadOrigin,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let (done, result) = oneshot::channel::<T>();
+        let job = move || {
+            if !done.is_closed() {
+                drop(done.send(work()));
+            }
+        };
+        self.results
+            .submit(Flow::of_results(origin), Box::new(job))?;
+        result.await.or(Err(EngineError::Closed))
+    }
+
+    const fn pools(&self) -> [&Arc<Pool>; 4] {
+        [&self.short, &self.long, &self.bulk, &self.results]
     }
 }
 

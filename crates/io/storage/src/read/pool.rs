@@ -19,6 +19,8 @@ const IDLE_TIMEOUT: Duration = if cfg!(test) {
 } else {
     Duration::from_secs(10)
 };
+/// Unoptimized code needs several times the default stack to evaluate a deeply nested selection.
+const DEVELOPMENT_STACK_BYTES: usize = 8 << 20;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -109,7 +111,10 @@ impl Pool {
 
     fn add_thread(self: &Arc<Self>, state: &mut PoolState) -> io::Result<()> {
         let pool = Arc::clone(self);
-        let builder = thread::Builder::new().name(self.name.to_owned());
+        let mut builder = thread::Builder::new().name(self.name.to_owned());
+        if cfg!(debug_assertions) {
+            builder = builder.stack_size(DEVELOPMENT_STACK_BYTES);
+        }
         state.threads.push(builder.spawn(move || pool.run())?);
         state.is_waking = true;
         Ok(())

@@ -53,6 +53,14 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
+    pub(super) const fn of_results(origin: ReadOrigin) -> Self {
+        Self {
+            origin,
+            route: Route::Scan,
+            table: None,
+        }
+    }
+
     pub(crate) fn of(origin: ReadOrigin, command: &ReadCommand) -> Self {
         let table = match origin {
             ReadOrigin::Connection(_) => None,

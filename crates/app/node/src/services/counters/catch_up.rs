@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_data::read::merge_replies;
 use quorate_data::{Mutation, ReadCommand};
+use quorate_engine::ReadOrigin;
 use quorate_types::{Deadline, FailureReason};
 
 /// Reads a majority of the replicas, or the table's read quorum if that is larger, both overall and in this
@@ -62,7 +63,12 @@ pub(super) async fn from_majority<W: World>(
             )
         });
     }
-    let mut replies = vec![service.replica.read_locally(command.clone()).await?];
+    let mut replies = vec![
+        service
+            .replica
+            .read_for(ReadOrigin::Node, command.clone())
+            .await?,
+    ];
     while missing > 0 || missing_locally > 0 {
         let too_few = || PeerFailure::new(FailureReason::NodeDown, "too few replicas answered");
         if let (is_local, Ok(reply)) = reads.next().await.ok_or_else(too_few)? {

@@ -9,6 +9,7 @@ use futures_util::future::{Either, join, select};
 use quorate_cluster::{Metadata, MovementChange, NodePosition, Transformation};
 use quorate_data::read::live_rows;
 use quorate_data::{ReadCommand, ReadTarget};
+use quorate_engine::ReadOrigin;
 use quorate_gossip::{ApplicationState, Effect, Message, WallSeconds};
 use quorate_internode::RangeCommand;
 use quorate_repair::WatermarkReport;
@@ -365,15 +366,25 @@ fn read_that_was_planned_before_a_rebuild_does_not_see_the_emptied_table() {
         context
             .fence
             .raise(Cause::Table(table, "corrupt".to_owned()));
-        node.replica().read_locally(query.clone()).await.unwrap();
+        node.replica()
+            .read_for(ReadOrigin::Node, query.clone())
+            .await
+            .unwrap();
         context
             .fence
             .prepare_to_delete_rows(node.world())
             .await
             .unwrap();
-        let refusal = node.replica().read_locally(query).await.unwrap_err();
+        let refusal = node
+            .replica()
+            .read_for(ReadOrigin::Node, query)
+            .await
+            .unwrap_err();
         assert_eq!(refusal.message, "the replica was fenced during the read");
-        node.replica().read_locally(repair).await.unwrap();
+        node.replica()
+            .read_for(ReadOrigin::Node, repair)
+            .await
+            .unwrap();
     });
 }
 

@@ -9,6 +9,7 @@ use quorate_data::reconcile::normalize;
 use quorate_data::{
     CellState, CorruptFragment, Entry, EntryKind, Mutation, ReadTarget, Row, Tombstone,
 };
+use quorate_engine::ReadOrigin;
 use quorate_internode::RangeCommand;
 use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{HostId, NowInSeconds, TokenRange};
@@ -100,7 +101,10 @@ async fn send_recent_writes<W: World>(
     let mut command = session.command(ReadTarget::Copy(range));
     loop {
         let read_at = comparer.context.clock.expiry_time();
-        let page = comparer.replica().read_locally(command.clone()).await?;
+        let page = comparer
+            .replica()
+            .read_for(ReadOrigin::Node, command.clone())
+            .await?;
         let mut mutations = Vec::new();
         for mut partition in page.partitions {
             let recent = partition

@@ -12,6 +12,7 @@ use quorate_cluster::Setting;
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{DataReply, ReadCommand};
+use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{Outcome, Reservation, Response, Share};
 use quorate_types::{Deadline, RequestError};
@@ -20,6 +21,8 @@ use std::time::Duration;
 
 /// A page that has rows ends after this time even if it is not full, because drivers time out within seconds.
 const PAGE_TIME: Duration = Duration::from_millis(1_500);
+/// The number of entries in the replies of one round that the request thread evaluates itself.
+const INLINE_ENTRIES_MAX: usize = 512;
 
 impl<W: World> Executor<W> {
     // R2 Build the `ReadCommand`.
@@ -106,6 +109,9 @@ impl<W: World> Executor<W> {
             }
             if execution.calls_functions() {
                 execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
+            } else if entry_count(&replies) > INLINE_ENTRIES_MAX {
+                let world = &self.context.world;
+                execution = Box::pin(feed_large(world, read.origin, execution, replies)).await?;
             } else {
                 execution.feed(replies)?;
             }
@@ -254,6 +260,33 @@ impl<W: World> Executor<W> {
             );
             *table = filled.unwrap_or_default();
         }
+    }
+}
+
+fn entry_count(replies: &[DataReply]) -> usize {
+    let partitions = replies.iter().flat_map(|reply| &reply.partitions);
+    partitions.map(|partition| partition.entries.len()).sum()
+}
+
+/// [`SelectExecution::feed`] for replies so large that they would delay the other connections of this thread.
+async fn feed_large<W: World>(
+    world: &W,
+    origin: ReadOrigin,
+    mut execution: SelectExecution,
+    replies: Vec<DataReply>,
+) -> Result<SelectExecution, RequestError> {
+    let feed = move || -> Result<SelectExecution, RequestError> {
+        execution.feed(replies)?;
+        Ok(execution)
+    };
+    match world.process_replies(origin, feed).await {
+        Ok(fed) => fed,
+        Err(EngineError::Overloaded(_)) => Err(RequestError::Overloaded(
+            "too many large results are being built; retry later".to_owned(),
+        )),
+        Err(error) => Err(RequestError::Server(format!(
+            "failed to build the result: {error}"
+        ))),
     }
 }
 

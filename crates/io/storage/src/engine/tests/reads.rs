@@ -112,6 +112,25 @@ fn no_read_of_another_client_waits_for_32_scans() {
 }
 
 #[test]
+fn large_replies_are_processed_off_the_caller_and_in_turn() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[]);
+    let mut blocked = Vec::new();
+    for _ in 0..32 {
+        let (release, released) = mpsc::channel::<()>();
+        let mut work =
+            Box::pin(engine.process_replies(SCANNER, move || released.recv_timeout(HANG_LIMIT)));
+        assert!(is_pending(work.as_mut()));
+        blocked.push((release, work));
+    }
+    assert_eq!(block_on(engine.process_replies(OTHER, || 7)), Ok(7));
+    for (release, work) in blocked {
+        release.send(()).unwrap();
+        assert_eq!(block_on(work), Ok(Ok(())));
+    }
+}
+
+#[test]
 fn large_slices_leave_the_caller_and_the_short_pool() {
     let dir = temp_dir();
     let mut config = config(dir.path());
