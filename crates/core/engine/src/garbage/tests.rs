@@ -1,3 +1,5 @@
+//! Tests the precision and the size of garbage summaries.
+
 use super::*;
 use quorate_data::key::{partition_prefix, row_suffix};
 use quorate_data::{Expiring, Liveness, Row};

@@ -15,7 +15,7 @@ const SHARE_MIN_ON_FULL_DISK: f64 = 0.02;
 const NEIGHBOR_SHARE_MIN: f64 = 0.16;
 /// The number of spans after which other tables have their turn.
 const SPANS_MAX: usize = 16;
-/// A span that yields much less than its estimate waits for up to this many rounds.
+/// A span that yields much less than its estimate waits for up to this many rounds. So does one without statistics.
 const BACKOFF_ROUNDS_MAX: u32 = 24;
 
 /// A part of a table to sweep and compact.
@@ -23,8 +23,16 @@ const BACKOFF_ROUNDS_MAX: u32 = 24;
 pub struct Collection {
     /// The tokens that have the garbage.
     pub tokens: TokenRange,
-    /// The estimated size of the garbage.
-    pub garbage_bytes: u64,
+    /// The estimated size of the garbage, or `None` for files without statistics.
+    pub garbage_bytes: Option<u64>,
+}
+
+impl Collection {
+    /// Returns whether to compact after the sweep. Files are never rewritten only to get statistics, because a
+    /// snapshot from before an upgrade would then double the disk usage.
+    pub const fn needs_compaction(self, bytes_purged: u64) -> bool {
+        self.garbage_bytes.is_some() || bytes_purged > 0
+    }
 }
 
 #[derive(Debug)]
@@ -39,6 +47,8 @@ struct Backoff {
 pub struct CollectionPlanner {
     interval: Duration,
     backoffs: BTreeMap<TableId, Vec<Backoff>>,
+    /// The recent sweeps of files without statistics.
+    blind_sweeps: BTreeMap<TableId, Vec<Backoff>>,
 }
 
 impl CollectionPlanner {
@@ -47,11 +57,62 @@ impl CollectionPlanner {
         Self {
             interval,
             backoffs: BTreeMap::new(),
+            blind_sweeps: BTreeMap::new(),
         }
     }
 
-    /// Returns the collection with the largest share of garbage, if any is due.
+    /// Returns the collection with the largest share of garbage if any is due, or else one of files without statistics.
     pub fn choose(
+        &mut self,
+        table: TableId,
+        map: &GarbageMap,
+        is_disk_full: bool,
+        now: Monotonic,
+    ) -> Option<Collection> {
+        self.choose_by_share(table, map, is_disk_full, now)
+            .or_else(|| self.choose_without_statistics(table, map, now))
+    }
+
+    fn choose_without_statistics(
+        &mut self,
+        table: TableId,
+        map: &GarbageMap,
+        now: Monotonic,
+    ) -> Option<Collection> {
+        let recent = self.blind_sweeps.entry(table).or_default();
+        let is_due = |span: &&Span| {
+            span.lacks_statistics
+                && !recent
+                    .iter()
+                    .any(|sweep| now < sweep.until && sweep.applies_to(span))
+        };
+        // Continue after the last sweep, or a table that takes more than a day would never be finished.
+        let position = recent.last().map(|sweep| sweep.tokens.end());
+        let (earlier, later) = map.spans.split_at(
+            map.spans
+                .partition_point(|span| Some(span.tokens.end()) <= position),
+        );
+        let spans = if later.iter().any(|span| is_due(&span)) {
+            later
+        } else {
+            earlier
+        };
+        let mut tokens = None;
+        for span in spans
+            .iter()
+            .skip_while(|span| !is_due(span))
+            .take_while(is_due)
+            .take(SPANS_MAX)
+        {
+            extend_span(&mut tokens, span.garbage_tokens?);
+        }
+        Some(Collection {
+            tokens: tokens?,
+            garbage_bytes: None,
+        })
+    }
+
+    fn choose_by_share(
         &mut self,
         table: TableId,
         map: &GarbageMap,
@@ -96,7 +157,7 @@ impl CollectionPlanner {
         }
         Some(Collection {
             tokens: tokens?,
-            garbage_bytes: garbage_bytes as u64,
+            garbage_bytes: Some(garbage_bytes as u64),
         })
     }
 
@@ -108,6 +169,16 @@ impl CollectionPlanner {
         bytes_purged: u64,
         now: Monotonic,
     ) {
+        let Some(garbage_bytes) = collection.garbage_bytes else {
+            let recent = self.blind_sweeps.entry(table).or_default();
+            recent.retain(|sweep| now < sweep.until);
+            recent.push(Backoff {
+                tokens: collection.tokens,
+                rounds: BACKOFF_ROUNDS_MAX,
+                until: now.after(self.interval.saturating_mul(BACKOFF_ROUNDS_MAX)),
+            });
+            return;
+        };
         let backoffs = self.backoffs.entry(table).or_default();
         let overlaps = |backoff: &Backoff| backoff.tokens.intersection(collection.tokens).is_some();
         let previous = backoffs
@@ -117,7 +188,7 @@ impl CollectionPlanner {
             .max();
         backoffs.retain(|backoff| !overlaps(backoff));
         let rounds = match previous {
-            Some(rounds) if bytes_purged <= collection.garbage_bytes / 4 => {
+            Some(rounds) if bytes_purged <= garbage_bytes / 4 => {
                 (rounds * 2).min(BACKOFF_ROUNDS_MAX)
             }
             _ => 1,
@@ -133,6 +204,7 @@ impl CollectionPlanner {
     /// Removes the state of dropped tables.
     pub fn retain(&mut self, exists: impl Fn(TableId) -> bool) {
         self.backoffs.retain(|table, _| exists(*table));
+        self.blind_sweeps.retain(|table, _| exists(*table));
     }
 }
 
@@ -143,12 +215,6 @@ impl Backoff {
     }
 }
 
-/// Returns a span's share of garbage. Files without statistics get them by being collected once, after all others.
 fn share(span: &Span) -> f64 {
-    let share = span.garbage_bytes / span.bytes.max(1.0);
-    if span.lacks_statistics {
-        share.max(SHARE_MIN)
-    } else {
-        share
-    }
+    span.garbage_bytes / span.bytes.max(1.0)
 }

@@ -3,6 +3,13 @@
 use quorate_engine::{FileGarbage, extend_span};
 use quorate_types::{NowInSeconds, Token, TokenRange};
 
+/// The number of typical files in a span. A compaction also rewrites the files at its edges.
+const SPAN_FILES: u64 = 8;
+/// Compacting less would save little, because every compaction of new entries rewrites the storage engine's first
+/// level, which has at least this size.
+const SPAN_BYTES_MIN: u64 = 256 << 20;
+pub(super) const SPAN_BYTES_MAX: u64 = 2 << 30;
+
 /// A range that this node may sweep, with its purge cutoffs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SweepRange {
@@ -36,10 +43,6 @@ pub struct GarbageMap {
 }
 
 impl GarbageMap {
-    /// The size of a span's files. Compacting less would save little, because every compaction of new entries
-    /// rewrites the storage engine's first level, which has this size.
-    pub const SPAN_BYTES: u64 = 256 << 20;
-
     /// Evaluates the files of a table at `now`. Garbage outside `ranges` is ignored.
     pub fn new(files: &[FileGarbage], ranges: &[SweepRange], now: NowInSeconds) -> Self {
         let mut map = Self {
@@ -60,7 +63,8 @@ impl GarbageMap {
 
     fn add(&mut self, file: &FileGarbage, now: NowInSeconds) {
         let Some(summary) = &file.summary else {
-            self.distribute(file.tokens, |span, tokens, _| {
+            self.distribute(file.tokens, |span, tokens, share| {
+                span.bytes += file.bytes_on_disk as f64 * share;
                 span.lacks_statistics = true;
                 extend_span(&mut span.garbage_tokens, tokens);
             });
@@ -135,12 +139,15 @@ fn empty_spans(files: &[FileGarbage]) -> Vec<Span> {
         .iter()
         .map(|file| (file.tokens.end(), file.bytes_on_disk))
         .collect();
+    sizes.sort_unstable_by_key(|(_, bytes)| *bytes);
+    let median_bytes = sizes.get(sizes.len() / 2).map_or(0, |(_, bytes)| *bytes);
+    let span_bytes = (SPAN_FILES * median_bytes).clamp(SPAN_BYTES_MIN, SPAN_BYTES_MAX);
     sizes.sort_unstable();
     let mut ends = Vec::new();
     let mut bytes = 0;
     for (end, file_bytes) in sizes {
         bytes += file_bytes;
-        if bytes >= GarbageMap::SPAN_BYTES {
+        if bytes >= span_bytes {
             ends.push(end);
             bytes = 0;
         }

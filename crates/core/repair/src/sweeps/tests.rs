@@ -1,3 +1,5 @@
+//! Tests which spans tombstone GC chooses, and when.
+
 use super::*;
 use crate::testing::{TABLE, range};
 use quorate_engine::{FileGarbage, GarbageSummary, Shadowed};
@@ -17,7 +19,7 @@ fn files(percentages: &[u64]) -> Vec<FileGarbage> {
             let tokens = range(number * 100, number * 100 + 100);
             FileGarbage {
                 tokens,
-                bytes_on_disk: GarbageMap::SPAN_BYTES,
+                bytes_on_disk: map::SPAN_BYTES_MAX,
                 summary: Some(summary.clone()),
                 shadowed: (bytes > 0).then_some(Shadowed { bytes, tokens }),
             }
@@ -78,6 +80,35 @@ fn file_without_statistics_is_collected_after_known_garbage() {
         chosen(&files, TokenRange::FULL, false),
         Some(range(200, 300))
     );
+}
+
+#[test]
+fn clean_file_without_statistics_is_read_daily_and_never_rewritten() {
+    let mut files = files(&[0]);
+    files[0].summary = None;
+    let map = map_of(&files, TokenRange::FULL);
+    let mut planner = CollectionPlanner::new(HOUR);
+    let mut rounds = Vec::new();
+    for round in 0..50_u32 {
+        let now = Monotonic(0).after(HOUR * round);
+        while let Some(collection) = planner.choose(TABLE, &map, true, now) {
+            assert!(!collection.needs_compaction(0) && collection.needs_compaction(1));
+            planner.finish(TABLE, collection, 0, now);
+            rounds.push(round);
+        }
+    }
+    assert_eq!(rounds, [0, 24, 48]);
+}
+
+#[test]
+fn spans_grow_with_the_files() {
+    for (file_bytes, spans) in [(8 << 20, 2), (32 << 20, 8), (256 << 20, 8)] {
+        let mut files = files(&[0; 64]);
+        for file in &mut files {
+            file.bytes_on_disk = file_bytes;
+        }
+        assert_eq!(map_of(&files, TokenRange::FULL).spans.len(), spans);
+    }
 }
 
 #[test]

@@ -293,7 +293,13 @@ fn periodic_tombstone_gc_skips_unchanged_tables() {
 
 #[test]
 fn full_pass_purges_sparse_garbage_although_its_job_keeps_restarting() {
-    with_nodes(1, async |cluster| {
+    let config = crate::NodeConfig {
+        sweep_interval: Duration::from_secs(2),
+        full_sweep_interval: Duration::from_secs(24),
+        ..crate::NodeConfig::default()
+    };
+    crate::testing::with_config(1, 0, &config, async |cluster| {
+        cluster.finalize();
         let (table, node) = (cluster.create_table(1, 0), cluster.node(1));
         for key in 0..20 {
             execute(
@@ -307,7 +313,7 @@ fn full_pass_purges_sparse_garbage_although_its_job_keeps_restarting() {
         for entries in [21, 21, 20] {
             tokio::select! {
                 () = node.tombstone_gc().clone().sweep_rounds() => {}
-                () = cluster.sleep(11 * 24 * HOUR) => {}
+                () = cluster.sleep(Duration::from_secs(11)) => {}
             }
             assert_eq!(node.engine().count(table.id), entries);
         }

@@ -4,7 +4,7 @@ use super::TombstoneGc;
 use crate::World;
 use quorate_cluster::{Level, TableSchema, system_tables};
 use quorate_engine::{DiskAdmission, Engine, EngineError, PurgePolicy};
-use quorate_repair::{CollectionPlanner, GarbageMap, SweepRange, SweepSchedule};
+use quorate_repair::{Collection, CollectionPlanner, GarbageMap, SweepRange, SweepSchedule};
 use quorate_types::{Monotonic, TableId, TokenRange};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -113,8 +113,13 @@ impl<W: World> Rounds<W> {
                     is_first: false,
                     ..turn
                 }),
-                Ok(false) => {}
-                Err(failure) => log_failure(&turn.table, &failure),
+                Ok(false)
+                | Err(
+                    EngineError::Cancelled | EngineError::Closed | EngineError::UnknownTable(_),
+                ) => {}
+                Err(failure) => {
+                    tracing::error!(table = turn.table.full_name(), %failure, "tombstone GC failed; will retry");
+                }
             }
         }
     }
@@ -143,13 +148,14 @@ impl<W: World> Rounds<W> {
             .choose(table.id, &map, is_disk_full, context.now());
         if let Some(collection) = collection {
             let _task = begin_task();
-            let mut bytes_purged = self.sweep(table, &map, collection.tokens).await;
-            if let Err(failure) = engine.reclaim(table.id, collection.tokens).await {
-                log_failure(table, &failure);
-                bytes_purged = 0;
-            }
-            self.planner
-                .finish(table.id, collection, bytes_purged, context.now());
+            let collected = self.collect(table, &map, collection).await;
+            self.planner.finish(
+                table.id,
+                collection,
+                *collected.as_ref().unwrap_or(&0),
+                context.now(),
+            );
+            skip_unreadable(table, collected)?;
         }
         if turn.is_first {
             let tokens = self
@@ -157,7 +163,10 @@ impl<W: World> Rounds<W> {
                 .due_partitions(|| engine.large_partitions(table.id));
             for token in tokens {
                 let _task = begin_task();
-                self.sweep(table, &map, TokenRange::only(token)).await;
+                skip_unreadable(
+                    table,
+                    self.sweep(table, &map, TokenRange::only(token)).await,
+                )?;
             }
         }
         for _ in 0..PASS_STEPS_MAX {
@@ -166,18 +175,10 @@ impl<W: World> Rounds<W> {
                 return Ok(collection.is_some());
             };
             let _task = begin_task();
-            // The pass continues after a failure, or one corrupt file would hide all later ones.
-            match engine.verify(table.id, step.tokens).await {
-                Ok(()) => {}
-                Err(EngineError::Closed) => return Err(EngineError::Closed),
-                Err(failure) => log_failure(table, &failure),
-            }
             if !files.is_empty() {
-                self.sweep(table, &map, step.tokens).await;
+                skip_unreadable(table, self.sweep(table, &map, step.tokens).await)?;
             }
-            if self.service.is_paused_by_backup(table) {
-                return Ok(false);
-            }
+            skip_unreadable(table, engine.verify(table.id, step.tokens).await)?;
             self.schedule.finish_step(table.id, step);
         }
         self.persist().await;
@@ -203,9 +204,35 @@ impl<W: World> Rounds<W> {
             .collect()
     }
 
-    /// Sweeps the local parts of `tokens`, and returns the bytes purged.
-    async fn sweep(&self, table: &Arc<TableSchema>, map: &GarbageMap, tokens: TokenRange) -> u64 {
+    /// Runs a collection, and returns the bytes purged.
+    async fn collect(
+        &self,
+        table: &Arc<TableSchema>,
+        map: &GarbageMap,
+        collection: Collection,
+    ) -> Result<u64, EngineError> {
+        let bytes_purged = self.sweep(table, map, collection.tokens).await?;
+        if collection.needs_compaction(bytes_purged) {
+            self.service
+                .context
+                .engine()
+                .reclaim(table.id, collection.tokens)
+                .await?;
+        }
+        Ok(bytes_purged)
+    }
+
+    /// Sweeps the local parts of `tokens`, and returns the bytes purged. Fails as cancelled if a backup or a movement
+    /// revokes a cutoff.
+    async fn sweep(
+        &self,
+        table: &Arc<TableSchema>,
+        map: &GarbageMap,
+        tokens: TokenRange,
+    ) -> Result<u64, EngineError> {
+        let engine = self.service.context.engine();
         let mut bytes_purged = 0;
+        let mut unreadable = None;
         for range in map.ranges_in(tokens) {
             let policy = PurgePolicy {
                 is_background: true,
@@ -213,23 +240,40 @@ impl<W: World> Rounds<W> {
                     .service
                     .policy(table, range.tokens, range.purge_before_secs)
             };
-            match self
-                .service
-                .context
-                .engine()
-                .sweep(table.id, range.tokens, policy)
-                .await
-            {
-                Ok(report) => bytes_purged += report.bytes_purged,
-                Err(failure) => log_failure(table, &failure),
+            let is_still_valid = Arc::clone(&policy.is_still_valid);
+            match engine.sweep(table.id, range.tokens, policy).await {
+                Ok(report) if is_still_valid() => bytes_purged += report.bytes_purged,
+                Ok(_) => return Err(EngineError::Cancelled),
+                Err(failure) if ends_turn(&failure) => return Err(failure),
+                Err(failure) => unreadable = Some(failure),
             }
         }
-        bytes_purged
+        unreadable.map_or(Ok(bytes_purged), Err)
     }
 }
 
-fn log_failure(table: &TableSchema, failure: &EngineError) {
-    if !matches!(failure, EngineError::Closed | EngineError::UnknownTable(_)) {
-        tracing::error!(table = table.full_name(), %failure, "tombstone GC failed; will retry");
+/// Returns whether a failure applies to the whole table. Its work then stays due for the next round.
+const fn ends_turn(failure: &EngineError) -> bool {
+    matches!(
+        failure,
+        EngineError::Cancelled
+            | EngineError::Closed
+            | EngineError::DiskFull(_)
+            | EngineError::Poisoned(_)
+            | EngineError::UnknownTable(_)
+    )
+}
+
+/// Only logs the failure of one span, because a corrupt file would otherwise block all later ones.
+fn skip_unreadable<T>(
+    table: &TableSchema,
+    result: Result<T, EngineError>,
+) -> Result<(), EngineError> {
+    match result {
+        Err(failure) if !ends_turn(&failure) => {
+            tracing::error!(table = table.full_name(), %failure, "tombstone GC is skipping a part of the table");
+            Ok(())
+        }
+        result => result.map(drop),
     }
 }

@@ -214,7 +214,7 @@ fn ingested_files_have_statistics() {
 }
 
 #[test]
-fn file_without_statistics_is_collected_once() {
+fn file_without_statistics_gets_them_when_it_is_reclaimed() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let outside = temp_dir();
