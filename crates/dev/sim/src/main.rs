@@ -1,9 +1,11 @@
 //! The `quorate-sim` command: runs a range of seeds, or one seed with its full trace.
 
 use clap::{Parser, ValueEnum};
+use quorate_node::NodeConfig;
 use quorate_sim::bugs::InjectedBug;
 use quorate_sim::checkers::receipts::Coverage;
 use quorate_sim::plan::Plan;
+use quorate_sim::scale::{Phase, run_large_cluster};
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::trace::TraceSink;
 use quorate_sim::{replay_command, run_scenario, run_seed};
@@ -31,6 +33,9 @@ struct Args {
     /// Runs a scripted scenario instead of the random workload.
     #[arg(long)]
     scenario: Option<Scenario>,
+    /// Runs a cluster of this many nodes instead, and prints its messages per node.
+    #[arg(long, value_name = "NODES")]
+    large_cluster: Option<usize>,
     /// After every fifth seed, also runs one of the scenarios whose seed chooses their faults.
     #[arg(long, conflicts_with = "scenario")]
     drawn_scenarios: bool,
@@ -71,6 +76,12 @@ fn main() -> io::Result<ExitCode> {
             .without_time()
             .with_max_level(tracing_subscriber::filter::LevelFilter::INFO)
             .init();
+    }
+    if let Some(nodes) = args.large_cluster {
+        let print = |phase: &Phase| drop(writeln!(io::stdout(), "{phase}"));
+        run_large_cluster(nodes, NodeConfig::default().num_tokens, print)
+            .map_err(io::Error::other)?;
+        return Ok(ExitCode::SUCCESS);
     }
     let Seeds(from, to) = match (args.seed, args.seeds) {
         (Some(seed), _) => Seeds(seed, seed + 1),

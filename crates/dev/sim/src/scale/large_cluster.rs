@@ -64,8 +64,9 @@ impl fmt::Display for Phase {
 
 /// Runs a cluster that begins with `nodes` nodes, at least nine, and passes each phase to `report`. Fails if a request
 /// fails or returns a wrong result, or if a node does not end with the rows that it replicates.
-pub fn run_large_cluster(nodes: usize, report: fn(&Phase)) -> Result<(), String> {
+pub fn run_large_cluster(nodes: usize, num_tokens: u32, report: fn(&Phase)) -> Result<(), String> {
     let plan = Plan {
+        num_tokens,
         seeds: DATACENTERS,
         ..plan(nodes + ADDED_NODES, DATACENTERS)
     };
@@ -121,8 +122,6 @@ async fn script(cluster: Cluster, nodes: usize, report: fn(&Phase)) -> Result<()
         cluster.crash(*node);
     }
     clients.run_during(pause(cluster)).await?;
-    end_phase("a rack is down");
-
     let mut scanned = query(
         cluster,
         DATACENTERS,
@@ -139,7 +138,7 @@ async fn script(cluster: Cluster, nodes: usize, report: fn(&Phase)) -> Result<()
             clients.keys
         ));
     }
-    end_phase("scan");
+    end_phase("a rack is down");
 
     for node in &rack {
         cluster.start(*node, false);

@@ -97,9 +97,10 @@ fn metadata_crosses_a_slow_link() {
 fn large_cluster_serves_grows_and_loses_a_rack() {
     let nodes = env::var("QUORATE_SIM_NODES").map_or(300, |nodes| nodes.parse().unwrap());
     simulate(move || {
-        run_large_cluster(nodes, |phase| {
+        // Four tokens for each node keep an unoptimized build within its time limit.
+        run_large_cluster(nodes, 4, |phase| {
             println!("{phase}");
-            // Gossip and barriers cost a node the same in a cluster of any size.
+            // Above 12 nodes, idle nodes send no probes, and their other messages do not grow with the cluster.
             assert!(phase.name != "idle" || phase.mean_rate() < 40.0);
         })
     });
