@@ -26,6 +26,7 @@ use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
+use queue_shares::{BUSY, BUSY_PAUSE};
 use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
 use quorate_data::paxos_state::outcomes_in;
@@ -111,12 +112,27 @@ impl<W: World> LocalReplica<W> {
     ) -> Result<(), PeerFailure> {
         let (table, rows) = (lacking.table, lacking.entries.len());
         for piece in self.context.split_mutation(lacking) {
-            if host == self.context.me() {
-                self.apply_repair(piece.into(), read_at).await?;
-            } else {
-                let mutation = piece.encode();
-                let request = PeerRequest::Repair { mutation, read_at };
-                self.context.ask_peer(host, request, deadline).await?;
+            let piece = EncodedMutation::from(piece);
+            loop {
+                let sent = if host == self.context.me() {
+                    self.apply_repair(piece.clone(), read_at).await
+                } else {
+                    let mutation = piece.bytes().clone();
+                    let request = PeerRequest::Repair { mutation, read_at };
+                    self.context
+                        .ask_peer(host, request, deadline)
+                        .await
+                        .map(drop)
+                };
+                match sent {
+                    Err(failure)
+                        if failure.message == BUSY && !deadline.has_passed(self.context.now()) =>
+                    {
+                        self.context.world.sleep(BUSY_PAUSE).await;
+                    }
+                    Err(failure) => return Err(failure),
+                    Ok(()) => break,
+                }
             }
         }
         self.context.metrics.repaired(table, rows);

@@ -9,9 +9,10 @@ use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::hints::{HintStore, accepts_late_writes};
 use crate::coordinator::write_path::Writer;
+use crate::membership::gossip::MISSED_MAX;
 use crate::metrics::HintOutcome;
 use crate::replica::LocalReplica;
-use crate::replica::queue_shares::BUSY;
+use crate::replica::queue_shares::{BUSY, BUSY_PAUSE};
 use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{HeldHints, HintShare, is_past_gc_grace};
@@ -22,7 +23,6 @@ use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, FailureReason, HostId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 /// The bytes of hints that are read, and then deleted, together.
 const PAGE_BYTES_MAX: usize = 1 << 20;
@@ -31,9 +31,8 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
 /// The number of hints appended again concurrently. It is below the capacity of the engine's queue.
 const REWRITTEN_AT_ONCE: usize = 512;
-/// How often a hint is offered to a busy target in one round. The pause grows by this much after each attempt.
+/// How often a hint is offered to a busy target in one round. The pause grows after each attempt.
 const BUSY_ATTEMPTS_MAX: u32 = 8;
-const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The recipient of a hint.
 enum HintRoute {
@@ -209,12 +208,15 @@ impl<W: World> HintDispatcher<W> {
     /// Returns this node's share of a target, from the number of live peers that gossip that it has missed writes.
     fn share_of(&self, target: HostId) -> HintShare {
         let name = target.to_string();
+        // A full list may have been cut off before the target.
+        let may_name_target =
+            |missed: &str| missed.contains(&name) || missed.split(' ').count() >= MISSED_MAX;
         let gossip = self.context.gossip();
         let senders = gossip.peers().filter(|(_, state, verdict)| {
             verdict.up
                 && state
                     .value(ApplicationState::Missed)
-                    .is_some_and(|missed| missed.contains(&name))
+                    .is_some_and(may_name_target)
         });
         HintShare::beside(senders.count())
     }

@@ -28,7 +28,7 @@ pub(crate) const STARTUP_GOSSIP_INTERVAL: Duration = Duration::from_millis(50);
 /// The blob with the generation of this node's latest run.
 pub(crate) const GENERATION_BLOB: &str = "generation";
 /// The maximum number of nodes in the gossiped list of peers that have missed writes.
-const MISSED_MAX: usize = 64;
+pub(crate) const MISSED_MAX: usize = 64;
 
 /// The pause before another attempt to register this node's addresses.
 const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -14,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The message for a write that got no place. The sender may repeat it after a pause.
 pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
+pub(crate) const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The writes that may wait for one share.
 const WAITING_MAX: u32 = 16_384;
@@ -109,5 +110,39 @@ impl QueueShare {
             Either::Left((place, _)) => Ok(place),
             Either::Right(_) => Err(busy()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{host, with_nodes};
+    use futures_util::future::join;
+    use quorate_data::Mutation;
+    use quorate_types::Deadline;
+
+    #[test]
+    fn repair_outlasts_a_busy_replica() {
+        with_nodes(2, async |cluster| {
+            let table = cluster.create_table(2, 60);
+            let sender = cluster.node(1);
+            for number in [1, 2] {
+                let target = cluster.node(number);
+                let share = &target.replica().queue_shares.copies;
+                let everything = [&share.queued, &share.waiting]
+                    .map(|slots| slots.try_take(usize::MAX).unwrap());
+                let mutation = Mutation::new(table.id, sender.context().epoch(), vec![0; 4].into());
+                let read_at = sender.context().clock.expiry_time();
+                let deadline = Deadline(sender.now().after(10 * BUSY_PAUSE));
+                let sent = sender
+                    .replica()
+                    .send_repair(host(number), mutation, read_at, deadline);
+                let released = async {
+                    cluster.sleep(3 * BUSY_PAUSE).await;
+                    drop(everything);
+                };
+                assert_eq!(join(sent, released).await.0, Ok(()));
+            }
+        });
     }
 }

@@ -20,6 +20,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of slow pings after which a peer in this datacenter, or in another, is distant.
+const LOCAL_PINGS: u32 = 8;
+const REMOTE_PINGS: u32 = 2;
 /// The round trip to another datacenter that does not reply at the start of a step.
 const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// The round trips of a repair besides those for its pages.
@@ -112,7 +115,8 @@ impl<W: World> MovementService<W> {
             parts = split(&parts, &BTreeSet::new(), |table| {
                 context.table_stats(table).bytes_on_disk
             });
-            count_max = lanes_max(context.config.stream_bytes_max);
+            // A page of repair between datacenters is twice the size that a lane is counted for.
+            count_max = lanes_max(context.config.stream_bytes_max / 2);
             interval = round_trip * ADJUSTMENT_ROUND_TRIPS;
         }
         self.progress_tracker
@@ -189,11 +193,16 @@ impl<W: World> MovementService<W> {
         round_trips
     }
 
-    /// Returns the shorter of two round trips, because the first may open a connection.
+    /// Returns the shortest of several round trips, because a ping may open a connection or meet a busy peer.
     async fn round_trip_to(&self, host: HostId) -> Option<Duration> {
         let context = &self.context;
         let mut shortest = PING_TIMEOUT;
-        for _ in 0..2 {
+        let is_local = context
+            .current_metadata()
+            .nodes
+            .get(&host)
+            .is_some_and(|node| *node.datacenter == *context.identity().datacenter);
+        for _ in 0..if is_local { LOCAL_PINGS } else { REMOTE_PINGS } {
             if shortest >= DISTANT_ROUND_TRIP
                 && let Some(to) = context.cluster.destination_of(host)
             {
@@ -201,9 +210,10 @@ impl<W: World> MovementService<W> {
                 let call = context
                     .world
                     .call(to, context.message_header(), PING_TIMEOUT, ping());
-                if call.await.is_ok() {
-                    shortest = shortest.min(context.now().since(sent_at));
+                if call.await.is_err() {
+                    break;
                 }
+                shortest = shortest.min(context.now().since(sent_at));
             }
         }
         (shortest < PING_TIMEOUT).then_some(shortest)
