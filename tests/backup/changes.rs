@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Instant;
 
 const ROWS: u32 = 1_000;
-const ROW_BYTES: u32 = 8_000;
+const ROW_BYTES: u32 = 16_000;
 /// A tenth of the table on three replicas.
 const READ_BYTES_MAX: u64 = 3 * (ROWS * ROW_BYTES / 10) as u64;
 

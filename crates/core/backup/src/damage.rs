@@ -125,6 +125,57 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_patch_loses_the_rows_that_it_replaces() {
+        let part = Part {
+            chunks: vec![chunk(1, 1, 50)],
+            patch: vec![chunk(2, 10, 20)],
+            ..Part::empty(0, 50)
+        };
+        let table = TableBackup {
+            version: (Uuid::nil(), 0).into(),
+            name: String::new(),
+            parts: vec![part],
+        };
+        let damage = Damage([table.parts[0].patch[0].base.id].into());
+        let lost: Vec<_> = damage
+            .lost_ranges(&table)
+            .iter()
+            .map(|range| (range.start, range.end))
+            .collect();
+        assert_eq!(lost, [(9, 20)]);
+    }
+
+    #[test]
+    fn a_part_with_cursors_is_not_lost_with_its_small_pack() {
+        let mut packed = chunk(1, 1, 5);
+        packed.base.slice = Some(crate::PackSlice {
+            offset: 0,
+            bytes: 1,
+            pack_bytes: 9,
+        });
+        let cursors = Some(crate::PartCursors {
+            read_secs: 0,
+            visits: Vec::new(),
+        });
+        let parts = vec![Part {
+            chunks: vec![packed],
+            cursors,
+            ..Part::empty(0, 5)
+        }];
+        let tables = vec![TableBackup {
+            version: (Uuid::nil(), 0).into(),
+            name: String::new(),
+            parts,
+        }];
+        let mut manifest = Manifest {
+            header: crate::Header::default(),
+            tables: tables.clone(),
+        };
+        manifest.retain_reusable_packs(0);
+        assert_eq!(manifest.tables, tables);
+    }
+
+    #[test]
     fn salvage_keeps_exactly_the_partitions_without_a_damaged_chunk() {
         let part = |start, end, chunks| Part {
             chunks,

@@ -46,8 +46,8 @@ impl Manifest {
         for part in self.tables.iter_mut().flat_map(|table| &mut table.parts) {
             let is_reusable =
                 |chunk: &Chunk| !chunk.is_packed() || reusable.contains(&chunk.base.id);
-            // A small patch is packed anew whenever it changes, so its pack does not matter.
-            if !part.chunks.iter().all(is_reusable) {
+            // Reading a large part again would cost far more than keeping its pack.
+            if part.cursors.is_none() {
                 part.retain_chunks(is_reusable);
             }
         }

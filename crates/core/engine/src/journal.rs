@@ -4,13 +4,15 @@
 //!
 //! # Invariants
 //!
-//! * **CJ1** While a cursor is valid, the replica has every write that it had at the cursor, and the journal lists
-//!   every later one. Any other change of the rows, except tombstone GC, ends the journal first.
+//! * **CJ1** While a cursor is valid in a range, the replica has every write that it had there at the cursor, and the
+//!   journal lists every later one. Any other change of the rows, except tombstone GC, invalidates the cursor first.
 
 mod changes;
+mod clearings;
 mod record;
 
 pub use changes::{Change, ChangePage, ChangeSet, merge_slices};
+pub use clearings::Clearings;
 pub use record::Record;
 
 /// The number of restarts that a cursor survives.

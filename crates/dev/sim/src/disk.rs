@@ -89,7 +89,7 @@ impl Disk {
 
     /// Durably deletes the rows of the given ranges.
     pub(crate) fn clear(&mut self, id: TableId, ranges: &[TokenRange]) {
-        self.journals.end(id);
+        self.journals.invalidate(id, ranges);
         let tables = [self.tables.get_mut(&id), self.flushed.get_mut(&id)];
         for table in tables.into_iter().flatten() {
             for range in ranges {

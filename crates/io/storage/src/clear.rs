@@ -19,7 +19,7 @@ const KEYS_END: [u8; 9] = [0xFF; 9];
 /// Deletes the files that lie entirely within the ranges. This may uncover older row versions, which are never read.
 /// Must run before [`clear`], because afterwards it could remove the range deletion too.
 pub(crate) fn drop_files(state: &State, table: &Table, ranges: &[TokenRange]) {
-    table.journal.end(table.id);
+    table.journal.invalidate(table.id, ranges);
     for_space(state, table, ranges, |family, lower, upper| {
         state.db.delete_file_in_range_cf(family, lower, upper)
     });
@@ -76,7 +76,7 @@ pub(crate) fn clear(
     }
     let position = position_value(table, context.position);
     batch.put_cf(&family, POSITION_KEY, position);
-    let written = table.change_any_keys(|| db.write_opt(&batch, context.options));
+    let written = table.change_ranges(ranges, || db.write_opt(&batch, context.options));
     table.large_partitions().clear(ranges);
     written.map_err(|error| context.state.health.rocksdb_failed("write", &error))
 }

@@ -36,6 +36,8 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::{fs, io};
 
 const MANIFEST: &str = "manifest";
+/// The number of cleared ranges in the manifest above which a clearing ends its journal.
+const CLEARED_RANGES_MAX: usize = 8_192;
 
 /// The saved parts of all journals.
 #[derive(Debug)]
@@ -110,6 +112,23 @@ impl Journals {
         }
     }
 
+    fn invalidate(&self, table: TableId, ranges: &[TokenRange]) {
+        let mut manifest = lock(&self.manifest);
+        let Some(saved) = manifest.tables.get_mut(&table) else {
+            return;
+        };
+        saved.clearings.add(ranges);
+        let count: usize = manifest
+            .tables
+            .values()
+            .map(|saved| saved.clearings.ranges.len())
+            .sum();
+        if count > CLEARED_RANGES_MAX || ranges.contains(&TokenRange::FULL) {
+            manifest.tables.remove(&table);
+        }
+        self.persist(&mut manifest);
+    }
+
     /// Durably ends the journals of the selected tables.
     pub(crate) fn end(&self, is_selected: impl Fn(TableId) -> bool) {
         let mut manifest = lock(&self.manifest);
@@ -147,7 +166,10 @@ pub(crate) fn cursors(
                 has_started = true;
             }
             if let Some((saved, last)) = manifest.current(&table) {
-                cursors.push((table.id, manifest.runs.cursor(saved.id, last)));
+                cursors.push((
+                    table.id,
+                    manifest.runs.cursor(saved.clearings.id(saved.id), last),
+                ));
             }
         }
         Ok((cursors, has_started))
@@ -170,7 +192,11 @@ pub(crate) fn changes(
     let (files, chunks) = {
         let manifest = lock(&journals.manifest);
         let (saved, last) = manifest.current(table)?;
-        if !manifest.runs.includes(saved.id, (saved.floor, last), visit) {
+        if !saved
+            .clearings
+            .valid_ids(saved.id, range)
+            .any(|id| manifest.runs.includes(id, (saved.floor, last), visit))
+        {
             return None;
         }
         (saved.files.clone(), table.journal.chunks_after(since)?)

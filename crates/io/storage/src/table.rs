@@ -207,7 +207,12 @@ impl Table {
 
     /// Runs a change whose keys are noted neither in the skip index nor in the change journal.
     pub(crate) fn change_any_keys<R>(&self, change: impl FnOnce() -> R) -> R {
-        self.journal.end(self.id);
+        self.change_ranges(&[TokenRange::FULL], change)
+    }
+
+    /// Like [`Self::change_any_keys`], for a change that leaves the rows outside these ranges alone.
+    pub(crate) fn change_ranges<R>(&self, ranges: &[TokenRange], change: impl FnOnce() -> R) -> R {
+        self.journal.invalidate(self.id, ranges);
         self.skip_index().reset();
         self.bulk_changes.fetch_add(1, AcqRel);
         self.non_row_sequence.fetch_or(1, AcqRel);

@@ -185,7 +185,7 @@ impl<W: World> RepairService<W> {
         range: TokenRange,
         trigger: RepairTrigger,
     ) -> RepairTotals {
-        let mut repair = RangeRepair::new(range);
+        let (mut repair, mut pass) = (RangeRepair::new(range), None);
         let key = (table.id, range.end());
         self.replica.repair_state().failures().remove(&key);
         while let Some(left) = repair.left() {
@@ -221,8 +221,14 @@ impl<W: World> RepairService<W> {
             } else {
                 RepairGoal::Full
             };
-            let compared =
-                Box::pin(session.repair_for(goal, &set, &mut left_of_part, gc_grace_secs)).await;
+            let compared = Box::pin(session.repair_for(
+                goal,
+                &set,
+                &mut pass,
+                &mut left_of_part,
+                gc_grace_secs,
+            ))
+            .await;
             self.close_gaps(table.id, repaired_part(part, left_of_part), marks)
                 .await;
             repair.advance(part, left_of_part);

@@ -1,7 +1,7 @@
 //! The change journals of a simulated disk, with the real records, cursors and pages.
 
 use quorate_data::Mutation;
-use quorate_engine::journal::{ChangePage, ChangeSet, Cursor, Record, Runs, Visit};
+use quorate_engine::journal::{ChangePage, ChangeSet, Clearings, Cursor, Record, Runs, Visit};
 use quorate_types::{TableId, TokenRange, murmur3_h1};
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ const BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Clone)]
 struct Journal {
     id: u64,
+    clearings: Clearings,
     floor: u64,
     records: Vec<u8>,
 }
@@ -62,6 +63,12 @@ impl Journals {
         self.tables.remove(&table);
     }
 
+    pub(crate) fn invalidate(&mut self, table: TableId, ranges: &[TokenRange]) {
+        if let Some(journal) = self.tables.get_mut(&table) {
+            journal.clearings.add(ranges);
+        }
+    }
+
     pub(crate) fn end_all(&mut self) {
         self.tables.clear();
     }
@@ -71,11 +78,13 @@ impl Journals {
             self.position += 1;
             Journal {
                 id: hash(self.runs.current, self.position),
+                clearings: Clearings::default(),
                 floor: self.position,
                 records: Vec::new(),
             }
         });
-        self.runs.cursor(journal.id, self.position)
+        self.runs
+            .cursor(journal.clearings.id(journal.id), self.position)
     }
 
     pub(crate) fn changes(
@@ -85,12 +94,15 @@ impl Journals {
         since: Visit,
     ) -> Option<ChangePage> {
         let journal = self.tables.get(&table)?;
-        self.runs
-            .includes(journal.id, (journal.floor, self.position), since)
-            .then(|| {
-                let mut changes = ChangeSet::new(range);
-                changes.add_records(&journal.records, since.before.position);
-                changes.finish()
-            })
+        let mut ids = journal.clearings.valid_ids(journal.id, range);
+        ids.any(|id| {
+            self.runs
+                .includes(id, (journal.floor, self.position), since)
+        })
+        .then(|| {
+            let mut changes = ChangeSet::new(range);
+            changes.add_records(&journal.records, since.before.position);
+            changes.finish()
+        })
     }
 }

@@ -4,8 +4,8 @@ use super::Journals;
 use super::manifest::Saved;
 use quorate_data::Mutation;
 use quorate_engine::journal::Record;
-use quorate_types::TableId;
 use quorate_types::sync::lock;
+use quorate_types::{TableId, TokenRange};
 use std::mem::take;
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 64 << 20;
 pub(super) struct Chunk {
     pub(super) records: Vec<u8>,
     first: u64,
-    pub(super) last: u64,
+    last: u64,
 }
 
 #[derive(Debug, Default)]
@@ -72,10 +72,15 @@ impl TableJournal {
         }
     }
 
-    /// Durably ends the journal. This must precede any change of the rows that bypasses the commit log (**CJ1**).
+    /// Durably ends the journal.
     pub(crate) fn end(&self, table: TableId) {
+        self.invalidate(table, &[TokenRange::FULL]);
+    }
+
+    /// Durably invalidates all cursors in these ranges. This must precede any change that bypasses the log (**CJ1**).
+    pub(crate) fn invalidate(&self, table: TableId, ranges: &[TokenRange]) {
         if let Some(journals) = self.journals.get() {
-            journals.end(|id| id == table);
+            journals.invalidate(table, ranges);
         }
     }
 

@@ -3,8 +3,8 @@
 use super::file::JournalFile;
 use crate::table::Table;
 use bytes::Buf;
-use quorate_engine::journal::Runs;
-use quorate_types::TableId;
+use quorate_engine::journal::{Clearings, Runs};
+use quorate_types::{TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
@@ -22,6 +22,7 @@ pub(super) struct Manifest {
 #[derive(Debug, Clone)]
 pub(super) struct Saved {
     pub(super) id: u64,
+    pub(super) clearings: Clearings,
     /// The position after which the journal is complete.
     pub(super) floor: u64,
     /// A position that the table's own files had reached. It exposes an older copy of them.
@@ -31,10 +32,11 @@ pub(super) struct Saved {
 }
 
 impl Saved {
-    pub(super) const fn new(id: u64, floor: u64) -> Self {
+    pub(super) fn new(id: u64, floor: u64) -> Self {
         Self {
             id,
             floor,
+            clearings: Clearings::default(),
             flushed: 0,
             files: Vec::new(),
         }
@@ -73,6 +75,14 @@ impl Manifest {
                     .iter()
                     .flat_map(|file| [file.id, file.last, file.bytes, file.blocks]),
             );
+            words.extend([saved.clearings.count, saved.clearings.ranges.len() as u64]);
+            for (range, count) in &saved.clearings.ranges {
+                words.extend([
+                    range.start().cast_unsigned(),
+                    range.end().value().cast_unsigned(),
+                    *count,
+                ]);
+            }
         }
         words.into_iter().flat_map(u64::to_be_bytes).collect()
     }
@@ -102,6 +112,12 @@ impl Manifest {
                     bytes: word()?,
                     blocks: word()?,
                 });
+            }
+            saved.clearings.count = word()?;
+            for _ in 0..word()? {
+                let range =
+                    TokenRange::new(word()?.cast_signed(), Token::new(word()?.cast_signed()))?;
+                saved.clearings.ranges.push((range, word()?));
             }
             tables.insert(table, saved);
         }

@@ -1,7 +1,6 @@
 //! Saves buffers as files, merges small files, and limits the size of each journal.
 
 use super::Journals;
-use super::buffer::Chunk;
 use super::file::JournalFile;
 use super::manifest::Saved;
 use crate::apply::{ApplySink, run_on_writer};
@@ -14,8 +13,7 @@ use quorate_engine::journal::Record;
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::{fs, io};
 
@@ -97,19 +95,29 @@ fn save(state: &State, table: &Table) -> io::Result<()> {
         .clamp(KEPT_BYTES_MIN, KEPT_BYTES_MAX);
     // A reader steps over the older records in the file that contains its cursor, so a file must be small.
     let file_bytes = (kept_bytes / 4).min(memory_bytes(state));
-    let size = |chunk: &Arc<Chunk>| chunk.records.len() as u64;
-    let (dropped, kept) = chunks.split_at(excess(chunks.iter().map(size), kept_bytes));
-    if let Some(chunk) = dropped.last() {
-        (saved.floor, saved.files) = (chunk.last, Vec::new());
+    let size = |record: &Record<'_>| record.bytes.len() as u64;
+    let mut records: Vec<_> = chunks
+        .iter()
+        .flat_map(|chunk| Record::all(&chunk.records))
+        .collect();
+    if records.iter().map(size).sum::<u64>() > kept_bytes / 4 {
+        // Many writes to a few rows must not displace the other records.
+        let mut seen = HashSet::with_capacity(records.len());
+        records.reverse();
+        records.retain(|record| seen.insert(record.keys));
+        records.reverse();
+    }
+    let (dropped, kept) = records.split_at(excess(records.iter().map(size), kept_bytes));
+    if let Some(record) = dropped.last() {
+        (saved.floor, saved.files) = (record.position, Vec::new());
     }
     let mut rest = kept;
     while !rest.is_empty() {
         let (group, later) =
             rest.split_at(rest.len() - excess(rest.iter().rev().map(size), file_bytes));
-        let records = group.iter().flat_map(|chunk| Record::all(&chunk.records));
         saved
             .files
-            .push(JournalFile::write(journals, records.collect())?);
+            .push(JournalFile::write(journals, group.to_vec())?);
         rest = later;
     }
     merge_newest(journals, &mut saved, file_bytes)?;
@@ -124,7 +132,7 @@ fn save(state: &State, table: &Table) -> io::Result<()> {
         .filter(|listed| listed.id == saved.id)
     {
         table.journal.remove_through(saved.last());
-        *listed = saved;
+        (listed.floor, listed.files) = (saved.floor, saved.files);
     }
     Ok(())
 }

@@ -197,7 +197,9 @@ impl<W: World> RepairService<W> {
         }
         let mut left = Some(part);
         let goal = RepairGoal::Gap(metadata.layout.changed);
-        if let Err(failure) = Box::pin(session.repair_for(goal, &set, &mut left, None)).await {
+        if let Err(failure) =
+            Box::pin(session.repair_for(goal, &set, &mut None, &mut left, None)).await
+        {
             tracing::warn!(%table, error = failure.message, "failed to repair a gap; bounded reads use more replicas until a retry succeeds");
         }
         self.close_gaps(table, repaired_part(part, left), marks)

@@ -204,3 +204,21 @@ fn many_appends_join_into_few_slices_that_omit_the_old_rows() {
     };
     assert!(slices.len() < 16_000 && rows.iter().all(is_listed) && !is_listed(&500_000));
 }
+
+#[test]
+fn hot_rows_and_the_cleanup_of_other_ranges_keep_a_cursor_valid() {
+    let dir = temp_dir();
+    let engine = reopen(dir.path());
+    let (since, key) = (visit(&engine), vec![7; 4_000]);
+    block_on(engine.apply_many((0..600).map(|time| insert(1, &key, 1, b"", time)).collect()))
+        .unwrap();
+    flush_and_trim(&engine);
+    block_on(engine.clear(table_id(1), vec![TokenRange::only(Token::new(1))])).unwrap();
+    let later = visit(&engine);
+    drop(engine);
+    let engine = reopen(dir.path());
+    let page = block_on(engine.changes(table_id(1), TokenRange::only(Token::of_key(&key)), since));
+    assert_eq!(page.unwrap().unwrap().partitions.len(), 1);
+    assert!(changed(&engine, since).is_none());
+    assert_eq!(changed(&engine, later), Some(BTreeSet::new()));
+}

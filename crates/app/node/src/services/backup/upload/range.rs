@@ -243,7 +243,7 @@ impl<'j, W: World> RangeUpload<'j, W> {
         for _ in 1..PAGE_ATTEMPTS {
             match self.try_page(target, after.clone(), sources).await {
                 Err(BackupError::Unavailable(_)) => {
-                    self.worker.context().world.sleep(RETRY_PAUSE).await
+                    self.worker.context().world.sleep(RETRY_PAUSE).await;
                 }
                 page => return page,
             }

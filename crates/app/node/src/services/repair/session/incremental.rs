@@ -8,7 +8,7 @@ use quorate_cluster::ReplicaSet;
 use quorate_engine::journal::{ChangePage, ChangeSet, Cursor, Visit};
 use quorate_internode::{JournalQuery, JournalReply};
 use quorate_repair::{Checkpoint, Evidence, RepairGoal};
-use quorate_types::{HostId, Token, TokenRange};
+use quorate_types::{HostId, NowInSeconds, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,18 +28,29 @@ pub(super) struct Shortcut {
     used: Option<Evidence>,
 }
 
+/// The comparison of a range by all its replicas, which a session continues after another has failed.
+pub(crate) struct Pass {
+    range: TokenRange,
+    begun: NowInSeconds,
+    before: Cursors,
+    used: Option<Evidence>,
+}
+
 impl<W: World> RepairSession<'_, W> {
     /// Like [`Self::repair`], but starts from a checkpoint if `goal` allows it, and leaves a new one.
+    /// The consecutive sessions of one range share `pass`.
     pub(crate) async fn repair_for(
         &self,
         goal: RepairGoal,
         set: &ReplicaSet,
+        pass: &mut Option<Pass>,
         left: &mut Option<TokenRange>,
         gc_grace_secs: Option<u32>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
         let begun = self.comparer.context.clock.now_in_seconds();
         let Some(before) = self.try_cursors().await? else {
+            *pass = None;
             return self.repair_from(None, left, gc_grace_secs).await;
         };
         let replies = self
@@ -51,29 +62,37 @@ impl<W: World> RepairSession<'_, W> {
             .collect();
         known.dedup();
         let replicas: Vec<_> = set.natural.iter().map(|one| one.host_id).collect();
+        let earlier = pass.take().filter(|earlier| {
+            earlier.range.end() == range.end() && earlier.before.keys().eq(before.keys())
+        });
+        let current = earlier.unwrap_or(Pass {
+            range,
+            begun,
+            before,
+            used: None,
+        });
         let mut shortcut = Shortcut {
             checkpoints: goal.select(known, &replicas),
-            used: None,
+            used: current.used,
         };
-        let repaired = self
+        let outcome = self
             .repair_from(Some(&mut shortcut), left, gc_grace_secs)
-            .await?;
-        // The rest of a range, after a failure, must not replace the checkpoint of the whole.
-        let is_whole = self
-            .comparer
-            .context
-            .current_metadata()
-            .ranges()
-            .contains(&range);
-        if is_whole
-            && gc_grace_secs.is_some()
-            && let Some(visits) = self.visits_since(&before).await
+            .await;
+        *pass = gc_grace_secs.and(Some(Pass {
+            used: shortcut.used,
+            ..current
+        }));
+        let repaired = outcome?;
+        // A part of a range must not replace the checkpoint of the whole.
+        let ring = self.comparer.context.current_metadata().ranges();
+        if let Some(pass) = pass.take()
+            && ring.contains(&pass.range)
+            && let Some(visits) = self.visits_since(&pass.before).await
         {
-            let evidence = shortcut.used.unwrap_or(Evidence::Compared(begun));
             let checkpoint = Checkpoint {
                 table: self.table,
-                range,
-                evidence,
+                range: pass.range,
+                evidence: pass.used.unwrap_or(Evidence::Compared(pass.begun)),
                 visits,
             };
             // A replica that misses the message keeps its older checkpoint.
