@@ -5,6 +5,7 @@
 
 use crate::apply::{ApplySink, run_on_writer};
 use crate::error;
+use crate::index_set::Family;
 use crate::rocks::POSITION_KEY;
 use crate::state::State;
 use crate::table::Table;
@@ -26,14 +27,11 @@ const BUDGET_PER_FILTERS: usize = 16;
 const TAKEOVER_FACTOR: u64 = 4;
 /// The time after which a write counts half.
 const HALF_LIFE: Duration = Duration::from_mins(10);
-/// The pause after a change, for each table. Every change rewrites the options of all tables.
-const PAUSE_PER_TABLE: Duration = Duration::from_millis(10);
 
 /// The write activity of the tables, and the assignment of filters.
 pub(crate) struct MemtableFilters {
     tables: BTreeMap<TableId, Activity>,
     halved_at: Instant,
-    paused_until: Instant,
 }
 
 struct Activity {
@@ -47,11 +45,9 @@ struct Activity {
 
 impl MemtableFilters {
     pub(crate) fn new() -> Self {
-        let now = Instant::now();
         Self {
             tables: BTreeMap::new(),
-            halved_at: now,
-            paused_until: now,
+            halved_at: Instant::now(),
         }
     }
 
@@ -70,15 +66,11 @@ impl MemtableFilters {
             return Ok(());
         }
         state.backlog.signal.request();
-        if Instant::now() < self.paused_until {
-            return Ok(());
-        }
         for id in changes {
             if let Some(activity) = self.tables.get_mut(&id) {
                 activity.toggle_filter(state, writer)?;
             }
         }
-        self.paused_until = Instant::now() + PAUSE_PER_TABLE * self.tables.len() as u32;
         Ok(())
     }
 
@@ -107,7 +99,13 @@ impl MemtableFilters {
                 (activity.recent_writes >> halvings) + writes.saturating_sub(activity.writes);
             activity.writes = writes;
             if activity.generation != generation {
-                // The new column family has the default options.
+                // A new column family has no filter, but a new generation may also have kept the old family.
+                if activity.has_filter
+                    && let Some(family) = table.handle(&state.db)
+                    && set_filter(state, &family, false).is_err()
+                {
+                    continue;
+                }
                 activity.generation = generation;
                 activity.recent_writes = 0;
                 activity.has_filter = false;
@@ -150,24 +148,11 @@ impl Activity {
         let Some(family) = table.handle(&state.db) else {
             return Ok(());
         };
-        // A truncation keeps a blank column family, whose filter would then no longer be counted.
-        if table.generation() != self.generation || state.is_blank(&table) {
-            self.recent_writes = 0;
+        if table.generation() != self.generation {
             return Ok(());
         }
-        // RocksDB applies the option even if it then fails to store it.
+        set_filter(state, &family, !self.has_filter)?;
         self.has_filter = !self.has_filter;
-        let ratio = f64::from(self.has_filter) / MEMTABLE_PER_FILTER as f64;
-        state
-            .db
-            .set_options_cf(
-                &family,
-                &[(
-                    "memtable_prefix_bloom_size_ratio",
-                    ratio.to_string().as_str(),
-                )],
-            )
-            .map_err(|error| error::rocksdb("set the memtable filter", &error))?;
         if self.has_filter {
             return Ok(());
         }
@@ -183,6 +168,17 @@ impl Activity {
             Ok(())
         })
     }
+}
+
+fn set_filter(state: &State, family: &Family<'_>, is_on: bool) -> Result<(), EngineError> {
+    let ratio = (f64::from(is_on) / MEMTABLE_PER_FILTER as f64).to_string();
+    state
+        .db
+        .set_options_cf(
+            family,
+            &[("memtable_prefix_bloom_size_ratio", ratio.as_str())],
+        )
+        .map_err(|error| error::rocksdb("set the memtable filter", &error))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Decides which waiting job starts next. Flows take turns, and the jobs of one flow start in order of arrival.
 //!
 //! A running job cannot be interrupted, so turns alone would still make a new flow wait for the end of another's job.
-//! Some slots are therefore reserved for flows that have no running job.
+//! Some slots are therefore reserved for flows that have no running job, and scans never hold all of those.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,6 +10,12 @@ const WAITING_MAX: usize = 4_096;
 /// The number of jobs that a flow may queue although others have filled the queue.
 const FEW_JOBS: usize = 32;
 
+/// The identity of a flow.
+pub(super) trait FlowKey: Ord + Copy {
+    /// Returns whether the flow's jobs are scans, which are the longest.
+    fn is_scan(self) -> bool;
+}
+
 /// The waiting jobs, and the number of running jobs, of each flow.
 pub(super) struct FairQueue<K, J> {
     flows: BTreeMap<K, Backlog<J>>,
@@ -17,6 +23,7 @@ pub(super) struct FairQueue<K, J> {
     turns: VecDeque<K>,
     waiting: usize,
     running: usize,
+    running_scans: usize,
     slots: usize,
     reserved_slots: usize,
 }
@@ -26,7 +33,7 @@ struct Backlog<J> {
     running: usize,
 }
 
-impl<K: Ord + Copy, J> FairQueue<K, J> {
+impl<K: FlowKey, J> FairQueue<K, J> {
     /// Creates a queue that runs `slots` jobs at once, including the `reserved_slots`.
     pub(super) const fn new(slots: usize, reserved_slots: usize) -> Self {
         Self {
@@ -34,6 +41,7 @@ impl<K: Ord + Copy, J> FairQueue<K, J> {
             turns: VecDeque::new(),
             waiting: 0,
             running: 0,
+            running_scans: 0,
             slots,
             reserved_slots,
         }
@@ -81,6 +89,7 @@ impl<K: Ord + Copy, J> FairQueue<K, J> {
         }
         backlog.running += 1;
         self.running += 1;
+        self.running_scans += usize::from(flow.is_scan());
         self.waiting -= 1;
         Some((flow, job))
     }
@@ -90,6 +99,7 @@ impl<K: Ord + Copy, J> FairQueue<K, J> {
         if let Some(backlog) = self.flows.get_mut(&flow) {
             backlog.running -= 1;
             self.running -= 1;
+            self.running_scans -= usize::from(flow.is_scan());
             if backlog.running == 0 && backlog.jobs.is_empty() {
                 self.flows.remove(&flow);
             }
@@ -101,7 +111,11 @@ impl<K: Ord + Copy, J> FairQueue<K, J> {
         if free_slots == 0 {
             return None;
         }
+        let may_scan = self.reserved_slots == 0 || self.running_scans + 1 < self.slots;
         self.turns.iter().position(|flow| {
+            if flow.is_scan() && !may_scan {
+                return false;
+            }
             free_slots > self.reserved_slots
                 || self
                     .flows
@@ -115,6 +129,18 @@ impl<K: Ord + Copy, J> FairQueue<K, J> {
 mod tests {
     use super::*;
     use std::iter;
+
+    impl FlowKey for char {
+        fn is_scan(self) -> bool {
+            self.is_uppercase()
+        }
+    }
+
+    impl FlowKey for usize {
+        fn is_scan(self) -> bool {
+            false
+        }
+    }
 
     fn push_all(queue: &mut FairQueue<char, ()>, flows: &str) {
         for flow in flows.chars() {
@@ -154,6 +180,17 @@ mod tests {
         // A flow that was passed over keeps its turn, so new flows cannot starve it.
         queue.finish('a');
         assert_eq!(start_all(&mut queue), "a");
+    }
+
+    #[test]
+    fn scans_of_many_flows_leave_one_slot_and_keep_their_turns() {
+        let mut queue = FairQueue::new(4, 2);
+        push_all(&mut queue, "ABCDE");
+        assert_eq!(start_all(&mut queue), "ABC");
+        push_all(&mut queue, "xy");
+        assert_eq!(start_all(&mut queue), "x");
+        queue.finish('A');
+        assert_eq!(start_all(&mut queue), "D");
     }
 
     #[test]

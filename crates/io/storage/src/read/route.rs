@@ -1,5 +1,6 @@
 //! Classifies a read: the thread on which it is tried first, and the flow in which it waits for its turn.
 
+use super::fair_queue::FlowKey;
 use quorate_data::{ReadCommand, ReadTarget};
 use quorate_engine::ReadOrigin;
 use quorate_types::TableId;
@@ -56,7 +57,7 @@ impl Flow {
     pub(super) const fn of_results(origin: ReadOrigin) -> Self {
         Self {
             origin,
-            route: Route::Scan,
+            route: Route::Slice,
             table: None,
         }
     }
@@ -71,6 +72,12 @@ impl Flow {
             route: Route::of(command),
             table,
         }
+    }
+}
+
+impl FlowKey for Flow {
+    fn is_scan(self) -> bool {
+        self.route == Route::Scan
     }
 }
 
