@@ -21,7 +21,11 @@ use quorate_types::TokenRange;
 use quorate_types::sync::lock;
 use rocksdb::LiveFile;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
+
+/// The longest wait for disk space, after which the whole table is discarded. Its paused compactions may be the cause.
+const SPACE_WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// Marks the tables of the reported files as corrupt, and pauses their compactions.
 pub(crate) fn isolate(state: &State) {

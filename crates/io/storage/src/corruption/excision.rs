@@ -5,7 +5,7 @@
 //! * **DM1** A corrupt file is removed only when every key that it may hold or hide has a newer put or deletion in
 //!   another file. Its removal therefore uncovers no older row, and a crash before it changes nothing.
 
-use super::{family_of, files_of, quarantine, update_pause};
+use super::{SPACE_WAIT_MAX, family_of, files_of, quarantine, update_pause};
 use crate::apply::{ApplySink, run_on_writer};
 use crate::clear::clear;
 use crate::damage::Salvaged;
@@ -116,11 +116,17 @@ fn remove(
     if find()?.is_some() {
         quarantine(state, name);
     }
+    let begun = Instant::now();
+    // RocksDB reserves space for the output of every compaction.
+    let may_pass = |kind: ErrorKind| {
+        kind == ErrorKind::Aborted
+            || kind == ErrorKind::CompactionTooLarge && begun.elapsed() < SPACE_WAIT_MAX
+    };
     while let Some(file) = find()? {
         state.health.check_running()?;
         match file_removal::remove(&state.db, &family_of(state, table)?, &file, &salvaged.files) {
             Ok(()) => break,
-            Err(error) if error.kind() == ErrorKind::Aborted => thread::sleep(PAUSE),
+            Err(error) if may_pass(error.kind()) => thread::sleep(PAUSE),
             Err(error) => return Err(error::rocksdb("remove a corrupt file", &error)),
         }
     }

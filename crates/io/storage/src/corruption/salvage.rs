@@ -3,7 +3,7 @@
 //! Each key of the file is written again with its current value in the table, or deleted if it has none (**E4**). No
 //! read changes its result, so the table stays in service and a crash at any point is harmless.
 
-use super::{family_of, files_of};
+use super::{SPACE_WAIT_MAX, family_of, files_of};
 use crate::apply::{ApplySink, WriterContext, run_on_writer};
 use crate::damage::{Salvaged, Span, prefix_of};
 use crate::index_set::Family;
@@ -16,7 +16,7 @@ use quorate_engine::{DiskAdmission, EngineError};
 use rocksdb::{LiveFile, Range, ReadOptions, WriteBatch};
 use rust_librocksdb_sys::file_keys::FileKeys;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 /// The limits of one control operation, during which all writes wait.
@@ -28,7 +28,8 @@ const COPY_KEYS: usize = 1_024;
 const COPY_BYTES_MAX: u64 = 4 << 30;
 /// The first step of the search for the end of an unreadable span: a part of a block.
 const STEP_BYTES: u64 = 2 << 10;
-const MEMORY_PAUSE: Duration = Duration::from_millis(50);
+/// The pause while memory or disk space is short.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// Salvages a file. One that is no longer live has lost nothing.
 pub(super) fn salvage(
@@ -189,8 +190,12 @@ impl Salvage<'_> {
         act: impl FnOnce(&WriterContext<'_>, &Family<'_>) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
         let health = &self.state.health;
-        while matches!(health.check_writable(), Err(EngineError::Overloaded(_))) {
-            thread::sleep(MEMORY_PAUSE);
+        let begun = Instant::now();
+        while matches!(health.check_writable(), Err(EngineError::Overloaded(_)))
+            || health.disk_admission() < DiskAdmission::Repairs && begun.elapsed() < SPACE_WAIT_MAX
+        {
+            health.check_running()?;
+            thread::sleep(PAUSE);
         }
         health.disk_admission().check(DiskAdmission::Repairs)?;
         let table = Arc::clone(self.table);

@@ -248,6 +248,20 @@ fn a_file_stays_until_all_its_lost_ranges_are_discarded() {
 }
 
 #[test]
+fn a_passing_shortage_of_space_does_not_cost_the_table() {
+    let dir = temp_dir();
+    let (before, files) = stop(compacted(&dir, 500));
+    flip(&files[0], files[0].size / 2);
+    let engine = start(&dir, schema(1, 0));
+    // The next check of the disk ends each shortage.
+    let state = &engine.inner.state;
+    state.health.set_admission(DiskAdmission::Deletions);
+    let lost = locate(&engine, &files[0]);
+    state.shared.allow_compactions(0);
+    assert!(discard(&engine, &lost, &before) < BLOCK_ROWS_MAX);
+}
+
+#[test]
 fn an_index_is_built_again_only_if_its_entries_are_lost() {
     for (percent, is_in_index) in [(1, true), (20, true), (75, false)] {
         let dir = temp_dir();
