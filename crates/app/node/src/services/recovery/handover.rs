@@ -11,7 +11,7 @@ use crate::World;
 use crate::replica::storage_error::StorageError;
 use crate::services::repair::session::RepairSession;
 use quorate_data::ReadTarget;
-use quorate_repair::{first_part, remainder};
+use quorate_repair::{Bisection, first_part, remainder};
 use quorate_types::{HostId, TableId, TokenRange};
 
 /// Peers report a table's lag only in the barriers that follow a request for it.
@@ -146,6 +146,22 @@ impl<W: World> Recovery<W> {
         }
         false
     }
+}
+
+/// Repairs the parts of a damaged range that this node can read. The other replicas take no part in the search.
+pub(super) async fn send_readable_parts<W: World>(
+    session: &RepairSession<'_, W>,
+    range: TokenRange,
+) -> Result<(), RecoveryError> {
+    let mut bisection = Bisection::new(range);
+    while let Some(part) = bisection.next_part() {
+        if can_read(session, session.comparer.context.me(), part).await? {
+            session.repair_readable_parts(part).await?;
+        } else {
+            bisection.on_corruption(part);
+        }
+    }
+    Ok(())
 }
 
 async fn can_read<W: World>(

@@ -1,6 +1,7 @@
 //! Rebuilds the damaged ranges of a table that has corrupt files (**RC3**, **RC5**).
 
 use super::error::RecoveryError;
+use super::handover::send_readable_parts;
 use super::sources::Sources;
 use super::{RANGES_AT_ONCE, RETRY_PAUSE, Recovery};
 use crate::World;
@@ -202,9 +203,9 @@ impl<W: World> Recovery<W> {
             let others = Sources::of(&self.service.context, table, &set).healthy();
             let mut session = self.session(table, metadata.epoch, others);
             session.read_only.push(self.service.context.me());
-            if let Err(failure) = session.repair_readable_parts(range).await {
+            if let Err(failure) = send_readable_parts(&session, range).await {
                 tracing::warn!(
-                    error = failure.message,
+                    error = failure.to_string(),
                     "failed to copy the readable rows of a corrupt table"
                 );
             }
