@@ -67,6 +67,8 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 const FETCH_RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The pause after the engine failed to apply a metadata change, for example for lack of disk space.
 pub(crate) const ENGINE_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The interval at which the disk is tested while a new epoch is being applied.
+const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reason why a transformation was not committed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -439,9 +441,7 @@ impl<W: World> MetadataService<W> {
         let mut log = state.log.clone();
         let answer = log.answer(request).map_err(CommitError::Disagreement)?;
         if let Some(record) = answer.record() {
-            let write = context.silence.begin_metadata_write(context.now());
             self.persist(&mut state, log, record.clone()).await?;
-            drop(write);
             if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
                 self.report_entry(&metadata, &entry, &change);
                 self.publish_entry(&mut state, metadata, change, id).await;
@@ -459,11 +459,7 @@ impl<W: World> MetadataService<W> {
     ) -> Result<(), CommitError> {
         let mut records = state.records.clone();
         records.add(record);
-        let written = self
-            .context
-            .world
-            .persist_blob(LOG_BLOB, records.encode())
-            .await;
+        let written = self.write_blob(LOG_BLOB, records.encode()).await;
         written.map_err(|error| {
             tracing::error!(error = error.to_string(), "failed to write the metadata log; this node cannot apply schema or topology changes");
             CommitError::Disk(error.into())
@@ -498,7 +494,32 @@ impl<W: World> MetadataService<W> {
         {
             tracing::warn!(%error, "failed to trim the metadata log; old entries are kept until the next attempt");
         }
-        self.publish(metadata).await;
+        self.publish_and_probe_disk(state, metadata).await;
+    }
+
+    /// Publishing can wait for the disk in many places, and a large change is slow on a healthy disk too. Writing the
+    /// unchanged log meanwhile tells the two cases apart.
+    async fn publish_and_probe_disk(self: &Arc<Self>, state: &LogState, metadata: Metadata) {
+        let mut publishing = Box::pin(self.publish(metadata));
+        loop {
+            let pause = pin!(async { self.context.world.sleep(DISK_PROBE_INTERVAL).await });
+            if let Either::Left(_) = select(&mut publishing, pause).await {
+                return;
+            }
+            let probe = pin!(self.write_blob(LOG_BLOB, state.records.encode()));
+            if let Either::Left(((), probe)) = select(&mut publishing, probe).await {
+                // The write must end before the log changes. Only its duration matters.
+                drop(probe.await);
+                return;
+            }
+        }
+    }
+
+    /// Writes a file of the log, which must be locked. If that takes too long, the node reports a stalled disk.
+    async fn write_blob(&self, name: &'static str, bytes: Bytes) -> Result<(), BlobError> {
+        let context = &self.context;
+        let _write = context.silence.begin_metadata_write(context.now());
+        context.world.persist_blob(name, bytes).await
     }
 
     /// Writes a snapshot and removes old entries.
@@ -518,7 +539,7 @@ impl<W: World> MetadataService<W> {
     }
 
     async fn persist_state(&self, bytes: Bytes) -> Result<(), CommitError> {
-        let written = self.context.world.persist_blob(STATE_BLOB, bytes).await;
+        let written = self.write_blob(STATE_BLOB, bytes).await;
         written.map_err(|error| CommitError::Disk(error.into()))
     }
 
@@ -590,7 +611,7 @@ impl<W: World> MetadataService<W> {
         self.persist_state(bytes.clone()).await?;
         self.persist(&mut state, log, floor.clone()).await?;
         installed.once_durable();
-        self.publish(metadata).await;
+        self.publish_and_probe_disk(&state, metadata).await;
         Ok(())
     }
 
