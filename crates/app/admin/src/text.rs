@@ -343,7 +343,7 @@ fn explain(condition: &str) -> &str {
         "silent" => "is silent: it is not marked down yet, but does not answer",
         "disk_stalled" => "has a stalled disk: requests avoid it",
         "corrupt_file" => {
-            "has a corrupt table file: it rebuilds the table once enough healthy replicas are up"
+            "has a corrupt table file: it rebuilds the damaged rows once enough other replicas are up; a table with one replica needs a restore"
         }
         "clock_behind" => "has a clock that is behind the cluster: its tombstone GC is paused",
         "clock_ahead" => "has a clock that is ahead of the cluster: its tombstone GC is paused",
