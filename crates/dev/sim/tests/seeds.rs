@@ -260,22 +260,20 @@ fn assert_most_restores_succeed(reports: &[Report]) {
 /// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::KeepShardId => 1,
-        InjectedBug::TakeOldPlans => 2,
-        InjectedBug::SkipIndexCandidates => 4,
+        InjectedBug::KeepShardId | InjectedBug::CountReplicaTwice => 1,
+        InjectedBug::TakeOldPlans | InjectedBug::SkipReadRepair => 2,
         InjectedBug::KeepRanges => 5,
-        InjectedBug::DeleteViewEntriesNow
-        | InjectedBug::CountReplicaTwice
-        | InjectedBug::SkipDrain => 6,
+        InjectedBug::DeleteViewEntriesNow => 6,
         InjectedBug::HideCorruptFile => 8,
-        InjectedBug::DateWritesEarly
+        InjectedBug::SkipIndexCandidates
+        | InjectedBug::SkipDrain
+        | InjectedBug::DateWritesEarly
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
         InjectedBug::CountAllDatacenters => 10,
         InjectedBug::ManifestWithoutData => 12,
-        InjectedBug::SkipReadRepair => 18,
+        InjectedBug::DropIdempotencyKeys => 23,
         InjectedBug::DropHints | InjectedBug::LosePromises => 28,
-        InjectedBug::DropIdempotencyKeys => 83,
         _ => 0,
     }
 }
