@@ -111,7 +111,7 @@ fn changes_outside_the_commit_log_invalidate_cursors() {
         |engine| block_on(engine.end_journals()).unwrap(),
         |engine| block_on(engine.discard(table_id(1))).unwrap(),
         |engine| {
-            block_on(engine.clear(table_id(1), vec![TokenRange::only(Token::new(1))])).unwrap()
+            block_on(engine.clear(table_id(1), vec![TokenRange::only(Token::new(1))])).unwrap();
         },
         |engine| {
             let entries = insert(1, b"k", 1, &vec![7; 2 << 20], 1).entries.clone();
