@@ -67,7 +67,7 @@ pub enum ProtocolBug {
     SkipIngestionSummary,
     /// The change journal omits a partition that was written.
     JournalDropsEntry,
-    /// A node acknowledges a write for a replica to which it did not forward it.
+    /// A forwarder sends no copies, and the replicas that wait for them acknowledge the write.
     ForwarderLosesWrite,
 }
 
