@@ -37,8 +37,6 @@ pub(crate) struct Readers {
     pub(crate) short: Arc<Pool>,
     pub(crate) long: Arc<Pool>,
     pub(crate) bulk: Arc<Pool>,
-    /// Turns large replies into results.
-    results: Arc<Pool>,
 }
 
 impl Readers {
@@ -47,7 +45,6 @@ impl Readers {
             short: Pool::new("read", config.read_threads, config.read_threads / 8),
             long: Pool::new("scan", config.scan_threads, config.scan_threads / 2),
             bulk: Pool::new("read ranges", config.bulk_read_threads, 0),
-            results: Pool::new("results", config.scan_threads, config.scan_threads / 2),
         }
     }
 
@@ -76,13 +73,15 @@ impl Readers {
                 drop(done.send(work()));
             }
         };
-        self.results
-            .submit(Flow::of_results(origin), Box::new(job))?;
+        // A pool of its own would double the processors that one client can keep busy. The job goes ahead of the
+        // client's reads, so that their replies do not pile up.
+        self.long
+            .submit_ahead(Flow::of_results(origin), Box::new(job))?;
         result.await.or(Err(EngineError::Closed))
     }
 
-    const fn pools(&self) -> [&Arc<Pool>; 4] {
-        [&self.short, &self.long, &self.bulk, &self.results]
+    const fn pools(&self) -> [&Arc<Pool>; 3] {
+        [&self.short, &self.long, &self.bulk]
     }
 }
 

@@ -1,4 +1,5 @@
-//! Decides which waiting job starts next. Flows take turns, and the jobs of one flow start in order of arrival.
+//! Decides which waiting job starts next. Flows take turns, and the jobs of one flow start in order of arrival,
+//! except that those which finish earlier work come first.
 //!
 //! A running job cannot be interrupted, so turns alone would still make a new flow wait for the end of another's job.
 //! Some slots are therefore reserved for flows that have no running job, and scans never hold all of those.
@@ -30,6 +31,8 @@ pub(super) struct FairQueue<K, J> {
 
 struct Backlog<J> {
     jobs: VecDeque<J>,
+    /// The number of jobs at the front that were queued ahead of the others.
+    ahead: usize,
     running: usize,
 }
 
@@ -49,11 +52,20 @@ impl<K: FlowKey, J> FairQueue<K, J> {
 
     /// Adds a job, or returns it if the queue is full.
     pub(super) fn push(&mut self, flow: K, job: J) -> Result<(), J> {
+        self.insert(flow, job, false)
+    }
+
+    /// Like [`Self::push`], but the job precedes the ordinary jobs of its flow.
+    pub(super) fn push_ahead(&mut self, flow: K, job: J) -> Result<(), J> {
+        self.insert(flow, job, true)
+    }
+
+    fn insert(&mut self, flow: K, job: J, is_ahead: bool) -> Result<(), J> {
         let queued = self
             .flows
             .get(&flow)
             .map_or(0, |backlog| backlog.jobs.len());
-        let limit = if queued < FEW_JOBS {
+        let limit = if queued < FEW_JOBS || is_ahead {
             2 * WAITING_MAX
         } else {
             WAITING_MAX
@@ -66,9 +78,15 @@ impl<K: FlowKey, J> FairQueue<K, J> {
         }
         let backlog = self.flows.entry(flow).or_insert_with(|| Backlog {
             jobs: VecDeque::new(),
+            ahead: 0,
             running: 0,
         });
-        backlog.jobs.push_back(job);
+        if is_ahead {
+            backlog.jobs.insert(backlog.ahead, job);
+            backlog.ahead += 1;
+        } else {
+            backlog.jobs.push_back(job);
+        }
         self.waiting += 1;
         Ok(())
     }
@@ -84,6 +102,7 @@ impl<K: FlowKey, J> FairQueue<K, J> {
         let flow = self.turns.remove(turn)?;
         let backlog = self.flows.get_mut(&flow)?;
         let job = backlog.jobs.pop_front()?;
+        backlog.ahead = backlog.ahead.saturating_sub(1);
         if !backlog.jobs.is_empty() {
             self.turns.push_back(flow);
         }
@@ -166,6 +185,17 @@ mod tests {
         }
         assert_eq!(order, "abcabaa");
         assert!(queue.flows.is_empty());
+    }
+
+    #[test]
+    fn jobs_that_are_queued_ahead_keep_their_order() {
+        let mut queue = FairQueue::new(4, 0);
+        queue.push('a', 3).unwrap();
+        queue.push_ahead('a', 1).unwrap();
+        queue.push('a', 4).unwrap();
+        queue.push_ahead('a', 2).unwrap();
+        let order = iter::from_fn(|| queue.start()).map(|(_, job)| job);
+        assert_eq!(order.collect::<Vec<_>>(), [1, 2, 3, 4]);
     }
 
     #[test]

@@ -62,11 +62,23 @@ impl Pool {
 
     /// Queues a job.
     pub(crate) fn submit(self: &Arc<Self>, flow: Flow, job: Job) -> Result<(), EngineError> {
+        self.enqueue(|queue| queue.push(flow, job))
+    }
+
+    /// Queues a job ahead of the ordinary jobs of its flow.
+    pub(super) fn submit_ahead(self: &Arc<Self>, flow: Flow, job: Job) -> Result<(), EngineError> {
+        self.enqueue(|queue| queue.push_ahead(flow, job))
+    }
+
+    fn enqueue(
+        self: &Arc<Self>,
+        push: impl FnOnce(&mut FairQueue<Flow, Job>) -> Result<(), Job>,
+    ) -> Result<(), EngineError> {
         let mut state = lock(&self.state);
         if state.is_stopped {
             return Err(EngineError::Closed);
         }
-        if state.queue.push(flow, job).is_err() {
+        if push(&mut state.queue).is_err() {
             return Err(EngineError::Overloaded(
                 "too many reads are waiting for the disk",
             ));

@@ -131,6 +131,17 @@ fn large_replies_are_processed_off_the_caller_and_in_turn() {
 }
 
 #[test]
+fn large_replies_share_the_threads_of_long_reads() {
+    let dir = temp_dir();
+    let mut config = config(dir.path());
+    config.scan_threads = 1;
+    let (engine, _) = DiskEngine::open(config, &[]).unwrap();
+    let name = || thread::current().name().map(str::to_owned);
+    let name = block_on(engine.process_replies(SCANNER, name)).unwrap();
+    assert_eq!(name.as_deref(), Some("scan"));
+}
+
+#[test]
 fn large_slices_leave_the_caller_and_the_short_pool() {
     let dir = temp_dir();
     let mut config = config(dir.path());
