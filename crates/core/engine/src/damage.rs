@@ -2,8 +2,8 @@
 
 use quorate_types::{Token, TokenRange};
 
-/// The maximum number of ranges for one table. Each costs several repair sessions.
-const RANGES_MAX: usize = 64;
+/// The maximum number of ranges for one table. Each costs several repair sessions. The partitions of a few blocks must fit.
+const RANGES_MAX: usize = 2_048;
 /// The part of the ring above which the whole table is discarded, which frees its space at once.
 const FRACTION_MAX: f64 = 0.9;
 
@@ -48,10 +48,13 @@ mod tests {
     fn ranges_are_joined_if_they_touch_or_are_too_many() {
         let few = [range(10, 11), range(0, 5), range(1, 2), range(5, 9)];
         assert_eq!(damaged_ranges(few), [range(0, 9), range(10, 11)]);
-        let many = (0..100)
+        let many = (0..3_000)
             .map(|n| range(n * 10, n * 10 + 1))
-            .chain([range(5_000, 5_001)]);
-        assert_eq!(damaged_ranges(many), [range(0, 991), range(5_000, 5_001)]);
+            .chain([range(50_000, 50_001)]);
+        assert_eq!(
+            damaged_ranges(many),
+            [range(0, 29_991), range(50_000, 50_001)]
+        );
         assert_eq!(
             damaged_ranges([range(i64::MIN + 9, i64::MAX)]),
             [TokenRange::FULL]

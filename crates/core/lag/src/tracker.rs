@@ -256,8 +256,10 @@ impl LagTracker {
     /// Opens a gap in which this replica may lack any write, even one that it has acknowledged.
     pub fn on_range_loss(&mut self, table: TableId, ranges: &[TokenRange], now: Monotonic) {
         let opening = self.opening(GapCause::Fenced, self.me, None, now);
-        for range in ranges {
-            self.open(opening, table, *range);
+        // Many separate gaps would be merged into one that covers the table.
+        if let Some(table) = self.tables.get_mut(&table) {
+            let lost = ranges.iter().flat_map(|range| table.shared.within(*range));
+            table.gaps.open(opening, lost.collect(), &table.shared);
         }
     }
 

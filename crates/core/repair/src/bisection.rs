@@ -10,6 +10,8 @@ const COMPARISONS_MAX: usize = 32;
 #[derive(Debug)]
 pub struct Bisection {
     parts: VecDeque<TokenRange>,
+    /// The suspects that cannot be split.
+    tokens: Vec<TokenRange>,
     comparisons_left: usize,
 }
 
@@ -23,6 +25,7 @@ impl Bisection {
     pub fn with_attempts(range: TokenRange, attempts: usize) -> Self {
         Self {
             parts: VecDeque::from([range]),
+            tokens: Vec::new(),
             comparisons_left: attempts,
         }
     }
@@ -35,6 +38,9 @@ impl Bisection {
 
     /// Splits the rest of a part whose repair failed on a corrupt block.
     pub fn on_corruption(&mut self, rest: TokenRange) {
+        if rest == TokenRange::only(rest.end()) {
+            return self.tokens.push(rest);
+        }
         let middle = rest.start().midpoint(rest.end().value());
         self.parts
             .extend(TokenRange::new(rest.start(), Token::new(middle)));
@@ -42,7 +48,8 @@ impl Bisection {
     }
 
     /// Returns the parts that may contain a corrupt block.
-    pub fn into_suspects(self) -> VecDeque<TokenRange> {
+    pub fn into_suspects(mut self) -> VecDeque<TokenRange> {
+        self.parts.extend(self.tokens);
         self.parts
     }
 }
@@ -59,6 +66,16 @@ mod tests {
             }
         }
         bisection.into_suspects()
+    }
+
+    #[test]
+    fn single_token_is_tried_once() {
+        let token = TokenRange::only(Token::new(7));
+        let mut bisection = Bisection::new(token);
+        assert_eq!(bisection.next_part(), Some(token));
+        bisection.on_corruption(token);
+        assert_eq!(bisection.next_part(), None);
+        assert_eq!(bisection.into_suspects(), [token]);
     }
 
     #[test]

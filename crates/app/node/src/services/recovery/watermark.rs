@@ -63,17 +63,10 @@ pub(super) async fn adopt<W: World>(
             continue;
         }
         if host == comparer.context.me() {
-            comparer
-                .context
-                .fence
-                .prepare_to_delete_rows(&comparer.context.world)
-                .await?;
-            let handed_over = send_recent_writes(session, range, keeper, newest).await;
-            match handed_over {
-                // The rest of a corrupt range is unreadable either way.
-                Err(failure) if !failure.is_corruption() => return Err(failure.into()),
-                _ => clear(session, range, newest).await?,
+            if !is_discarded(session, range).await {
+                clear(session, range, keeper, newest).await?;
             }
+            set_watermark(session, range, newest).await?;
         } else if state.is_recovering {
             let name = comparer.context.cluster.named(host);
             return Err(RecoveryError::SourceOutdated { name, part: range });
@@ -174,15 +167,49 @@ fn written_within(
     }))
 }
 
+/// Returns whether a rebuild has left a range empty. Clearing each of its many ranges again would flush the table.
+async fn is_discarded<W: World>(session: &RepairSession<'_, W>, range: TokenRange) -> bool {
+    let (replica, fence) = (session.comparer.replica(), &session.comparer.context.fence);
+    if fence.table() != Some(session.table) || !fence.has_emptied(session.table) {
+        return false;
+    }
+    for target in [ReadTarget::Copy(range), ReadTarget::PaxosStates(range)] {
+        let page = replica
+            .read_for(ReadOrigin::Node, session.command(target))
+            .await;
+        if !page.is_ok_and(|page| page.partitions.is_empty() && page.stopped_at.is_none()) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Empties a range, after sending its recent writes to `keeper`.
 async fn clear<W: World>(
+    session: &RepairSession<'_, W>,
+    range: TokenRange,
+    keeper: HostId,
+    missed: WatermarkReport,
+) -> Result<(), RecoveryError> {
+    let context = &session.comparer.context;
+    context.fence.prepare_to_delete_rows(&context.world).await?;
+    // The rest of a corrupt range is unreadable either way.
+    if let Err(failure) = send_recent_writes(session, range, keeper, missed).await
+        && !failure.is_corruption()
+    {
+        return Err(failure.into());
+    }
+    let ranges = BTreeMap::from([(session.table, vec![range])]);
+    Ok(session.comparer.replica().clear(ranges).await?)
+}
+
+/// Gives an emptied range the watermark of another replica.
+async fn set_watermark<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
     newest: WatermarkReport,
 ) -> Result<(), RecoveryError> {
     let (node, table) = (session.comparer, session.table);
-    node.replica()
-        .clear(BTreeMap::from([(table, vec![range])]))
-        .await?;
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
     let now = node.context.clock.now_in_seconds().0;
     let ahead_secs = now.saturating_sub(node.context.clock.expiry_time().0);
