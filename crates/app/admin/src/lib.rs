@@ -190,7 +190,7 @@ pub enum Verb {
         /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
     },
-    /// Stop serving requests and flush all memtables, so that the node can be stopped
+    /// Stop serving requests and flush the memtables, so that the node can be stopped
     Drain,
     /// Restart the node and wait until it is ready
     ///

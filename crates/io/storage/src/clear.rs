@@ -57,7 +57,8 @@ fn for_space(
     }
 }
 
-/// Deletes all entries in these ranges. Runs on the writer thread. The caller must then flush the table.
+/// Deletes all entries in these ranges. Runs on the writer thread. The caller must then flush the table and raise
+/// its replay floor.
 pub(crate) fn clear(
     context: &WriterContext<'_>,
     table: &Table,

@@ -39,6 +39,8 @@ pub struct EngineConfig {
     pub disk_free_bytes_min: Option<u64>,
     /// Whether disk space is claimed in advance, for commit log segments and for the reserve file.
     pub preallocates: bool,
+    /// The time after which closing the engine flushes no further table. The next start replays the others.
+    pub close_flush_time: Duration,
     /// The bug that a test injected on the thread that created this value. It applies to all threads of the engine.
     injected: Option<ProtocolBug>,
 }
@@ -108,6 +110,8 @@ impl EngineConfig {
             table_files_max: 512,
             disk_free_bytes_min: None,
             preallocates: true,
+            // The supplied service and manifests allow two minutes for the whole shutdown.
+            close_flush_time: Duration::from_secs(45),
             injected: ProtocolBug::injected(),
         }
     }
@@ -143,6 +147,10 @@ impl EngineConfig {
 
     pub(crate) fn rocksdb_directory(&self) -> PathBuf {
         self.directory.join("rocksdb")
+    }
+
+    pub(crate) fn replay_floors_file(&self) -> PathBuf {
+        self.rocksdb_directory().join("replay-floors")
     }
 
     pub(crate) fn journal_directory(&self) -> PathBuf {

@@ -23,7 +23,7 @@ use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
     Counts, EngineConfig, Space, bulk, corruption, deferred_exports, error, journal, log_hold,
-    maintenance, measurement, snapshot, stepwise, sweep, write_stall,
+    maintenance, measurement, replay_floors, snapshot, stepwise, sweep, write_stall,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -530,7 +530,7 @@ impl Engine for DiskEngine {
             run_on_writer(&inner.state, &inner.writer, move |context| {
                 clear(context, &cleared, &of)
             })?;
-            inner.state.flush(&table)?;
+            replay_floors::flush_and_raise(&inner.state, &inner.writer, &table)?;
             compact_soon(&inner.state, &table, &ranges);
             Ok(())
         })
@@ -749,6 +749,22 @@ impl Inner {
         Ok(())
     }
 
+    /// Flushes tables until the time is over, first those that would make the next start read the most log.
+    fn flush_for_close(&self) -> Result<(), EngineError> {
+        let (begun, mut tables) = (Instant::now(), self.state.all_tables());
+        tables.sort_by_cached_key(|table| table.dirty_segment.load(Relaxed));
+        for table in tables {
+            if begun.elapsed() >= self.state.config.close_flush_time {
+                tracing::info!(
+                    "stopping without flushing all memtables; the next start will replay their writes from the commit log"
+                );
+                break;
+            }
+            self.state.flush(&table)?;
+        }
+        Ok(())
+    }
+
     fn close(&self) -> Result<(), EngineError> {
         if !self.state.health.start_closing() {
             return Ok(());
@@ -761,7 +777,7 @@ impl Inner {
         }
         let written = run_on_writer(&self.state, &self.writer, |_| Ok(()));
         // Flush even if the log has failed, to save the writes that were acknowledged before their sync.
-        let flushed = written.and(self.flush_all());
+        let flushed = written.and(self.flush_for_close());
         let flushed = flushed.and_then(|()| trim(&self.state, &self.writer));
         self.stop();
         self.state.db.cancel_all_background_work(true);
@@ -783,6 +799,8 @@ impl Inner {
         if let Err(error) = self.writer.join() {
             tracing::error!(%error, "the commit log was not closed cleanly");
         }
+        // The other threads may be waiting for a compaction.
+        self.state.db.cancel_all_background_work(false);
         self.hints.close();
         let threads = std::mem::take(&mut *lock(&self.threads));
         for thread in readers.into_iter().chain(threads) {

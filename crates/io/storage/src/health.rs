@@ -36,7 +36,7 @@ impl Health {
     /// Checks that the engine currently accepts writes.
     pub(crate) fn check_writable(&self) -> Result<(), EngineError> {
         self.check_not_poisoned()?;
-        if self.closing.load(Relaxed) {
+        if self.is_closing() {
             return Err(EngineError::Closed);
         }
         if self.disk_full.load(Relaxed) {
@@ -110,6 +110,10 @@ impl Health {
     /// Rejects writes from now on. Returns whether this is the first call.
     pub(crate) fn start_closing(&self) -> bool {
         !self.closing.swap(true, Relaxed)
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.load(Relaxed)
     }
 
     /// Records that the commit log accepts no more items.

@@ -13,6 +13,7 @@ use crate::file_removal::FileRemover;
 use crate::health::{Health, corrupt_file_name};
 use crate::journal::{self, Journals};
 use crate::log_hold::{self, LogHold};
+use crate::replay_floors::{self, ReplayFloors};
 use crate::rocks::{
     BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
 };
@@ -128,14 +129,21 @@ pub(crate) fn open_files(
             recalled => recalled?,
         }
     }
-    let mut dirty = Replayer::new(&state)?.run(replay, &mut report)?;
+    let positions = durable_positions(&state)?;
+    let mut dirty = Replayer::new(&state, &positions).run(replay, &mut report)?;
     if report.records_corrupt > 0 {
         record_lost_writes(&state.config, "a commit log record could not be decoded")?;
     }
-    advance_log_past_known_positions(&state, &mut log)?;
+    advance_log_past_known_positions(&state, &positions, &mut log)?;
     let path = state.config.lost_writes_file();
     let reason = read_checked(&path).map_err(|error| error::io("read", &path, &error))?;
     report.lost_writes = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned());
+    if report.lost_writes.is_none() {
+        finish_unreadable_truncations(&state, &log, &dirty, &mut report)?;
+    }
+    if let Err(error) = replay_floors::raise(&state, positions) {
+        tracing::warn!(%error, "failed to store the replay floors");
+    }
     journal::resume(&state, report.lost_writes.is_some());
     if report.lost_writes.is_some() || !has_exports {
         snapshot::skip_new(&state, snapshots);
@@ -214,6 +222,7 @@ fn open_rocksdb(
     let db = open_database(options, &path, &families, &health)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
+        replay_floors: ReplayFloors::load(config.replay_floors_file()),
         journals: Journals::new(config.journal_directory(), &health),
         log_hold: LogHold::new(config.log.is_held.then_some(0)),
         config,
@@ -315,16 +324,56 @@ fn finish_truncations(state: &State, report: &mut OpenReport) -> Result<(), Engi
     Ok(())
 }
 
-/// Advances the log beyond all positions recorded in table files and truncations.
+/// Like [`finish_truncations`], for the tables whose position is unreadable. A table must be empty if the log reaches back
+/// to its truncation and has no later record for it, because even an ingestion logs one.
+fn finish_unreadable_truncations(
+    state: &State,
+    log: &CommitLog,
+    replayed: &DirtyTables,
+    report: &mut OpenReport,
+) -> Result<(), EngineError> {
+    let segments = log.segments();
+    for (id, Truncation { position, .. }) in state.truncations.all() {
+        if let Some(table) = state.stored_table(id)
+            && segments
+                .iter()
+                .any(|segment| segment.id == position.segment)
+            && state.replay_floors.of(id) <= Some(position)
+            && !replayed.contains_key(&id)
+            && state.has_unreadable_position(&table)
+        {
+            state.replace_family(&table)?;
+            report.truncations_finished += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the position that the files of each table have reached, or its floor if that is unreadable.
+fn durable_positions(state: &State) -> Result<BTreeMap<TableId, LogPosition>, EngineError> {
+    let mut positions = BTreeMap::new();
+    for table in state.all_tables() {
+        let position = state
+            .durable_position(&table)?
+            .or_else(|| state.replay_floors.of(table.id));
+        positions.extend(position.map(|position| (table.id, position)));
+    }
+    Ok(positions)
+}
+
+/// Advances the log beyond all positions recorded in table files, floors and truncations.
 ///
 /// The log can be behind them if it was lost or its end never reached the disk. New records would then be mistaken for
 /// flushed or truncated ones during replay.
-fn advance_log_past_known_positions(state: &State, log: &mut CommitLog) -> Result<(), EngineError> {
+fn advance_log_past_known_positions(
+    state: &State,
+    files: &BTreeMap<TableId, LogPosition>,
+    log: &mut CommitLog,
+) -> Result<(), EngineError> {
     let truncations = state.truncations.all();
-    let mut known = truncations.values().map(|last| last.position).max();
-    for table in state.all_tables() {
-        known = known.max(state.durable_position(&table)?);
-    }
+    let floors = files.keys().filter_map(|id| state.replay_floors.of(*id));
+    let truncated = truncations.values().map(|last| last.position);
+    let known = files.values().copied().chain(floors).chain(truncated).max();
     let Some(known) = known.filter(|known| *known > log.end()) else {
         return Ok(());
     };
@@ -347,18 +396,13 @@ struct Replayer<'a> {
 }
 
 impl<'a> Replayer<'a> {
-    fn new(state: &'a State) -> Result<Self, EngineError> {
-        let mut files = BTreeMap::new();
-        for table in state.all_tables() {
-            if let Some(position) = state.durable_position(&table)? {
-                files.insert(table.id, position);
-            }
-        }
+    fn new(state: &'a State, durable: &BTreeMap<TableId, LogPosition>) -> Self {
+        let mut files = durable.clone();
         for (id, truncation) in state.truncations.all() {
             let known = files.entry(id).or_insert(LogPosition::START);
             *known = truncation.position.max(*known);
         }
-        Ok(Self {
+        Self {
             state,
             options: write_options(),
             files,
@@ -366,7 +410,7 @@ impl<'a> Replayer<'a> {
             batch: WriteBatch::default(),
             key: Vec::new(),
             touched: BTreeMap::new(),
-        })
+        }
     }
 
     fn run(mut self, replay: Replay, report: &mut OpenReport) -> Result<DirtyTables, EngineError> {

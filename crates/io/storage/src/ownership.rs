@@ -215,7 +215,7 @@ pub(crate) fn exports_in(snapshot: &Path) -> impl Iterator<Item = PathBuf> {
         .filter(|path| is_named_by_id(path))
 }
 
-/// Returns whether a file has a name that RocksDB uses.
+/// Returns whether a file has a name that RocksDB uses, or that the engine uses in its directory.
 pub fn is_rocksdb_file(path: &Path) -> bool {
     has_name(
         path,
@@ -225,6 +225,7 @@ pub fn is_rocksdb_file(path: &Path) -> bool {
             "#.log",
             "#.sst",
             "#.sst.trash",
+            "#.tokens",
             "CURRENT",
             "IDENTITY",
             "LOCK",
@@ -234,6 +235,8 @@ pub fn is_rocksdb_file(path: &Path) -> bool {
             "MANIFEST-#",
             "OPTIONS-#",
             "OPTIONS-#.dbtmp",
+            "replay-floors",
+            "replay-floors.tmp",
         ],
     )
 }

@@ -15,14 +15,15 @@ use crate::error::is_disk_full;
 use crate::health::Health;
 use crate::operands::note_merge;
 use crate::table::{AllVersions, Table, table_of_family};
-use crate::{EngineConfig, Space};
+use crate::{EngineConfig, Space, token_list};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
 use quorate_engine::EngineError;
 use quorate_types::sync::lock;
 use rocksdb::event_listener::{
-    CompactionJobInfo, DBBackgroundErrorReason, EventListener, MutableStatus, StatusSeverity,
+    CompactionJobInfo, DBBackgroundErrorReason, EventListener, FlushJobInfo, MutableStatus,
+    StatusSeverity,
 };
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, DB, DBCompressionType,
@@ -39,6 +40,8 @@ use uuid::Uuid;
 pub(crate) const POSITION_KEY: [u8; 1] = [0];
 /// A lower bound for the keys of all entries. It sorts after [`POSITION_KEY`].
 pub(crate) const ENTRIES_START: [u8; 2] = [0, 0];
+/// The size of a data block before compression.
+pub(crate) const BLOCK_BYTES: usize = 8 << 10;
 /// The length of a token, which is the prefix for prefix filters.
 pub(crate) const PREFIX_BYTES: usize = 8;
 
@@ -203,7 +206,7 @@ impl Shared {
     fn block_options(&self, schema: Option<&TableSchema>) -> BlockBasedOptions {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
-        blocks.set_block_size(8 << 10);
+        blocks.set_block_size(BLOCK_BYTES);
         // RocksDB's own readahead restarts with each page of a scan, and its small requests preempt the kernel's.
         blocks.set_max_auto_readahead_size(0);
         blocks.set_format_version(6);
@@ -313,11 +316,24 @@ fn merge(existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
 pub(crate) struct BackgroundListener(pub(crate) Arc<Health>);
 
 impl EventListener for BackgroundListener {
+    fn on_flush_completed(&self, job: &FlushJobInfo) {
+        if let Some(path) = job.file_path() {
+            token_list::write(&path);
+        }
+    }
+
     fn on_compaction_begin(&self, _: &CompactionJobInfo) {
         lower_thread_priority();
     }
 
     fn on_compaction_completed(&self, job: &CompactionJobInfo) {
+        // The only output of level 0 files spans as much as they did.
+        if job.base_input_level() == 0
+            && job.output_file_count() == 1
+            && let Some(path) = job.output_file_at(0)
+        {
+            token_list::write(path);
+        }
         // The other kinds mean that the compaction was cancelled.
         if let Err(error) = job.status()
             && matches!(error.kind(), ErrorKind::IOError | ErrorKind::Corruption)

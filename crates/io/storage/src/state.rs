@@ -6,6 +6,7 @@ use crate::deferred_exports::DeferredExports;
 use crate::health::Health;
 use crate::journal::Journals;
 use crate::log_hold::LogHold;
+use crate::replay_floors::ReplayFloors;
 use crate::rocks::Shared;
 use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
@@ -35,6 +36,7 @@ pub(crate) struct State {
     /// The dropped tables whose column families have not been deleted yet.
     pub(crate) dropped: Mutex<BTreeSet<TableId>>,
     pub(crate) truncations: Truncations,
+    pub(crate) replay_floors: ReplayFloors,
     pub(crate) snapshots: Catalog,
     pub(crate) deferred_exports: Mutex<DeferredExports>,
     pub(crate) health: Arc<Health>,
@@ -152,16 +154,26 @@ impl State {
         };
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        // With little disk space, the compactions that the flush would wait for may never run.
-        options.set_allow_write_stall(self.health.disk_admission() < DiskAdmission::Everything);
+        // With little disk space, the compactions that the flush would wait for may never run. A shutdown has no
+        // time for them.
+        options.set_allow_write_stall(
+            self.health.disk_admission() < DiskAdmission::Everything || self.health.is_closing(),
+        );
         // Getting the handle waits for a concurrent truncation, which makes the flush fail but also unnecessary.
         let is_same = || table.handle(&self.db).is_some() && table.generation() == generation;
         match self.db.flush_cf_opt(&family, &options) {
             Err(error) if !table.is_dropped() && is_same() => {
+                // Stopping the engine cancels flushes.
+                self.health.check_running()?;
                 Err(self.health.rocksdb_failed("flush", &error))
             }
             Ok(()) | Err(_) => Ok(()),
         }
+    }
+
+    pub(crate) fn has_unreadable_position(&self, table: &Table) -> bool {
+        let family = table.handle(&self.db);
+        family.is_some_and(|family| rocks::durable_position(&self.db, &family).is_err())
     }
 
     /// Returns the log position that the files of a table reach, or `None` if there are none or it is corrupt.

@@ -51,6 +51,8 @@ pub(crate) struct Table {
     /// The number of calls of [`Table::change_any_keys`].
     bulk_changes: AtomicU64,
     pub(crate) garbage: Mutex<GarbageCache>,
+    /// Whether the replay floor has been raised since the last survey of the table's garbage.
+    pub(crate) has_current_floor: AtomicBool,
     /// The segment of the oldest unflushed record. Written only in commit batches.
     pub(crate) dirty_segment: AtomicU64,
     pub(crate) counters: Counters,
@@ -118,6 +120,7 @@ impl Table {
             visible_version: AtomicU64::new(0),
             bulk_changes: AtomicU64::new(0),
             garbage: Mutex::default(),
+            has_current_floor: AtomicBool::new(false),
             dirty_segment: AtomicU64::new(CLEAN),
             counters: Counters::default(),
             queue_share: QueueShare::default(),

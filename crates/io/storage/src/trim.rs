@@ -1,4 +1,4 @@
-//! The trimmer thread: deletes obsolete commit log segments, and resumes RocksDB after a full disk.
+//! The trimmer thread: deletes obsolete commit log segments and token lists, and resumes RocksDB after a full disk.
 //!
 //! When the log exceeds its size limit, the trimmer flushes the tables that still need its oldest segments. The writer
 //! thread determines which segments can be deleted.
@@ -7,7 +7,7 @@ use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
 use crate::signal::Signal;
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::table::CLEAN;
-use crate::{error, journal, log_hold};
+use crate::{error, journal, log_hold, token_list};
 use quorate_commitlog::{LogPosition, LogWriter, SegmentInfo};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
@@ -35,6 +35,7 @@ pub(crate) fn spawn_trimmer(
     signal: Arc<Signal>,
 ) -> std::io::Result<JoinHandle<()>> {
     let run = move || {
+        let mut pruned_at = None;
         loop {
             let full = state.health.disk_full.load(Relaxed);
             let is_running = signal.wait(if full { RESUME_PERIOD } else { PERIOD });
@@ -42,7 +43,10 @@ pub(crate) fn spawn_trimmer(
                 break;
             }
             resume_after_full_disk(&state);
-            if let Err(error) = trim(&state, &writer) {
+            pruned_at = token_list::prune(&state.config.rocksdb_directory(), pruned_at);
+            if let Err(error) = trim(&state, &writer)
+                && !state.health.is_closing()
+            {
                 tracing::warn!(%error, "failed to delete old commit log segments; will retry");
             }
         }
@@ -101,10 +105,10 @@ fn close_segment(context: &mut WriterContext<'_>, segment: u64) -> Result<(), En
     closed
 }
 
-/// Flushes the tables that need the segment `last` or an earlier one.
+/// Flushes the tables that need the segment `last` or an earlier one. A shutdown limits its flushes itself.
 fn flush_through(state: &State, last: u64) -> Result<(), EngineError> {
     for table in state.all_tables() {
-        if table.dirty_segment.load(Relaxed) <= last {
+        if table.dirty_segment.load(Relaxed) <= last && !state.health.is_closing() {
             state.flush(&table)?;
         }
     }

@@ -11,7 +11,7 @@ use crate::clear::clear;
 use crate::damage::Salvaged;
 use crate::state::State;
 use crate::table::Table;
-use crate::{error, file_removal, index};
+use crate::{error, file_removal, index, replay_floors};
 use quorate_commitlog::LogWriter;
 use quorate_engine::EngineError;
 use quorate_types::TokenRange;
@@ -84,7 +84,7 @@ pub(crate) fn cover(
         // This also stores the log position, whose only copy may be in a corrupt file.
         clear(context, &cleared, &ranges)
     })?;
-    state.flush(table)?;
+    replay_floors::flush_and_raise(state, writer, table)?;
     Ok(files)
 }
 

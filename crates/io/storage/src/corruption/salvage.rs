@@ -10,7 +10,7 @@ use crate::index_set::Family;
 use crate::rocks::ENTRIES_START;
 use crate::state::State;
 use crate::table::Table;
-use crate::{Space, error};
+use crate::{Space, error, token_list};
 use quorate_commitlog::LogWriter;
 use quorate_engine::{DiskAdmission, EngineError};
 use rocksdb::{LiveFile, Range, ReadOptions, WriteBatch};
@@ -28,6 +28,8 @@ const COPY_KEYS: usize = 1_024;
 const COPY_BYTES_MAX: u64 = 4 << 30;
 /// The first step of the search for the end of an unreadable span: a part of a block.
 const STEP_BYTES: u64 = 2 << 10;
+/// The bytes that could be fetched for the cost of one more damaged range.
+const RANGE_COST_BYTES: u64 = 1 << 10;
 /// The pause while memory or disk space is short.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -56,13 +58,15 @@ pub(super) fn salvage(
         })
         .find(|group| group.iter().any(|file| file.name == name))
         .unwrap_or_default();
+    let mut lost = Vec::new();
     for file in group {
         job.salvage_file(file)?;
+        lost.extend(job.take_lost(file));
     }
     state.flush(table)?;
     Ok(Salvaged {
         files: group.iter().map(|file| file.name.clone()).collect(),
-        lost: job.lost,
+        lost,
     })
 }
 
@@ -72,6 +76,7 @@ struct Salvage<'a> {
     table: &'a Arc<Table>,
     family: Family<'a>,
     copy_bytes_left: u64,
+    /// The lost spans of the current file.
     lost: Vec<Span>,
     has_last_key_failed: bool,
 }
@@ -100,14 +105,7 @@ impl Salvage<'_> {
         }
         // The deletions may hide any key within the file's bounds.
         let end = [last.as_slice(), &[0]].concat();
-        let sizes = self
-            .state
-            .db
-            .get_approximate_sizes_cf(&self.family, &[Range::new(first, &end)]);
-        let bytes: u64 = sizes
-            .map_err(|error| read_failed(&error))?
-            .into_iter()
-            .sum();
+        let bytes = self.table_bytes(first, &end)?;
         if bytes > self.copy_bytes_left {
             self.lost.push(bounds);
             return Ok(());
@@ -125,6 +123,40 @@ impl Salvage<'_> {
             self.lost.push(span);
         }
         self.copy(from, &end)
+    }
+
+    /// Takes the lost spans of a file. Where the table is much denser than the file, only the file's tokens are lost.
+    fn take_lost(&mut self, file: &LiveFile) -> Vec<Span> {
+        let spans = mem::take(&mut self.lost);
+        let path = self.state.config.rocksdb_directory().join(&file.name);
+        let last = file.end_key.as_deref().map_or(0, prefix_of);
+        let Some(prefixes) = token_list::read(&path, file.size as u64, last) else {
+            return spans;
+        };
+        let mut lost = Vec::new();
+        for span in spans {
+            let listed = prefixes.iter().filter(|prefix| span.contains(*prefix));
+            let listed: Vec<Span> = listed.map(|prefix| *prefix..=*prefix).collect();
+            let bytes = self.table_bytes(&span.start().to_be_bytes(), &span.end().to_be_bytes());
+            if bytes.is_ok_and(|bytes| bytes < listed.len() as u64 * RANGE_COST_BYTES) {
+                lost.push(span);
+            } else {
+                lost.extend(listed);
+            }
+        }
+        lost
+    }
+
+    /// Estimates the size of the table's files between two keys.
+    fn table_bytes(&self, from: &[u8], end: &[u8]) -> Result<u64, EngineError> {
+        let sizes = self
+            .state
+            .db
+            .get_approximate_sizes_cf(&self.family, &[Range::new(from, end)]);
+        Ok(sizes
+            .map_err(|error| read_failed(&error))?
+            .into_iter()
+            .sum())
     }
 
     /// Writes some keys again. From the first that cannot be read, possibly because of another file, they are lost.

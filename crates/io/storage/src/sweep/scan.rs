@@ -8,6 +8,7 @@ use crate::apply::{ApplySink, Control, WriterContext, run_on_writer, submit_cont
 use crate::large_partitions::Meter;
 use crate::pacer::Pacer;
 use crate::pairs::{ReadStop, StoredPairs, Tier};
+use crate::replay_floors;
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;
@@ -19,6 +20,7 @@ use quorate_data::{EntryKind, Row, Slice, Tombstone, reconcile};
 use quorate_engine::{EngineError, PurgePolicy};
 use quorate_types::TokenRange;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The number of entries to read from one snapshot. A leg ends after the partition in which it reaches this number.
 const LEG_ENTRIES: u64 = 16_384;
@@ -35,7 +37,11 @@ pub(super) fn scan(
     policy: PurgePolicy,
     range: TokenRange,
 ) -> Result<SweepReport, EngineError> {
+    // RF1. The cutoffs of background sweeps are chosen before a survey, so one flush serves all that follow it.
+    let is_floor_current = policy.is_background && table.has_current_floor.load(Relaxed);
     let mut sweeper = Sweeper {
+        // At time zero, only shadowed entries are removed.
+        needs_floor: policy.now.0 > 0 && !is_floor_current,
         meter: Meter::new(table.written.last(), policy.purge_before_secs),
         state,
         writer,
@@ -82,6 +88,8 @@ struct Sweeper<'a> {
     step_bytes: usize,
     generation: u64,
     candidates: Vec<Candidate>,
+    /// Whether the replay floor must be raised before anything is purged.
+    needs_floor: bool,
     is_cancelled: bool,
     report: SweepReport,
     meter: Meter,
@@ -174,6 +182,13 @@ impl Sweeper<'_> {
 
     /// Sweeps the collected candidates on the writer thread.
     fn send(&mut self) -> Result<(), EngineError> {
+        if !self.candidates.is_empty() && std::mem::take(&mut self.needs_floor) {
+            // A survey during the flush must reset the flag.
+            let is_current = &self.table.has_current_floor;
+            is_current.store(true, Relaxed);
+            replay_floors::flush_and_raise(self.state, self.writer, &self.table)
+                .inspect_err(|_| is_current.store(false, Relaxed))?;
+        }
         let mut candidates = std::mem::take(&mut self.candidates).into_iter();
         while candidates.len() > 0 && !self.is_cancelled {
             let chunk = SweepChunk {

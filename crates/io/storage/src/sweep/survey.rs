@@ -13,6 +13,7 @@ use quorate_types::Token;
 use quorate_types::sync::lock;
 use rocksdb::{ReadOptions, ReadTier};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The number of files that one survey may always probe for shadowed data.
 const PROBED_FILES_MIN: usize = 16;
@@ -21,6 +22,7 @@ const PROBE_SURVEYS: usize = 72;
 
 /// Returns the garbage in each file of a table, and in its memtables.
 pub(crate) fn survey(state: &State, table: &Table) -> Result<Vec<FileGarbage>, EngineError> {
+    table.has_current_floor.store(false, Relaxed);
     let mut guard = lock(&table.garbage);
     let cache = &mut *guard;
     let mut pacer = Pacer::new(&state.health);

@@ -286,3 +286,36 @@ fn crash_during_writes_loses_no_acknowledged_write() {
         }
     }
 }
+
+#[test]
+fn a_close_that_has_no_time_to_flush_is_clean_and_loses_nothing() {
+    let dir = temp_dir();
+    let tables = [schema(1, 0), schema(2, 0)];
+    let mut hurried = config(dir.path());
+    hurried.close_flush_time = Duration::ZERO;
+    hurried.log.sync_mode = SyncMode::Periodic {
+        interval: Duration::from_hours(1),
+    };
+    let (engine, _) = DiskEngine::open(hurried, &tables).unwrap();
+    for table in [1, 2] {
+        apply(&engine, insert(table, b"k", 1, b"logged", 1));
+    }
+    let position = engine.log_position();
+    block_on(engine.close()).unwrap();
+    assert!(engine.inner.state.db.live_files().unwrap().is_empty());
+    engine.inner.state.health.check_not_poisoned().unwrap();
+    drop(engine);
+    let (engine, report) = open(dir.path(), &tables);
+    assert_eq!(
+        (
+            report.records_replayed,
+            report.torn_tail,
+            report.lost_writes
+        ),
+        (2, None, None)
+    );
+    assert_eq!(engine.log_position(), position);
+    for table in [1, 2] {
+        assert_eq!(value(&engine, table, b"k", 1).unwrap(), "logged");
+    }
+}

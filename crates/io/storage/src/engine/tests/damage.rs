@@ -1,7 +1,7 @@
 //! A corrupt file costs only its unreadable spans, and its removal uncovers no older row.
 
 use super::indexes::{find, indexed, until_built};
-use super::sweeps::{delete_everything, delete_partition, delete_row};
+use super::sweeps::{delete_everything, delete_partition, delete_row, sweep_at};
 use super::*;
 use crate::corruption::{confine, excision, isolate};
 use crate::index::ROWS_START;
@@ -308,4 +308,144 @@ fn compactions_resume_after_the_damage_that_one_of_them_found() {
         files.iter().filter(|file| file.level == 0).count() < 4
     });
     assert!(pairs(&engine) == before);
+}
+
+/// Writes a small level 0 file that overwrites, deletes, purges and adds rows.
+fn small_file(engine: &DiskEngine, keys: u32) {
+    fill(engine, (0..keys).chain(1_000_000..1_000_000 + keys), 2);
+    let db = &engine.inner.state.db;
+    for key in (100..100 + keys).map(u32::to_be_bytes) {
+        apply(engine, delete_partition(&key, 2, 2));
+    }
+    for key in (200..200 + keys).map(u32::to_be_bytes) {
+        let prefix = quorate_data::key::partition_prefix(Token::of_key(&key), &key);
+        let row = [prefix.as_slice(), &row_suffix(&clustering(0))].concat();
+        let family = table_of(engine).handle(db).unwrap();
+        db.delete_cf_opt(&family, row, &crate::rocks::write_options())
+            .unwrap();
+    }
+}
+
+/// Flips a bit at a fraction of a small level 0 file's size, and returns the number of entries that this costs.
+fn cost_of_small_file(rows: u32, keys: u32, permille: usize, spoil_list: impl Fn(&Path)) -> usize {
+    let dir = temp_dir();
+    let engine = compacted(&dir, rows);
+    small_file(&engine, keys);
+    let (before, files) = stop(engine);
+    let file = &files[0];
+    assert_eq!(file.level, 0);
+    flip(file, (file.size - 1) * permille / 1_000);
+    let list = Path::new(&file.directory)
+        .join(&file.name[1..])
+        .with_extension("tokens");
+    spoil_list(&list);
+    let engine = start(&dir, schema(1, 0));
+    let lost = discard(&engine, &locate(&engine, file), &before);
+    assert_eq!(engine.corrupt_tables(), []);
+    until("the list is deleted", || {
+        crate::token_list::prune(list.parent().unwrap(), None);
+        !list.exists()
+    });
+    lost
+}
+
+#[test]
+fn a_small_level0_file_costs_the_same_in_a_table_ten_times_as_large() {
+    // The only block, one of several, and the footer.
+    for (keys, permille) in [(5, 100), (60, 500), (5, 1_000)] {
+        let lost = [1_500, 15_000].map(|rows| cost_of_small_file(rows, keys, permille, |_| {}));
+        println!("{keys} keys, at {permille}: lost {lost:?}");
+        assert!(
+            lost[0] == lost[1] && (1..=4 * keys as usize).contains(&lost[0]),
+            "{lost:?}"
+        );
+    }
+}
+
+#[test]
+fn a_token_list_that_is_cut_short_is_not_used() {
+    let cut = |list: &Path| fs::write(list, &fs::read(list).unwrap()[..28]).unwrap();
+    assert!(cost_of_small_file(1_500, 5, 100, cut) > 1_000);
+}
+
+/// Crashes an engine, and corrupts the block that holds the log position of table 1. Returns the entries and the file.
+fn crash_and_lose_position(engine: DiskEngine) -> (Pairs, LiveFile) {
+    let mut files = engine.inner.state.db.live_files().unwrap();
+    let before = pairs(&engine);
+    drop(engine);
+    flip(&files[0], 20);
+    (before, files.swap_remove(0))
+}
+
+#[test]
+fn an_unreadable_log_position_brings_back_no_removed_row_and_loses_no_write() {
+    for removal in ["sweep", "background sweep", "clear"] {
+        let dir = temp_dir();
+        let engine = start(&dir, schema(1, 0));
+        let keys = || (10_000..10_020_u32).map(u32::to_be_bytes);
+        block_on(engine.apply_many(keys().map(|key| delete_row(&key, 0, 20, 2)).collect()))
+            .unwrap();
+        // The log keeps the late writes, but not the tombstones that hide them.
+        fill(&engine, 0..5_000, 1);
+        stop(engine);
+        let engine = start(&dir, schema(1, 0));
+        block_on(engine.apply_many(keys().map(|key| insert(1, &key, 0, b"late", 15)).collect()))
+            .unwrap();
+        match removal {
+            "sweep" => drop(sweep_at(&engine, 1_000)),
+            "clear" => {
+                let tokens = keys().map(|key| TokenRange::only(Token::of_key(&key)));
+                block_on(engine.clear(table_id(1), tokens.collect())).unwrap();
+            }
+            _ => {
+                let policy = PurgePolicy {
+                    is_background: true,
+                    ..PurgePolicy::after_gc_grace(NowInSeconds(1_000))
+                };
+                block_on(engine.sweep(table_id(1), TokenRange::FULL, policy)).unwrap();
+            }
+        }
+        block_on(engine.compact(table_id(1))).unwrap();
+        fill(&engine, 6_000..6_050, 1);
+        let (before, file) = crash_and_lose_position(engine);
+        assert_eq!(before.len(), 5_050);
+
+        let engine = start(&dir, schema(1, 0));
+        assert!(
+            engine
+                .inner
+                .state
+                .has_unreadable_position(&table_of(&engine))
+        );
+        assert_eq!(engine.lost_writes(), None);
+        let lost = discard(&engine, &locate(&engine, &file), &before);
+        assert!(lost < BLOCK_ROWS_MAX, "lost {lost} after a {removal}");
+    }
+}
+
+#[test]
+fn an_unreadable_log_position_empties_a_table_only_if_its_truncation_was_interrupted() {
+    for is_interrupted in [true, false] {
+        let dir = temp_dir();
+        let engine = compacted(&dir, 300);
+        let (state, writer) = (&engine.inner.state, &engine.inner.writer);
+        if is_interrupted {
+            let truncation = crate::truncation_file::Truncation {
+                position: run_on_writer(state, writer, |context| Ok(context.position)).unwrap(),
+                epoch: Epoch(1),
+            };
+            state.truncations.record(table_id(1), truncation).unwrap();
+        } else {
+            truncate(&engine, 1);
+            fill(&engine, 0..300, 2);
+            block_on(engine.flush(None)).unwrap();
+        }
+        let (before, file) = crash_and_lose_position(engine);
+        let engine = start(&dir, truncated(&schema(1, 0), 1));
+        if is_interrupted {
+            assert!(pairs(&engine).is_empty());
+        } else {
+            assert!(discard(&engine, &locate(&engine, &file), &before) < BLOCK_ROWS_MAX);
+        }
+    }
 }

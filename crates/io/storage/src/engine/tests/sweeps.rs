@@ -41,7 +41,7 @@ pub(super) fn delete_everything(key: &[u8], deleted_at: i64, second: u32) -> Enc
     change.into()
 }
 
-fn sweep_at(engine: &DiskEngine, now: u32) -> SweepReport {
+pub(super) fn sweep_at(engine: &DiskEngine, now: u32) -> SweepReport {
     let policy = PurgePolicy::after_gc_grace(NowInSeconds(now));
     block_on(engine.sweep(table_id(1), TokenRange::FULL, policy)).unwrap()
 }
