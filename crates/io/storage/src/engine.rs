@@ -563,12 +563,8 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<Option<ChangePage>, EngineError>> + Send {
         self.on_thread("journal", move |inner| {
             let table = inner.state.table(table)?;
-            Ok(journal::changes(
-                &inner.state.journals,
-                &table,
-                range,
-                since,
-            ))
+            let page = journal::changes(&inner.state.journals, &table, range, since);
+            Ok(page.filter(|page| !journal::is_scan_cheaper(&inner.state, &table, page)))
         })
     }
 

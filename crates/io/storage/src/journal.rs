@@ -8,12 +8,14 @@
 //! * **CJ2** The commit log has every record that the stored manifest does not cover, so replay restores the buffers.
 
 mod buffer;
+mod cost;
 mod file;
 mod manifest;
 mod recovery;
 mod saving;
 
 pub(crate) use buffer::TableJournal;
+pub(crate) use cost::is_scan_cheaper;
 pub(crate) use recovery::{load, resume};
 pub(crate) use saving::save_due;
 

@@ -31,6 +31,8 @@ enum Isolation {
     OnlyRows,
     /// See [`Table::read_with_stable_non_rows`].
     StableNonRows,
+    /// The read has a snapshot, and ignores entries other than rows.
+    SnapshotOfRows,
     Snapshot,
 }
 
@@ -83,16 +85,20 @@ fn read_table(
             .ok_or(ReadError::Store(ReadStop::Failed(
                 EngineError::UnknownTable(table.id),
             )))?;
-        let snapshot = (isolation == Isolation::Snapshot).then(|| state.db.snapshot());
+        let snapshot = matches!(isolation, Isolation::SnapshotOfRows | Isolation::Snapshot)
+            .then(|| state.db.snapshot());
         let mut pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot)
             .skipping(skipping)
             .charging(budget);
-        if isolation != Isolation::OnlyRows {
-            pairs = pairs.with_non_rows(table.may_hold_static_rows());
-        }
+        pairs = match isolation {
+            Isolation::OnlyRows | Isolation::SnapshotOfRows => pairs.of_only_rows(),
+            Isolation::StableNonRows | Isolation::Snapshot => {
+                pairs.with_non_rows(table.may_hold_static_rows())
+            }
+        };
         partition::read_counting(&pairs, command, &mut tombstones)
     };
-    let without_snapshot = match &command.target {
+    let optimistic = match &command.target {
         ReadTarget::Entries(_, suffixes) if suffixes.len() == 1 => Some(read(Isolation::OnlyRows)),
         ReadTarget::Partition(_) if command.slices.len() != 1 => None,
         ReadTarget::Partition(_) if table.holds_only_rows() => {
@@ -102,9 +108,11 @@ fn read_table(
         ReadTarget::Partition(_) if budget.is_some() => {
             table.read_with_stable_non_rows(|| read(Isolation::StableNonRows))
         }
+        // The lookup of an absent header would read a filter block at every level.
+        ReadTarget::Points(..) => table.read_only_rows(|| read(Isolation::SnapshotOfRows)),
         _ => None,
     };
-    let reply = without_snapshot.unwrap_or_else(|| read(Isolation::Snapshot));
+    let reply = optimistic.unwrap_or_else(|| read(Isolation::Snapshot));
     if tombstones > 0 && !is_bulk(command) && !matches!(reply, Err(ReadError::Store(_))) {
         table
             .counters

@@ -13,11 +13,13 @@ fn visit(engine: &DiskEngine) -> Visit {
     Visit::uninterrupted(cursor, cursor).unwrap()
 }
 
-/// Returns the keys of the changed partitions.
+/// Returns the keys of the changed partitions, even if a scan would be cheaper.
 fn changed(engine: &DiskEngine, since: Visit) -> Option<BTreeSet<Bytes>> {
+    let state = &engine.inner.state;
+    let table = state.table(table_id(1)).unwrap();
     let (mut keys, mut left) = (BTreeSet::new(), Some(TokenRange::FULL));
     while let Some(range) = left {
-        let page = block_on(engine.changes(table_id(1), range, since)).unwrap()?;
+        let page = crate::journal::changes(&state.journals, &table, range, since)?;
         left = TokenRange::new(page.range.end().value(), range.end());
         keys.extend(page.partitions.into_keys().map(|(_, key)| key));
     }
@@ -221,4 +223,68 @@ fn hot_rows_and_the_cleanup_of_other_ranges_keep_a_cursor_valid() {
     assert_eq!(page.unwrap().unwrap().partitions.len(), 1);
     assert!(changed(&engine, since).is_none());
     assert_eq!(changed(&engine, later), Some(BTreeSet::new()));
+}
+
+#[test]
+fn a_scan_replaces_the_changes_only_if_they_touch_most_blocks() {
+    const ROWS: u32 = 20_000;
+    let dir = temp_dir();
+    let engine = reopen(dir.path());
+    let is_listed = |rows: std::ops::Range<u32>, step: usize, compacts: bool| {
+        let since = visit(&engine);
+        let rows = rows.step_by(step);
+        let writes = rows.map(|row| insert(1, &row.to_be_bytes(), 1, &[7; 20], 1));
+        block_on(engine.apply_many(writes.collect())).unwrap();
+        block_on(engine.flush(None)).unwrap();
+        if compacts {
+            block_on(engine.compact(table_id(1))).unwrap();
+        }
+        let page = block_on(engine.changes(table_id(1), TokenRange::FULL, since));
+        assert!(changed(&engine, since).is_some());
+        page.unwrap().is_some()
+    };
+    is_listed(0..ROWS, 1, true);
+    assert!(is_listed(0..ROWS, 250, true));
+    assert!(is_listed(ROWS..ROWS + 800, 1, false));
+    assert!(!is_listed(0..ROWS, 25, true));
+}
+
+#[test]
+fn changed_rows_need_no_header_lookup_in_a_table_of_only_rows() {
+    let dir = temp_dir();
+    let engine = reopen(dir.path());
+    let (state, since) = (&engine.inner.state, visit(&engine));
+    let table = state.table(table_id(1)).unwrap();
+    let lookups = std::rc::Rc::new(Cell::new(0));
+    let counter = lookups.clone();
+    crate::pairs::BEFORE_LOOKUP.set(Some(Box::new(move |_, has_snapshot| {
+        assert!(has_snapshot);
+        counter.set(counter.get() + 1);
+    })));
+    let read_changes = || {
+        let page = crate::journal::changes(&state.journals, &table, TokenRange::FULL, since);
+        let command = command(1, page.unwrap().target(), Vec::new());
+        let tier = crate::pairs::Tier::Disk { fill_cache: true };
+        let reply = crate::read::execute(state, &table, &command, tier).unwrap();
+        (reply.partitions[0].entries.len(), lookups.take())
+    };
+    apply(&engine, insert(1, b"k", 1, b"v", 1));
+    assert_eq!(read_changes(), (1, 1));
+    let mut with_static = mutation(1, b"k");
+    with_static.insert(static_suffix(), &live_row(b"s", 1));
+    apply(&engine, with_static.into());
+    assert_eq!(read_changes(), (2, 3));
+    crate::pairs::BEFORE_LOOKUP.set(None);
+}
+
+#[test]
+fn a_new_wide_partition_is_no_reason_for_a_scan() {
+    let dir = temp_dir();
+    let engine = reopen(dir.path());
+    let since = visit(&engine);
+    let writes = (0..2_000).map(|row| insert(1, b"k", row, Uuid::new_v4().as_bytes(), 1));
+    block_on(engine.apply_many(writes.collect())).unwrap();
+    block_on(engine.flush(None)).unwrap();
+    let page = block_on(engine.changes(table_id(1), TokenRange::FULL, since));
+    assert!(page.unwrap().is_some());
 }
