@@ -3,7 +3,14 @@
 use super::{BackupWriter, OpenRange};
 use crate::chunk_upload::READ_BACK_OF_256;
 use crate::{Pipeline, Repository, RepositoryError};
-use quorate_backup::{Part, PartCursors, Patch, TableVersion};
+use quorate_backup::{PackSlice, Part, PartCursors, Patch, TableVersion};
+
+/// Returns whether a random number selects a reused chunk for download. A pack is downloaded as a whole, so a chunk in
+/// it is drawn by its share.
+fn is_read_back(slice: Option<PackSlice>, draw: u32) -> bool {
+    let (bytes, whole) = slice.map_or((1, 1), |slice| (slice.bytes, slice.pack_bytes));
+    u64::from(draw) * u64::from(whole) < (u64::from(READ_BACK_OF_256) << 24) * u64::from(bytes)
+}
 
 impl Repository {
     /// Downloads the patch of a part.
@@ -21,14 +28,8 @@ impl Repository {
         let (mut checks, mut chunks) = (Pipeline::default(), part.all_chunks());
         loop {
             checks.fill(&mut chunks, |chunk| {
-                let [draw] = self.access.random();
-                // A pack is downloaded as a whole, so it is drawn by its share.
-                let (bytes, whole) = chunk
-                    .base
-                    .slice
-                    .map_or((1, 1), |slice| (slice.bytes, slice.pack_bytes));
-                let is_deep = u64::from(draw) * u64::from(whole)
-                    < u64::from(READ_BACK_OF_256) * u64::from(bytes);
+                let is_deep =
+                    is_read_back(chunk.base.slice, u32::from_be_bytes(self.access.random()));
                 (
                     if is_deep { chunk.bytes } else { 0 },
                     self.verify_chunk(chunk, is_deep),
@@ -85,5 +86,26 @@ impl<'a> BackupWriter<'a> {
         }
         self.end_range(range).await?;
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pack_of_many_chunks_is_read_back_as_rarely_as_one_chunk() {
+        let slice = PackSlice {
+            offset: 0,
+            bytes: 1 << 14,
+            pack_bytes: 1 << 20,
+        };
+        let selected = |slice| {
+            (0..1_u32 << 16)
+                .filter(|draw| is_read_back(slice, draw << 16))
+                .count()
+        };
+        assert_eq!(selected(None), usize::from(READ_BACK_OF_256) << 8);
+        assert_eq!(64 * selected(Some(slice)), selected(None));
     }
 }
