@@ -153,10 +153,7 @@ mod tests {
             bytes: 1,
             pack_bytes: 9,
         });
-        let cursors = Some(crate::PartCursors {
-            read_secs: 0,
-            visits: Vec::new(),
-        });
+        let cursors = Some(crate::PartCursors::new(0, Vec::new()));
         let parts = vec![Part {
             chunks: vec![packed],
             cursors,

@@ -1,14 +1,8 @@
 //! The rows of one token range in a backup.
 
-use crate::Chunk;
+use crate::{Chunk, PartCursors};
 use quorate_types::{Token, TokenRange};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
-
-/// A patch may have this fraction of the size of its part, within these limits. A restore holds it in memory.
-const BYTES_PER_PATCH_BYTE: u64 = 16;
-const PATCH_BYTES_MIN: u64 = 16 << 10;
-const PATCH_BYTES_MAX: u64 = 8 << 20;
 
 /// The rows of one token range.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,15 +20,6 @@ pub struct Part {
     pub patch: Vec<Chunk>,
     /// The point from which the next backup can continue.
     pub cursors: Option<PartCursors>,
-}
-
-/// The place of a part in the change journals of the replicas from which it was read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartCursors {
-    /// The time at which all rows were last read, in seconds since 1970.
-    pub read_secs: u32,
-    /// The host ID of each replica, with its cursors before and after the backup read it.
-    pub visits: Vec<(Uuid, [u64; 4])>,
 }
 
 impl Part {
@@ -61,19 +46,6 @@ impl Part {
             self.start.max(chunk.first.saturating_sub(1)),
             Token::new(self.end.min(chunk.last)),
         )
-    }
-
-    /// Returns the size by which the patch may grow before all rows should be read again.
-    pub fn patch_allowance(&self) -> u64 {
-        let bytes = |chunks: &[Chunk]| {
-            chunks
-                .iter()
-                .map(|chunk| chunk.bytes)
-                .fold(0, u64::saturating_add)
-        };
-        (bytes(&self.chunks) / BYTES_PER_PATCH_BYTE)
-            .clamp(PATCH_BYTES_MIN, PATCH_BYTES_MAX)
-            .saturating_sub(bytes(&self.patch))
     }
 
     /// Removes chunks. No backup can continue a part that has lost one.

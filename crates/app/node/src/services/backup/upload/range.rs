@@ -5,7 +5,7 @@ use crate::World;
 use crate::services::backup::{BackupError, RETRY_PAUSE, Worker};
 use crate::services::repair::session::incremental::Cursors;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
-use quorate_backup::{Manifest, Part, PartCursors, Patch};
+use quorate_backup::{Manifest, Part, PartCursors, Patch, PatchBudget};
 use quorate_cluster::SavedTable;
 use quorate_data::{DataReply, Position, ReadTarget, Slice};
 use quorate_engine::journal::Visit;
@@ -13,11 +13,10 @@ use quorate_repair::is_full_pass_due;
 use quorate_repository::{BackupWriter, OpenRange};
 use quorate_types::{HostId, NowInSeconds, Token, TokenRange};
 use std::collections::BTreeMap;
+use uuid::Uuid;
 
 /// The number of attempts to read a page, before the unfinished part is given up.
 const PAGE_ATTEMPTS: u32 = 3;
-/// The size of the marker of a slice in a patch, apart from its bounds.
-const MARKER_BYTES: usize = 20;
 
 /// The upload of a range that has a single replica set.
 pub(super) struct RangeUpload<'j, W: World> {
@@ -57,9 +56,8 @@ impl<'j, W: World> RangeUpload<'j, W> {
             else {
                 continue;
             };
-            let cursors = writer
-                .alongside(self.end(&sources, cursors.read_secs))
-                .await;
+            let visits = writer.alongside(self.end(&sources)).await;
+            let cursors = visits.map(|visits| cursors.continued(visits));
             let changes = Some(changes).filter(|changes| !changes.is_empty());
             if !writer
                 .continue_part((table, old), changes, cursors, sources.are_all)
@@ -109,11 +107,17 @@ impl<'j, W: World> RangeUpload<'j, W> {
         cursors: &PartCursors,
         sources: &mut Sources,
     ) -> Result<Option<Patch>, BackupError> {
+        let hosts = sources.before.iter().flat_map(BTreeMap::keys);
+        let hosts: Vec<_> = hosts.map(|host| host.0).collect();
+        let Some(since) = sources.before.as_ref().and(cursors.visits_for(&hosts)) else {
+            return Ok(None);
+        };
         let mut visits = BTreeMap::new();
-        for (host, words) in &cursors.visits {
+        for (host, words) in since {
             visits.insert(HostId(*host), Visit::from_words(*words));
         }
-        let (mut patch, mut left, mut bytes) = (Patch::default(), Some(range), 0);
+        let (mut patch, mut left, mut budget) =
+            (Patch::default(), Some(range), PatchBudget::of(old));
         while let Some(rest) = left {
             let session = self.session(sources)?.0;
             let Some(changes) = session.changes(rest, &visits).await else {
@@ -121,19 +125,13 @@ impl<'j, W: World> RangeUpload<'j, W> {
             };
             for ((token, key), change) in &changes.partitions {
                 patch.replace(*token, key, &change.slices);
-                bytes += key.len() + MARKER_BYTES;
-                for slice in &change.slices {
-                    bytes += MARKER_BYTES + slice.start.0.len() + slice.end.0.len();
-                }
+                budget.list(key, &change.slices);
             }
             let (target, mut after, mut is_read) =
                 (changes.target(), None, changes.partitions.is_empty());
-            while !is_read {
+            while !is_read && !budget.is_exceeded() {
                 let page = self.read_page(&target, after, sources).await?;
-                bytes += page.bytes();
-                if bytes as u64 > old.patch_allowance() {
-                    return Ok(None);
-                }
+                budget.spend(page.bytes());
                 self.worker.progress.advance(0, page.bytes() as u64);
                 self.pace(page.bytes()).await;
                 patch.add(page.partitions);
@@ -141,8 +139,12 @@ impl<'j, W: World> RangeUpload<'j, W> {
                 is_read = after.is_none();
             }
             left = TokenRange::new(changes.range.end().value(), range.end());
+            budget.end_page(left.map_or(0.0, |left| left.fraction() / changes.range.fraction()));
+            if budget.is_exceeded() || sources.before.is_none() {
+                return Ok(None);
+            }
         }
-        Ok(sources.before.is_some().then_some(patch))
+        Ok(Some(patch))
     }
 
     async fn upload_all<'a>(
@@ -162,9 +164,8 @@ impl<'j, W: World> RangeUpload<'j, W> {
             let page = writer.alongside(read).await?;
             let bytes = page.bytes();
             let cursors = if page.stopped_at.is_none() || open.may_end_part(bytes) {
-                writer
-                    .alongside(self.end(&sources, self.task.started_secs))
-                    .await
+                let visits = writer.alongside(self.end(&sources)).await;
+                visits.map(|visits| PartCursors::new(self.task.started_secs, visits))
             } else {
                 None
             };
@@ -221,17 +222,16 @@ impl<'j, W: World> RangeUpload<'j, W> {
         Ok(sources)
     }
 
-    /// Returns the cursors for the pages that have been read.
-    async fn end(&self, sources: &Sources, read_secs: u32) -> Option<PartCursors> {
+    /// Returns the visits for the pages that have been read.
+    async fn end(&self, sources: &Sources) -> Option<Vec<(Uuid, [u64; 4])>> {
         let before = sources.before.as_ref()?;
         let session = self.session_of(before.keys().copied().collect());
         let visits = session.visits_since(before).await?.into_iter();
-        Some(PartCursors {
-            read_secs,
-            visits: visits
+        Some(
+            visits
                 .map(|(host, visit)| (host.0, visit.to_words()))
                 .collect(),
-        })
+        )
     }
 
     async fn read_page(
