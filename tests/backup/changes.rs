@@ -68,9 +68,8 @@ async fn fill(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes one change of each kind while node 3 is down.
-async fn change_without_node_3(cluster: &mut Cluster, round: u32) -> anyhow::Result<()> {
-    cluster.kill(3)?;
+/// Makes one change of each kind.
+async fn change(cluster: &Cluster, round: u32) -> anyhow::Result<()> {
     for statement in [
         format!("INSERT INTO shop.t (k, c, n) VALUES (0, 500{round}, 1)"),
         format!("UPDATE shop.t SET s = {round} WHERE k = 1"),
@@ -81,6 +80,12 @@ async fn change_without_node_3(cluster: &mut Cluster, round: u32) -> anyhow::Res
     ] {
         cql(cluster, &statement).await?;
     }
+    Ok(())
+}
+
+async fn change_without_node_3(cluster: &mut Cluster, round: u32) -> anyhow::Result<()> {
+    cluster.kill(3)?;
+    change(cluster, round).await?;
     cluster.start(3)?;
     cluster.wait_until_ready().await
 }
@@ -161,9 +166,7 @@ fn backups_and_background_repair_read_only_the_changes() -> anyhow::Result<()> {
         admin(cluster, "backup run main").await?;
         for round in 1..=2 {
             change_without_node_3(cluster, round).await?;
-            let before = bytes_read(cluster)?;
-            admin(cluster, "backup run main").await?;
-            let read = bytes_read(cluster)? - before;
+            let read = back_up(cluster, "backup run main").await?;
             ensure!(read < READ_BYTES_MAX, "backup {round} read {read} bytes");
         }
         let before = bytes_read(cluster)?;
@@ -185,5 +188,79 @@ fn backups_and_background_repair_read_only_the_changes() -> anyhow::Result<()> {
         expect_no_difference(cluster).await?;
         admin(cluster, "restore main shop --as store").await?;
         expect_equal(cluster, "store.t").await
+    })
+}
+
+/// Runs a backup, and returns the bytes that it has read.
+async fn back_up(cluster: &Cluster, command: &str) -> anyhow::Result<u64> {
+    let before = bytes_read(cluster)?;
+    admin(cluster, command).await?;
+    Ok(bytes_read(cluster)? - before)
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_replica_that_missed_backups_is_not_read_in_full() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+        fill(cluster).await?;
+        admin(cluster, "backup init main").await?;
+        // Only node 3 has these cells. The backups without it replace the first one's row.
+        cluster.kill(1)?;
+        cluster.kill(2)?;
+        let node = cluster.direct(3)?;
+        for key in [800, 801] {
+            let statement = format!("UPDATE shop.t SET s = 9 WHERE k = {key}");
+            node.execute(&statement, Vec::new(), One).await?;
+        }
+        cluster.start(1)?;
+        cluster.start(2)?;
+        cluster.wait_until_ready().await?;
+        admin(cluster, "backup run main").await?;
+        cluster.kill(3)?;
+        for round in 1..=2 {
+            change(cluster, round).await?;
+            admin(cluster, "backup run main").await?;
+        }
+        // The only backup that has read node 3 is gone.
+        admin(cluster, "backup prune main --keep 1").await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        let read = back_up(cluster, "backup run main").await?;
+        ensure!(read < READ_BYTES_MAX, "the backup read {read} bytes");
+        admin(cluster, "restore main shop --as store").await?;
+        expect_equal(cluster, "store.t").await
+    })
+}
+
+#[test]
+fn a_full_backup_needs_no_object_of_an_earlier_one() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        cql(cluster, "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}").await?;
+        cql(cluster, "CREATE TABLE shop.t (k int PRIMARY KEY, v text)").await?;
+        // The table is large enough to be patched.
+        let value = "x".repeat(100_000);
+        for key in 0..10 {
+            cql(
+                cluster,
+                &format!("INSERT INTO shop.t (k, v) VALUES ({key}, '{value}')"),
+            )
+            .await?;
+        }
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        let first = repository.data();
+        admin(cluster, "backup run main").await?;
+        ensure!(repository.data() == first);
+        admin(cluster, "backup run main --full").await?;
+        for (_, path) in first {
+            fs::remove_file(path)?;
+        }
+        admin(cluster, "backup verify main --deep").await?;
+        admin(cluster, "backup prune main --keep 1").await?;
+        let left = quorate_tests::paths_below(&repository.path("objects/parts"));
+        ensure!(!left.iter().any(|path| path.is_file()), "{left:?}");
+        Ok(())
     })
 }

@@ -39,8 +39,8 @@ pub use membership::readiness::NotReady;
 pub use node::startup::{StartError, check_membership};
 pub use node::{Node, critical_job};
 pub use services::backup::{
-    ArchiveReader, BackupError, BackupService, JobStatus, NodeArchive, Provenance, RestoreFrom,
-    RestorePreview, RestoreRequest, SnapshotState, SnapshotStatus, UsedBackup,
+    ArchiveReader, BackupError, BackupOptions, BackupService, JobStatus, NodeArchive, Provenance,
+    RestoreFrom, RestorePreview, RestoreRequest, SnapshotState, SnapshotStatus, UsedBackup,
 };
 pub use services::movement::{LayoutChange, MovementPlan, MovementService, NodePlan};
 pub use services::movement_progress::CopyProgress;

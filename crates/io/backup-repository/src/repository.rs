@@ -214,6 +214,17 @@ impl Repository {
         self.access.exists(&marker(backup)).await
     }
 
+    /// Records that a new backup must not reuse any earlier one.
+    pub async fn require_full(&self, backup: &str) -> Result<(), RepositoryError> {
+        let name = full_marker(backup);
+        self.write(&name, Bytes::new()).await.map(drop)
+    }
+
+    /// Returns whether a running backup must not reuse any earlier one.
+    pub async fn requires_full(&self, backup: &str) -> Result<bool, RepositoryError> {
+        self.access.exists(&full_marker(backup)).await
+    }
+
     /// Completes a backup, unless another node has done so (**BR1**).
     pub async fn commit(&self, backup: &str, manifest: &Manifest) -> Result<(), RepositoryError> {
         let name = format!("{MANIFESTS}{backup}");
@@ -346,7 +357,7 @@ pub(crate) fn is_prunable(name: &str) -> bool {
         .strip_prefix(PARTS)
         .and_then(|rest| rest.split_once('/'));
     match part {
-        Some((_, part)) => part == "begun" || is_id(part),
+        Some((_, part)) => matches!(part, "begun" | "full") || is_id(part),
         None => name.strip_prefix(DATA).is_some_and(is_id),
     }
 }
@@ -358,6 +369,10 @@ pub(crate) fn is_id(text: &str) -> bool {
 
 fn marker(backup: &str) -> String {
     format!("{PARTS}{backup}/begun")
+}
+
+fn full_marker(backup: &str) -> String {
+    format!("{PARTS}{backup}/full")
 }
 
 fn check_coverage(name: &str, manifest: &Manifest) -> Result<(), RepositoryError> {

@@ -73,6 +73,9 @@ pub enum BackupCommand {
         /// Read only the replicas in this datacenter (repeatable); writes that have not reached it are missing
         #[arg(long = "datacenter", value_name = "NAME")]
         datacenters: Vec<String>,
+        /// Read and upload all rows, without reusing an earlier backup
+        #[arg(long)]
+        full: bool,
         #[command(flatten)]
         job: JobOptions,
     },

@@ -72,6 +72,26 @@ async fn snapshot(service: &mut Service, command: SnapshotCommand) -> Result<Out
     })
 }
 
+async fn run(
+    service: &mut Service,
+    request: proto::StartBackupRequest,
+    waits: bool,
+) -> Result<Outcome, Status> {
+    let is_full = request.full;
+    let answer = started(true, service.start_backup(request).await)?;
+    if is_full && !answer.full {
+        return Err(Status::failed_precondition(format!(
+            "the node is too old for --full, and has started an ordinary backup as job {0}; to stop it, run `quorate admin job cancel {0}`",
+            answer.job
+        )));
+    }
+    Ok(Outcome::running(
+        answer.job,
+        JobDetails::Backup(answer.backup),
+        waits,
+    ))
+}
+
 async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome, Status> {
     Ok(match command {
         BackupCommand::Init {
@@ -93,15 +113,16 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
             repository,
             tables,
             datacenters,
+            full,
             job,
         } => {
             let request = proto::StartBackupRequest {
                 repository,
                 datacenters,
+                full,
                 selection: tables.map(selection),
             };
-            let answer = started(true, service.start_backup(request).await)?;
-            Outcome::running(answer.job, JobDetails::Backup(answer.backup), !job.detach)
+            run(service, request, !job.detach).await?
         }
         BackupCommand::Schedule(args) => schedule(service, args).await?,
         BackupCommand::Archive(args) => archive(service, args).await?,

@@ -29,6 +29,7 @@ fn parser_accepts_only_options_that_apply() {
         "snapshot create nightly shop --ttl 7d",
         "backup init main --no-encryption --adopt",
         "backup run main shop.carts --detach",
+        "backup run main --full",
         "backup schedule main",
         "backup schedule main --off",
         "backup schedule main shop --every 24h --keep 7d,4w --deep",

@@ -3,7 +3,7 @@
 use super::{AdminService, Reply};
 use crate::AdminError;
 use crate::convert::selection_of;
-use quorate_node::World;
+use quorate_node::{BackupOptions, World};
 use quorate_proto::v1 as proto;
 use quorate_proto::v1::backup_admin_server::BackupAdmin;
 use quorate_types::Epoch;
@@ -70,10 +70,18 @@ impl<W: World> BackupAdmin for AdminService<W> {
     ) -> Reply<proto::StartBackupResponse> {
         self.audited("StartBackup", request, |request| async move {
             let (service, selection) = (self.node().backups(), selection_of(request.selection)?);
+            let options = BackupOptions {
+                datacenters: request.datacenters,
+                is_full: request.full,
+            };
             let (job, backup) = service
-                .start_backup_from(&request.repository, selection, request.datacenters)
+                .start_backup_with(&request.repository, selection, options)
                 .await?;
-            Ok(proto::StartBackupResponse { job: job.0, backup })
+            Ok(proto::StartBackupResponse {
+                job: job.0,
+                backup,
+                full: request.full,
+            })
         })
         .await
     }

@@ -26,7 +26,7 @@ mod timelines;
 mod upload;
 
 pub use archive_reader::ArchiveReader;
-pub use commands::{RestoreFrom, RestorePreview, RestoreRequest};
+pub use commands::{BackupOptions, RestoreFrom, RestorePreview, RestoreRequest};
 pub use error::BackupError;
 pub use point_in_time::NodeArchive;
 pub(crate) use restore::invalidate_restore_checkpoint;

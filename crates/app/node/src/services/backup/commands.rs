@@ -18,6 +18,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// The options of a backup that an operator starts.
+#[derive(Debug, Clone, Default)]
+pub struct BackupOptions {
+    /// The only datacenters whose replicas are read, or none for all.
+    pub datacenters: Vec<String>,
+    /// Whether to read and upload all rows, without reusing an earlier backup.
+    pub is_full: bool,
+}
+
 /// A request to restore tables.
 #[derive(Debug, Clone)]
 pub struct RestoreRequest {
@@ -118,28 +127,39 @@ impl<W: World> BackupService<W> {
         repository: &str,
         selection: Selection,
     ) -> Result<(Epoch, String), BackupError> {
-        self.start_backup_from(repository, selection, Vec::new())
+        self.start_backup_with(repository, selection, BackupOptions::default())
             .await
     }
 
-    /// Starts a backup that reads only the replicas in the datacenters with these names, or all if there are none.
-    pub async fn start_backup_from(
+    /// Like [`Self::start_backup`], but with options.
+    pub async fn start_backup_with(
         &self,
         repository: &str,
         selection: Selection,
-        mut names: Vec<String>,
+        options: BackupOptions,
     ) -> Result<(Epoch, String), BackupError> {
         let (backup, mut task) = self.new_backup(repository, selection);
         if let Task::Backup { datacenters, .. } = &mut task {
-            names.sort();
-            names.dedup();
-            *datacenters = names;
+            *datacenters = options.datacenters;
+            datacenters.sort();
+            datacenters.dedup();
         }
         let change = self.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
-        self.latest_metadata()
-            .await
-            .apply(&Transformation::Backup(change.clone()))?;
+        let metadata = self.latest_metadata().await;
+        metadata.apply(&Transformation::Backup(change.clone()))?;
+        if options.is_full {
+            // A node of release 0.4.0 would ignore the marker.
+            if metadata.level < Level::JOURNALS {
+                return Err(BackupError::invalid(format!(
+                    "--full requires format level {}, but the cluster is at level {}: upgrade all nodes, then run `quorate admin finalize`",
+                    Level::JOURNALS,
+                    metadata.level
+                )));
+            }
+            let opened = self.open_owned(repository).await?;
+            opened.require_full(&backup).await?;
+        }
         self.begin_backup(repository, &backup).await?;
         Ok((self.start(change).await?, backup))
     }

@@ -174,6 +174,7 @@ impl<W: World> Worker<W> {
             .repositories
             .get(task.repository)
             .is_some_and(|state| state.failed.contains("verify"))
+            || upload.repository.requires_full(task.backup).await?
         {
             return Ok(upload);
         }
