@@ -20,16 +20,28 @@ pub(crate) fn regions(rows: u64) -> anyhow::Result<Figures> {
     let cluster = setup::start(&[3, 3], "'dc1': 3, 'dc2': 3", &[])?;
     let mut connection = connect(&cluster, 1, ConsistencyLevel::LocalQuorum)?;
     let mut figures = Vec::new();
-    for (label, table, is_compressible) in [
-        ("Bytes between datacenters per random byte", "random", false),
+    for (label, table, row_bytes, is_compressible) in [
+        (
+            "Bytes between datacenters per random byte",
+            "random",
+            1_000,
+            false,
+        ),
+        (
+            "Bytes between datacenters per random byte, rows of 200 bytes",
+            "small",
+            200,
+            false,
+        ),
         (
             "Bytes between datacenters per compressible byte",
             "words",
+            1_000,
             true,
         ),
     ] {
         let mut data = Data::create(&cluster, table, "")?;
-        data.row_bytes = 1_000;
+        data.row_bytes = row_bytes;
         data.is_compressible = is_compressible;
         let crossed = traffic_during(
             &cluster,

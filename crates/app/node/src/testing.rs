@@ -55,7 +55,20 @@ struct Shared {
     latency: Mutex<Duration>,
     /// The calls between nodes, if a test has asked for them.
     calls: Mutex<Option<Vec<RecordedCall>>>,
+    call_faults: Mutex<Option<Box<CallFaults>>>,
 }
+
+/// A fault that is injected into a call between nodes.
+#[derive(Clone, Copy)]
+pub(crate) enum CallFault {
+    /// The request arrives this much later.
+    Delay(Duration),
+    /// The request is not sent, because the queue for the peer is full.
+    QueueFull,
+}
+
+/// Chooses the fault of a call from its sender, receiver and request.
+type CallFaults = dyn Fn(HostId, HostId, &PeerRequest) -> Option<CallFault> + Send;
 
 /// A request with its sender and its receiver.
 type RecordedCall = (HostId, HostId, PeerRequest);
@@ -201,6 +214,14 @@ impl TestCluster {
     /// Delays the reply to every later call between nodes.
     pub(crate) fn set_latency(&self, latency: Duration) {
         *lock(&self.0.latency) = latency;
+    }
+
+    /// Injects faults into later calls between nodes.
+    pub(crate) fn set_call_faults(
+        &self,
+        faults: impl Fn(HostId, HostId, &PeerRequest) -> Option<CallFault> + Send + 'static,
+    ) {
+        *lock(&self.0.call_faults) = Some(Box::new(faults));
     }
 
     /// Makes a node stop replying to messages, or reply again.
@@ -365,10 +386,13 @@ impl TestCluster {
         &self,
         called: Node<TestWorld>,
         (from, header, timeout, request): (HostId, MessageHeader, Duration, PeerRequest),
+        transit: Duration,
         tell: oneshot::Sender<Answered>,
     ) {
-        let delay = self.sleep(*lock(&self.0.latency));
+        let arrival = self.sleep(transit);
+        let delay = self.sleep(transit + *lock(&self.0.latency));
         let answer = Box::pin(async move {
+            arrival.await;
             let reply = called.handle(from, header, timeout, request).await;
             delay.await;
             let header = called.context().message_header();
@@ -488,6 +512,15 @@ impl World for TestWorld {
             .into_iter()
             .find(|node| node.identity().internode == to.address);
         let cluster = self.cluster.clone();
+        let fault = lock(&cluster.0.call_faults)
+            .as_ref()
+            .zip(called.as_ref())
+            .and_then(|(faults, called)| faults(self.me, called.me(), &request));
+        let transit = match fault {
+            Some(CallFault::QueueFull) => return Either::Left(ready(Err(CallError::Overloaded))),
+            Some(CallFault::Delay(transit)) => transit,
+            None => Duration::ZERO,
+        };
         if let (Some(calls), Some(called)) = (&mut *lock(&cluster.0.calls), &called) {
             calls.push((self.me, called.me(), request.clone()));
         }
@@ -496,15 +529,20 @@ impl World for TestWorld {
             .is_some_and(|node| lock(&cluster.0.silent).contains(&node.me()));
         let (reply_tx, reply_rx) = oneshot::channel();
         if let Some(called) = called.filter(|_| !is_silent) {
-            cluster.ask(called, (self.me, header, timeout, request), reply_tx);
+            cluster.ask(
+                called,
+                (self.me, header, timeout, request),
+                transit,
+                reply_tx,
+            );
         }
-        async move {
+        Either::Right(async move {
             if is_silent {
                 cluster.sleep(timeout).await;
                 return Err(CallError::TimedOut);
             }
             reply_rx.await.map_err(|_| CallError::Unreachable)
-        }
+        })
     }
 
     fn send(&self, _: &Destination, _: MessageHeader, _: PeerRequest) {}

@@ -12,7 +12,8 @@
 //!
 //! * **FW1** A replica applies a copy only when its coordinator claims it, and with all checks of a direct write.
 //! * **FW2** No node acknowledges a write for another.
-//! * **FW3** A replica that gets no copy is sent the write directly, at most once.
+//! * **FW3** The replicas that get no copy are sent the write again. The coordinator sends each replica the mutation at
+//!   most once.
 
 use bytes::Bytes;
 use quorate_cluster::Replica;
@@ -22,15 +23,29 @@ use std::time::Duration;
 
 /// The longest time for which a claim waits for its copy.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How often a claim is repeated on a congested link. A third of the timeout is then left for another route.
+const CLAIM_REPEATS_MAX: u8 = 3;
 /// Unclaimed copies are kept in two generations, each with these limits.
 const GENERATION_BYTES_MAX: usize = 8 << 20;
 const GENERATION_AGE_MAX: Duration = Duration::from_secs(10);
 /// The estimated memory of a stored copy, without its mutation.
 const ENTRY_BYTES: usize = 128;
 
-/// Returns how long a claim waits for its copy. The rest of the timeout is left for a direct write.
+/// Returns how long a claim waits for its copy. The rest of the timeout is left for another route.
 pub fn claim_wait(timeout: Duration) -> Duration {
     (timeout / 4).min(CLAIM_WAIT_MAX)
+}
+
+/// A replica's suitability as a forwarder, best first. No rank excludes a replica: on a congested link they all look
+/// bad, and direct writes would multiply the traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ForwarderRank {
+    /// It has no known problem.
+    Healthy,
+    /// It is impaired, or has recently failed to forward a write in time.
+    Avoided,
+    /// It does not answer probes in time.
+    Silent,
 }
 
 /// The replicas of one datacenter that share a copy of a write.
@@ -43,11 +58,10 @@ pub struct Route {
 }
 
 impl Route {
-    /// Groups remote replicas by datacenter. The first suitable one forwards, so that ring order spreads this work.
-    /// A replica that is in no route must be sent the write directly.
+    /// Returns a route for each datacenter with several of these replicas. The others must be sent the write directly.
     pub fn plan<'a>(
         remote: impl Iterator<Item = &'a Replica>,
-        can_forward: impl Fn(HostId) -> bool,
+        rank: impl Fn(HostId) -> ForwarderRank,
     ) -> Vec<Self> {
         let mut datacenters: BTreeMap<&str, Vec<HostId>> = BTreeMap::new();
         for replica in remote {
@@ -56,16 +70,25 @@ impl Route {
                 .or_default()
                 .push(replica.host_id);
         }
-        let route = |mut recipients: Vec<HostId>| {
-            let index = recipients.iter().position(|host| can_forward(*host))?;
-            let forwarder = recipients.swap_remove(index);
-            recipients.sort_unstable();
-            (!recipients.is_empty()).then_some(Self {
-                forwarder,
-                recipients,
-            })
-        };
-        datacenters.into_values().filter_map(route).collect()
+        let groups = datacenters.into_values();
+        groups
+            .filter_map(|hosts| Self::among(hosts, &rank))
+            .collect()
+    }
+
+    /// Returns a route to these replicas, if there are several. The first of the best rank forwards, so that ring order
+    /// spreads this work.
+    pub fn among(mut hosts: Vec<HostId>, rank: impl Fn(HostId) -> ForwarderRank) -> Option<Self> {
+        let (index, _) = hosts
+            .iter()
+            .enumerate()
+            .min_by_key(|(_, host)| rank(**host))?;
+        let forwarder = hosts.swap_remove(index);
+        hosts.sort_unstable();
+        (!hosts.is_empty()).then_some(Self {
+            forwarder,
+            recipients: hosts,
+        })
     }
 
     /// Returns the forwarder and the recipients.
@@ -73,6 +96,96 @@ impl Route {
         [self.forwarder]
             .into_iter()
             .chain(self.recipients.iter().copied())
+    }
+}
+
+/// The coordinator's record of one write on one route. It decides which recipients need another route (**FW3**).
+#[derive(Debug)]
+pub struct RouteProgress {
+    forwarder: HostId,
+    has_forwarder_replied: bool,
+    /// Whether this route replaces one that failed.
+    is_detour: bool,
+    /// The recipients that still depend on this route.
+    waiting: Vec<Recipient>,
+}
+
+#[derive(Debug)]
+struct Recipient {
+    host: HostId,
+    claim_repeats: u8,
+}
+
+/// The coordinator's response to a claim that got no copy.
+#[derive(Debug, PartialEq, Eq)]
+pub enum MissingCopy {
+    /// Repeat the claim, because the mutation is probably still crossing a congested link.
+    ClaimAgain,
+    /// Send the write to these replicas by another route.
+    Resend(Vec<HostId>),
+}
+
+impl RouteProgress {
+    /// Starts the record. `is_detour` says whether the route replaces one that failed.
+    pub fn new(route: &Route, is_detour: bool) -> Self {
+        let recipient = |host: &HostId| Recipient {
+            host: *host,
+            claim_repeats: 0,
+        };
+        Self {
+            forwarder: route.forwarder,
+            has_forwarder_replied: false,
+            is_detour,
+            waiting: route.recipients.iter().map(recipient).collect(),
+        }
+    }
+
+    /// Returns whether a recipient still depends on this route.
+    pub fn is_waiting(&self, host: HostId) -> bool {
+        self.waiting.iter().any(|recipient| recipient.host == host)
+    }
+
+    /// Records that a replica has acknowledged the write or failed.
+    pub fn on_outcome(&mut self, host: HostId) {
+        self.has_forwarder_replied |= host == self.forwarder;
+        self.waiting.retain(|recipient| recipient.host != host);
+    }
+
+    /// Removes and returns the waiting recipients that `needs_resend` selects.
+    pub fn abandon(&mut self, needs_resend: impl Fn(HostId) -> bool) -> Vec<HostId> {
+        self.waiting
+            .extract_if(.., |recipient| needs_resend(recipient.host))
+            .map(|recipient| recipient.host)
+            .collect()
+    }
+
+    /// Handles a claim that got no copy. `rank` must already count this failure against the forwarder.
+    pub fn on_missing_copy(
+        &mut self,
+        host: HostId,
+        rank: impl Fn(HostId) -> ForwarderRank,
+    ) -> MissingCopy {
+        let recipient = self
+            .waiting
+            .iter_mut()
+            .find(|recipient| recipient.host == host);
+        let Some(recipient) = recipient else {
+            return MissingCopy::Resend(Vec::new());
+        };
+        if self.has_forwarder_replied {
+            // The mutation has crossed, so only this copy was lost.
+            return MissingCopy::Resend(self.abandon(|other| other == host));
+        }
+        // If several replicas are late, the link is at fault, and a second mutation would only lengthen its queue.
+        let is_congested = self.is_detour || rank(host) >= rank(self.forwarder);
+        if is_congested && recipient.claim_repeats < CLAIM_REPEATS_MAX {
+            recipient.claim_repeats += 1;
+            return MissingCopy::ClaimAgain;
+        }
+        // The replica that has just answered comes first, which makes it the preferred forwarder.
+        let mut hosts = self.abandon(|_| true);
+        hosts.sort_by_key(|other| *other != host);
+        MissingCopy::Resend(hosts)
     }
 }
 
@@ -146,6 +259,32 @@ mod tests {
 
     const HOST: HostId = HostId(Uuid::nil());
     const NOW: Monotonic = Monotonic(0);
+
+    #[test]
+    fn claim_is_repeated_a_few_times_on_a_congested_link_and_nothing_is_resent_twice() {
+        let [a, b, c] = [1, 2, 3].map(|number| HostId(Uuid::from_u128(number)));
+        let rank = |_| ForwarderRank::Avoided;
+        let route = Route::among(vec![a, b, c], rank).unwrap();
+        let mut progress = RouteProgress::new(&route, false);
+        for _ in 0..CLAIM_REPEATS_MAX {
+            assert_eq!(progress.on_missing_copy(c, rank), MissingCopy::ClaimAgain);
+        }
+        assert_eq!(
+            progress.on_missing_copy(c, rank),
+            MissingCopy::Resend(vec![c, b])
+        );
+        assert_eq!(
+            progress.on_missing_copy(b, rank),
+            MissingCopy::Resend(vec![])
+        );
+        let mut progress = RouteProgress::new(&route, false);
+        progress.on_outcome(a);
+        assert_eq!(
+            progress.on_missing_copy(b, rank),
+            MissingCopy::Resend(vec![b])
+        );
+        assert_eq!(progress.abandon(|_| true), [c]);
+    }
 
     #[test]
     fn copy_meets_only_the_claim_of_its_coordinator_in_either_order() {

@@ -6,7 +6,7 @@ mod gossip;
 mod journal;
 mod metadata;
 
-use crate::forward::Forward;
+use crate::forward::{Forward, decode_hosts, encode_hosts};
 use crate::message::{PeerReply, PeerRequest, RangeCommand};
 use crate::proto;
 use bytes::Bytes;
@@ -225,6 +225,7 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
     match reply {
         PeerReply::Done => ReplyBody::Done(proto::Nothing {}),
         PeerReply::NotForwarded => ReplyBody::NotForwarded(proto::Nothing {}),
+        PeerReply::PartlyForwarded(hosts) => ReplyBody::PartlyForwarded(encode_hosts(&hosts)),
         PeerReply::Counted => ReplyBody::Counted(proto::Nothing {}),
         PeerReply::NotCounted => ReplyBody::NotCounted(proto::Nothing {}),
         PeerReply::Stale => ReplyBody::Stale(proto::Nothing {}),
@@ -286,6 +287,9 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
     Ok(match body.ok_or(Malformed("its body"))? {
         ReplyBody::Done(_) => PeerReply::Done,
         ReplyBody::NotForwarded(_) => PeerReply::NotForwarded,
+        ReplyBody::PartlyForwarded(bytes) => {
+            PeerReply::PartlyForwarded(decode_hosts(&bytes).ok_or(Malformed("host ids"))?)
+        }
         ReplyBody::Counted(_) => PeerReply::Counted,
         ReplyBody::NotCounted(_) => PeerReply::NotCounted,
         ReplyBody::Stale(_) => PeerReply::Stale,

@@ -23,9 +23,12 @@ mod admission;
 mod buffers;
 mod client;
 mod compressed;
+mod differences;
+mod edits;
 mod frame;
 mod handshake;
 mod pool;
+mod queue_limit;
 mod server;
 
 pub(crate) use admission::OptionalSlots;

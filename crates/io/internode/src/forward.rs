@@ -126,6 +126,18 @@ impl Forward {
     }
 }
 
+/// Encodes the recipients of [`crate::PeerReply::PartlyForwarded`].
+pub(crate) fn encode_hosts(hosts: &[HostId]) -> Bytes {
+    hosts.iter().flat_map(|host| host.0.into_bytes()).collect()
+}
+
+pub(crate) fn decode_hosts(bytes: &[u8]) -> Option<Vec<HostId>> {
+    let hosts = bytes
+        .chunks(16)
+        .map(|id| Uuid::from_slice(id).ok().map(HostId));
+    hosts.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

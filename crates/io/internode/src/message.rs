@@ -184,8 +184,10 @@ pub enum PeerReply {
         /// The timestamp of the newer data.
         winner: i64,
     },
-    /// The write was not applied, because it could not be forwarded. The coordinator must send it directly.
+    /// A claim got no copy in time, so the write was not applied.
     NotForwarded,
+    /// The forwarder has applied the mutation durably, but its copies may not reach these recipients.
+    PartlyForwarded(Vec<HostId>),
     /// The counter update was applied.
     CountedBy {
         /// The epoch of the leader's plan.
@@ -251,7 +253,10 @@ impl PeerRequest {
             Self::Forward(_) => |reply| {
                 matches!(
                     reply,
-                    PeerReply::Done | PeerReply::Superseded { .. } | PeerReply::NotForwarded
+                    PeerReply::Done
+                        | PeerReply::Superseded { .. }
+                        | PeerReply::NotForwarded
+                        | PeerReply::PartlyForwarded(_)
                 )
             },
             Self::ReadWithLag {

@@ -150,18 +150,11 @@ impl Peers {
         let data = to.host.filter(|_| data::is_data(&request));
         let queued = match data {
             Some(host) => {
-                let (connection, bytes_max) =
-                    self.0
-                        .data
-                        .choose(host, to, thread_number(), is_bulk(&request));
-                let limits = (self.0.config.queue_count_max, bytes_max);
-                connection.call(
-                    limits,
-                    header,
-                    timeout,
-                    request,
-                    data::Completion::Channel(answer),
-                );
+                let connection = self
+                    .0
+                    .data
+                    .choose(host, to, thread_number(), is_bulk(&request));
+                connection.call(header, timeout, request, data::Completion::Channel(answer));
                 Ok(())
             }
             None => self.enqueue(to, header, timeout, request, Some(answer)),
@@ -192,10 +185,9 @@ impl Peers {
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         if let Some(host) = to.host.filter(|_| data::is_data(&request)) {
-            let (connection, bytes_max) = self.0.data.choose(host, to, thread_number(), false);
-            let limits = (self.0.config.queue_count_max, bytes_max);
+            let connection = self.0.data.choose(host, to, thread_number(), false);
             let reply = data::Completion::callback(owner, on_complete);
-            connection.call(limits, header, timeout, request, reply);
+            connection.call(header, timeout, request, reply);
         } else {
             let call = self.call(to, header, timeout, request);
             tokio::spawn(async move { on_complete(call.await) });

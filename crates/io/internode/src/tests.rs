@@ -113,7 +113,8 @@ async fn start() -> (Node, Destination, Peers) {
 
 /// Like [`start`], with the secrets of the server and of the client.
 async fn start_with(secrets: [Option<&str>; 2]) -> (Node, Destination, Peers) {
-    let (node, to, peers, _) = start_until(&reserve_port(), secrets, std::future::pending()).await;
+    let (node, to, peers, _) =
+        start_until(&reserve_port(), secrets, 10, std::future::pending()).await;
     (node, to, peers)
 }
 
@@ -121,6 +122,7 @@ async fn start_with(secrets: [Option<&str>; 2]) -> (Node, Destination, Peers) {
 async fn start_until(
     port: &TcpSocket,
     secrets: [Option<&str>; 2],
+    connections_max: usize,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> (Node, Destination, Peers, JoinHandle<()>) {
     let [ours, theirs] = secrets.map(|secret| secret.map(Secret::new));
@@ -138,7 +140,7 @@ async fn start_until(
         socket: listener,
         identity: None,
         secret: ours,
-        connections_max: 10,
+        connections_max,
         cores: Cores::here(),
     };
     let serving = crate::serve(listener, node.clone(), stop);
@@ -280,7 +282,7 @@ async fn open_connections_do_not_delay_shutdown() {
     let (stop, stops) = oneshot::channel::<()>();
     let stopped = async move { drop(stops.await) };
     let port = reserve_port();
-    let (_, to, peers, serving) = start_until(&port, [None, None], stopped).await;
+    let (_, to, peers, serving) = start_until(&port, [None, None], 10, stopped).await;
     // Connects first, so that it has been accepted once the calls below are answered.
     let address = (to.address.host.as_str(), to.address.port);
     let _silent = TcpStream::connect(address).await.unwrap();

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 /// The first format level at which writes are forwarded.
 const FORWARDED_WRITES: Level = Level(5);
-/// How long a node is not chosen as a forwarder after it failed as one.
+/// How long other forwarders are preferred to one that has failed.
 const AVOIDANCE: Duration = Duration::from_secs(5);
 
 /// A node's state as a coordinator and as a recipient of forwarded writes.
@@ -84,6 +84,25 @@ impl Drop for WaitingClaim<'_> {
     }
 }
 
+/// The recipients that a forwarder's copies may not reach.
+#[derive(Clone, Default)]
+pub(crate) struct Unreached(Arc<Mutex<Vec<HostId>>>);
+
+impl Unreached {
+    fn add(&self, host: HostId) {
+        lock(&self.0).push(host);
+    }
+
+    /// Adds the recipients to the forwarder's acknowledgement, so that the coordinator need not wait for their claims.
+    pub(crate) fn report_in(self, reply: PeerReply) -> PeerReply {
+        let hosts = std::mem::take(&mut *lock(&self.0));
+        match reply {
+            PeerReply::Done if !hosts.is_empty() => PeerReply::PartlyForwarded(hosts),
+            reply => reply,
+        }
+    }
+}
+
 /// Performs a step of a forwarded write. Returns either the reply, or a write that the caller must handle as if `from`
 /// had sent it directly (**FW1**).
 pub(crate) async fn receive<W: World>(
@@ -91,23 +110,16 @@ pub(crate) async fn receive<W: World>(
     from: HostId,
     forward: &Forward,
     timeout: Duration,
-) -> ControlFlow<PeerReply, PeerRequest> {
+) -> ControlFlow<PeerReply, (PeerRequest, Option<Unreached>)> {
     let (ticket, mutation) = (forward.ticket, &forward.mutation);
     let loses_write = ProtocolBug::ForwarderLosesWrite.is_injected();
     match &forward.step {
         ForwardStep::Distribute(mode, recipients) => {
-            let is_reachable =
-                |host: &HostId| context.is_peer_up(*host) && !context.silence.contains(*host);
-            if !recipients.iter().all(is_reachable) {
-                return ControlFlow::Break(PeerReply::NotForwarded);
-            }
             let deadline = Deadline(context.now().after(timeout));
-            for host in recipients.iter().filter(|_| !loses_write) {
-                let copy = Forward::request(ticket, ForwardStep::Copy(from), mutation.clone());
-                // The recipient reports a missing copy to the coordinator.
-                context.ask_peer_then(*host, copy, deadline, None, |_, _| {});
-            }
-            ControlFlow::Continue(mode.request(mutation.clone()))
+            let copy = Forward::request(ticket, ForwardStep::Copy(from), mutation.clone());
+            let unreached =
+                (!loses_write).then(|| send_copies(context, recipients, &copy, deadline));
+            ControlFlow::Continue((mode.request(mutation.clone()), unreached))
         }
         ForwardStep::Copy(coordinator) => {
             let (id, now) = ((*coordinator, ticket), context.now());
@@ -119,11 +131,36 @@ pub(crate) async fn receive<W: World>(
             ControlFlow::Break(PeerReply::Done)
         }
         ForwardStep::Claim(mode) => match wait_for_copy(context, (from, ticket), timeout).await {
-            Some(mutation) => ControlFlow::Continue(mode.request(mutation)),
+            Some(mutation) => ControlFlow::Continue((mode.request(mutation), None)),
             None if loses_write => ControlFlow::Break(PeerReply::Done),
             None => ControlFlow::Break(PeerReply::NotForwarded),
         },
     }
+}
+
+fn send_copies<W: World>(
+    context: &Arc<NodeContext<W>>,
+    recipients: &[HostId],
+    copy: &PeerRequest,
+    deadline: Deadline,
+) -> Unreached {
+    let unreached = Unreached::default();
+    for host in recipients.iter().copied() {
+        let is_up = context.is_peer_up(host);
+        if !is_up || context.silence.contains(host) {
+            unreached.add(host);
+        }
+        // A silent recipient still gets its copy, because it may only be slow.
+        if is_up {
+            let unreached = unreached.clone();
+            context.ask_peer_then(host, copy.clone(), deadline, None, move |reply, _| {
+                if reply.is_err() {
+                    unreached.add(host);
+                }
+            });
+        }
+    }
+    unreached
 }
 
 async fn wait_for_copy<W: World>(

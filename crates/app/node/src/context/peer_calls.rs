@@ -26,6 +26,8 @@ pub(crate) struct PeerFailure {
     pub(crate) message: String,
     /// Whether the request certainly did not reach the peer.
     pub(crate) did_nothing: bool,
+    /// Whether the request was not sent because the queue for the peer is full.
+    pub(crate) is_queue_full: bool,
     /// Whether newer metadata invalidates the request's plan, so that it must be planned again.
     pub(crate) is_stale: bool,
 }
@@ -127,6 +129,7 @@ impl<W: World> NodeContext<W> {
         };
         PeerFailure {
             did_nothing: error == CallError::Unreachable,
+            is_queue_full: error == CallError::Overloaded,
             ..PeerFailure::new(reason, &error.to_string())
         }
     }
@@ -179,6 +182,7 @@ impl PeerFailure {
             reason,
             message: message.to_owned(),
             did_nothing: false,
+            is_queue_full: false,
             is_stale: false,
         }
     }

@@ -453,9 +453,10 @@ impl<W: World> PeerHandler<W> {
                 message: "the request timed out before the replica could start it".to_owned(),
             };
         }
+        let mut unreached = None;
         if let PeerRequest::Forward(forward) = &request {
             let next = Box::pin(forwarding::receive(&self.context, from, forward, timeout)).await;
-            request = match next {
+            (request, unreached) = match next {
                 ControlFlow::Continue(write) => write,
                 ControlFlow::Break(reply) => return reply,
             };
@@ -470,7 +471,7 @@ impl<W: World> PeerHandler<W> {
             return refused(&request, refusal);
         }
         let always_check = matches!(request, PeerRequest::MutateChecked(_));
-        match request {
+        let reply = match request {
             PeerRequest::Mutate(mutation) | PeerRequest::MutateChecked(mutation) => self
                 .apply_for(from, mutation, always_check)
                 .await
@@ -499,6 +500,10 @@ impl<W: World> PeerHandler<W> {
             },
             // Boxed so that rare requests do not enlarge the future of frequent ones.
             rare => Box::pin(self.handle_rare(from, header, timeout, rare)).await,
+        };
+        match unreached {
+            Some(unreached) => unreached.report_in(reply),
+            None => reply,
         }
     }
 }

@@ -70,6 +70,7 @@ pub(super) fn describe_reply(reply: &PeerReply) -> String {
     match reply {
         PeerReply::Done => "done".to_owned(),
         PeerReply::NotForwarded => "not forwarded".to_owned(),
+        PeerReply::PartlyForwarded(_) => "partly forwarded".to_owned(),
         PeerReply::Superseded { .. } => "superseded".to_owned(),
         PeerReply::CountedBy { holders, .. } => format!("counted by {}", holders.len()),
         PeerReply::Scanned(both) => describe_reply(&both.1),

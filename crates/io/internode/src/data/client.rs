@@ -5,6 +5,8 @@
 
 use super::buffers::BufferRelease;
 use super::compressed::{codec_if, receive};
+use super::frame::Direction;
+use super::queue_limit::QueueLimit;
 use super::{UNSENT_BYTES_MAX, frame, handshake};
 use crate::compression::Compression;
 use crate::config::PeersConfig;
@@ -106,10 +108,10 @@ struct Inner {
     filled: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Queue {
     calls: VecDeque<Call>,
-    bytes: usize,
+    limit: QueueLimit,
     /// Set when the connection has failed, closed or been retired.
     is_closed: bool,
     is_established: bool,
@@ -138,12 +140,19 @@ impl PeerConnection {
         compression: &Compression,
         to: &Destination,
         role: Role,
+        limit: QueueLimit,
         outages: &Arc<Outages>,
     ) -> Self {
         let peer = Self(Arc::new(Inner {
             to: to.clone(),
             role,
-            queue: Mutex::default(),
+            queue: Mutex::new(Queue {
+                calls: VecDeque::new(),
+                limit,
+                is_closed: false,
+                is_established: false,
+                traffic: ConnectionTraffic::default(),
+            }),
             filled: Notify::new(),
         }));
         tokio::spawn(run(
@@ -172,7 +181,7 @@ impl PeerConnection {
         let queue = lock(&self.0.queue);
         (!queue.is_closed).then(|| ConnectionTraffic {
             pending_count: queue.calls.len() as u64,
-            pending_bytes: queue.bytes as u64,
+            pending_bytes: queue.limit.bytes() as u64,
             ..queue.traffic
         })
     }
@@ -180,7 +189,6 @@ impl PeerConnection {
     /// Queues a call. `reply` receives its result (**ND1**).
     pub(crate) fn call(
         &self,
-        (queue_count_max, queue_bytes_max): (usize, usize),
         header: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
@@ -194,8 +202,7 @@ impl PeerConnection {
             reply,
         };
         let mut queue = lock(&self.0.queue);
-        let is_full = queue.calls.len() >= queue_count_max
-            || (queue.bytes > 0 && queue.bytes + bytes > queue_bytes_max);
+        let is_full = !queue.limit.admits(queue.calls.len(), bytes);
         let refused = if queue.is_closed {
             Some(CallError::Broken)
         } else {
@@ -206,7 +213,7 @@ impl PeerConnection {
             drop(queue);
             return call.reply.complete(Err(refused));
         }
-        queue.bytes += bytes;
+        queue.limit.add(bytes);
         queue.calls.push_back(call);
         let is_first = queue.calls.len() == 1;
         drop(queue);
@@ -224,7 +231,7 @@ impl PeerConnection {
         while ready.len() < UNSENT_BYTES_MAX
             && let Some(call) = queue.calls.pop_front()
         {
-            queue.bytes -= frame::payload_bytes(&call.request);
+            queue.limit.remove(frame::payload_bytes(&call.request));
             if !call.is_wanted(now) {
                 late.push(call.reply);
                 continue;
@@ -255,7 +262,7 @@ impl PeerConnection {
             if call.is_wanted(now) {
                 queue.calls.push_back(call);
             } else {
-                queue.bytes -= frame::payload_bytes(&call.request);
+                queue.limit.remove(frame::payload_bytes(&call.request));
                 late.push(call.reply);
             }
         }
@@ -274,7 +281,7 @@ impl PeerConnection {
     fn close(&self, why: CallError) {
         let mut queue = lock(&self.0.queue);
         queue.is_closed = true;
-        queue.bytes = 0;
+        queue.limit.clear();
         let calls = std::mem::take(&mut queue.calls);
         drop(queue);
         for call in calls {
@@ -415,7 +422,7 @@ async fn exchange(
     let (mut reader, mut writer) = tokio::io::split(connection);
     let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
     let mut sent_calls = SentCalls::default();
-    let (mut compressor, mut decompressor) = codec_if(is_compressed);
+    let (mut compressor, mut decompressor) = codec_if(is_compressed, Direction::Requests);
     let mut buffers = BufferRelease::default();
     let mut expiry_ticks = tokio::time::interval(EXPIRY_INTERVAL);
     expiry_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

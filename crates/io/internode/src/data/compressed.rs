@@ -1,9 +1,10 @@
 //! The encoding of a compressed data connection, as described in `docs/formats/data-frames.md`.
 //!
-//! The start of each frame is replaced by its differences from the previous frame of that kind, because LZ4 gains
+//! The start of each frame is replaced by its differences from earlier frames, because LZ4 gains
 //! nothing on a short frame that is sent alone. The result is cut into blocks, and each is compressed with LZ4.
 
-use super::frame::{LENGTH_BYTES, Malformed};
+use super::differences::{Differences, ENCODED_BYTES_MAX};
+use super::frame::{Direction, Malformed};
 use crate::compression::INPUT_BYTES_MIN;
 use bytes::{Buf, BufMut, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
@@ -13,38 +14,36 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// The size of a block before compression. It bounds the memory for decompression.
 const BLOCK_BYTES_MAX: usize = 64 << 10;
 const BLOCK_HEADER_BYTES_MAX: usize = 3;
-/// The part of a frame that is encoded as differences: 16 groups of 8 bytes.
-const PREFIX_BYTES: usize = 128;
-/// The encoded size of a prefix that differs everywhere, with its slot, frame length and masks.
-const ENCODED_PREFIX_BYTES_MAX: usize = 1 + 5 + 2 + 16 + PREFIX_BYTES;
-const SLOTS: usize = 16;
+/// The number of frames that may start in a block. A single byte can stand for a whole frame.
+const BLOCK_FRAMES_MAX: usize = 1_024;
 const READ_BYTES: usize = 16 << 10;
 
-/// The latest prefix of each kind of frame.
-type Prefixes = [[u8; PREFIX_BYTES]; SLOTS];
-
 /// The sending side.
-pub(super) struct Compressor(Prefixes);
+pub(super) struct Compressor(Differences);
 
 /// The receiving side.
 pub(super) struct Decompressor {
-    prefixes: Prefixes,
+    differences: Differences,
     /// Bytes from the socket that are not decoded yet.
     input: BytesMut,
     /// The number of bytes of the current frame that are still to come.
     frame_rest: usize,
 }
 
-/// Returns the state for both directions of a connection, if it is compressed.
+/// Returns the state for both directions of a connection, if it is compressed. This end sends `outgoing`.
 pub(super) fn codec_if(
     is_compressed: bool,
+    outgoing: Direction,
 ) -> (Option<Box<Compressor>>, Option<Box<Decompressor>>) {
-    let prefixes = [[0; PREFIX_BYTES]; SLOTS];
+    let incoming = match outgoing {
+        Direction::Requests => Direction::Replies,
+        Direction::Replies => Direction::Requests,
+    };
     (
-        is_compressed.then(|| Box::new(Compressor(prefixes))),
+        is_compressed.then(|| Box::new(Compressor(Differences::new(outgoing)))),
         is_compressed.then(|| {
             Box::new(Decompressor {
-                prefixes,
+                differences: Differences::new(incoming),
                 input: BytesMut::new(),
                 frame_rest: 0,
             })
@@ -58,14 +57,17 @@ impl Compressor {
         let mut frames = ready.get(start..).unwrap_or_default();
         let mut block = Vec::with_capacity(frames.len().min(BLOCK_BYTES_MAX));
         let mut out = Vec::with_capacity(block.capacity());
+        let mut block_frames = 0;
         while let Ok(bytes) = frames.try_get_u32() {
             let (frame, later) = frames.split_at(bytes as usize);
             frames = later;
-            if block.len() + ENCODED_PREFIX_BYTES_MAX > BLOCK_BYTES_MAX {
+            if block.len() + ENCODED_BYTES_MAX > BLOCK_BYTES_MAX || block_frames == BLOCK_FRAMES_MAX
+            {
                 end_block(&mut block, &mut out);
+                block_frames = 0;
             }
-            let (prefix, mut rest) = frame.split_at(frame.len().min(PREFIX_BYTES));
-            self.put_prefix(prefix, bytes, &mut block);
+            block_frames += 1;
+            let mut rest = self.0.encode(frame, &mut block);
             while let Some((part, later)) = rest.split_at_checked(BLOCK_BYTES_MAX - block.len()) {
                 block.extend_from_slice(part);
                 end_block(&mut block, &mut out);
@@ -77,37 +79,6 @@ impl Compressor {
         ready.truncate(start);
         ready.extend_from_slice(&out);
     }
-
-    fn put_prefix(&mut self, prefix: &[u8], frame_bytes: u32, block: &mut Vec<u8>) {
-        let slot = prefix.first().map_or(0, |kind| usize::from(*kind) % SLOTS);
-        let previous = self.0.get_mut(slot).expect("the slot is below SLOTS");
-        block.push(slot as u8);
-        encode_varint(frame_bytes.into(), block);
-        block.put_u16(differences(
-            prefix.chunks(8),
-            previous.chunks(8),
-            |new, old| !old.starts_with(new),
-        ));
-        for (new, old) in prefix.chunks(8).zip(previous.chunks_mut(8)) {
-            if old.starts_with(new) {
-                continue;
-            }
-            block.push(differences(new.iter(), old.iter(), |new, old| new != old) as u8);
-            for (new, old) in new.iter().zip(old) {
-                if std::mem::replace(old, *new) != *new {
-                    block.push(*new);
-                }
-            }
-        }
-    }
-}
-
-/// Returns a mask of the positions at which two sequences differ. The lowest bit is the first position.
-fn differences<I: Iterator>(new: I, old: I, differ: impl Fn(I::Item, I::Item) -> bool) -> u16 {
-    let pairs = new.zip(old).enumerate();
-    pairs
-        .map(|(index, (new, old))| u16::from(differ(new, old)) << index)
-        .sum()
 }
 
 /// Moves a block to the output, compressed if that makes it smaller.
@@ -163,39 +134,22 @@ impl Decompressor {
             block = decompress(&block).ok_or(Malformed("an LZ4 block"))?;
         }
         self.restore_frames(&block, received)
-            .ok_or(Malformed("the prefix of a frame"))?;
+            .ok_or(Malformed("the start of a frame"))?;
         Ok(true)
     }
 
     fn restore_frames(&mut self, mut block: &[u8], received: &mut BytesMut) -> Option<()> {
-        loop {
+        for _ in 0..=BLOCK_FRAMES_MAX {
             let part = block.split_off(..self.frame_rest.min(block.len()))?;
             received.extend_from_slice(part);
             self.frame_rest -= part.len();
-            let Ok(slot) = block.try_get_u8() else {
+            if block.is_empty() {
                 return Some(());
-            };
-            let bytes = u32::try_from(decode_varint(&mut block).ok()?).ok()?;
-            let prefix = self.prefixes.get_mut(usize::from(slot))?;
-            let prefix = prefix.get_mut(..PREFIX_BYTES.min(bytes as usize))?;
-            for group in selected(prefix.chunks_mut(8), block.try_get_u16().ok()?) {
-                for byte in selected(group.iter_mut(), block.try_get_u8().ok()?.into()) {
-                    *byte = block.try_get_u8().ok()?;
-                }
             }
-            received.reserve(LENGTH_BYTES + prefix.len());
-            received.put_u32(bytes);
-            received.extend_from_slice(prefix);
-            self.frame_rest = bytes as usize - prefix.len();
+            self.frame_rest = self.differences.decode(&mut block, received)?;
         }
+        None
     }
-}
-
-/// Returns the items whose bits are set in a mask from [`differences`].
-fn selected<I: Iterator>(items: I, mask: u16) -> impl Iterator<Item = I::Item> {
-    items
-        .enumerate()
-        .filter_map(move |(index, item)| ((mask >> index) & 1 == 1).then_some(item))
 }
 
 fn decompress(mut block: &[u8]) -> Option<BytesMut> {
@@ -220,25 +174,58 @@ pub(super) async fn receive(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::data::frame::{put_request, read_request, take};
     use crate::tests::noise;
+    use crate::{Forward, ForwardStep, MessageHeader, PeerRequest, WriteMode};
+    use quorate_types::{Epoch, WriteTimestamp};
+    use std::time::Duration;
 
+    const HEADER: MessageHeader = MessageHeader {
+        history: 0,
+        epoch: Epoch(1),
+        clock: WriteTimestamp::MIN,
+    };
+
+    /// Returns requests with these payloads. Their kinds and the numbers in their headers vary.
     fn frames(payloads: &[Vec<u8>]) -> BytesMut {
         let mut frames = BytesMut::new();
-        for payload in payloads {
-            frames.put_u32(payload.len() as u32);
-            frames.put_slice(payload);
+        let numbers = [0, u64::MAX, 1 << 63, 5].into_iter().cycle();
+        for (payload, number) in payloads.iter().zip(numbers) {
+            let header = MessageHeader {
+                history: number,
+                epoch: Epoch(!number),
+                clock: WriteTimestamp::saturating(number as i64),
+            };
+            let step = ForwardStep::Distribute(WriteMode::Plain, Vec::new());
+            let request = match payload.len() % 2 {
+                0 => PeerRequest::Mutate(payload.clone().into()),
+                _ => Forward::request(number, step, payload.clone().into()),
+            };
+            put_request(
+                number,
+                header,
+                Duration::from_millis(number),
+                &request,
+                &mut frames,
+            );
         }
         frames
     }
 
     fn encode(frames: &BytesMut) -> BytesMut {
         let mut blocks = frames.clone();
-        codec_if(true).0.unwrap().compress(&mut blocks, 0);
+        codec_if(true, Direction::Requests)
+            .0
+            .unwrap()
+            .compress(&mut blocks, 0);
         blocks
     }
 
     fn decode(blocks: &[u8], read_bytes: usize) -> Result<BytesMut, Malformed> {
-        let (mut decompressor, mut received) = (codec_if(true).1.unwrap(), BytesMut::new());
+        let (mut decompressor, mut received) = (
+            codec_if(true, Direction::Replies).1.unwrap(),
+            BytesMut::new(),
+        );
         for part in blocks.chunks(read_bytes) {
             decompressor.input.extend_from_slice(part);
             while decompressor.decode_block(&mut received)? {}
@@ -267,6 +254,39 @@ mod tests {
     }
 
     #[test]
+    fn time_left_is_rounded_up_to_milliseconds() {
+        let request = PeerRequest::Read("command".into());
+        for (micros, millis) in [(0, 0), (1, 1), (2_000, 2), (2_001, 3)] {
+            let mut plain = BytesMut::new();
+            put_request(
+                1,
+                HEADER,
+                Duration::from_micros(micros),
+                &request,
+                &mut plain,
+            );
+            let mut received = decode(&encode(&plain), 1).unwrap();
+            let frame = take(&mut received, 100).unwrap().unwrap();
+            assert_eq!(
+                read_request(frame).unwrap().timeout,
+                Duration::from_millis(millis)
+            );
+        }
+    }
+
+    #[test]
+    fn block_holds_a_limited_number_of_frames() {
+        let (mut plain, probe) = (BytesMut::new(), PeerRequest::ReadDigest("".into()));
+        for id in 0..3 * BLOCK_FRAMES_MAX as u64 {
+            put_request(id, HEADER, Duration::ZERO, &probe, &mut plain);
+        }
+        assert!(decode(&encode(&plain), 64) == Ok(plain));
+        let mut blocks = Vec::new();
+        end_block(&mut vec![0; BLOCK_FRAMES_MAX + 1], &mut blocks);
+        assert_eq!(decode(&blocks, 64), Err(Malformed("the start of a frame")));
+    }
+
+    #[test]
     fn damaged_block_is_rejected_or_stays_bounded() {
         let blocks = encode(&frames(&[noise(1, 40), vec![7; 5_000]]));
         for index in 0..blocks.len() {
@@ -287,8 +307,8 @@ mod tests {
             Err(Malformed("an LZ4 block"))
         );
         assert_eq!(
-            decode(&[8, 16, 1, 0, 0], 1),
-            Err(Malformed("the prefix of a frame"))
+            decode(&[8, 0x80, 32, 0xc1, 0], 1),
+            Err(Malformed("the start of a frame"))
         );
     }
 }

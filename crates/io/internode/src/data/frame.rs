@@ -1,7 +1,7 @@
 //! Encodes and decodes the frames of data connections. A frame consists of its length, kind and
 //! request id, the sender's epoch and clock, and the payload.
 
-use crate::forward::{Forward, ForwardStep};
+use crate::forward::{Forward, ForwardStep, decode_hosts, encode_hosts};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message::{Answered, MessageHeader, PeerReply, PeerRequest};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -34,6 +34,7 @@ const DATA_WITH_LAG: u8 = 8;
 const DIGEST_WITH_LAG: u8 = 9;
 const LAG_REPLY: u8 = 10;
 const NOT_FORWARDED: u8 = 11;
+const PARTLY_FORWARDED: u8 = 12;
 /// The bit of a reply's kind that announces a trailer.
 const HAS_TRAILER: u8 = 0x80;
 const TRAILER_BYTES: usize = 12;
@@ -58,6 +59,43 @@ const READ_BUFFER_BYTES: usize = 32 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed frame from a peer: expected {0}")]
 pub(crate) struct Malformed(pub(super) &'static str);
+
+/// One of the two streams of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Requests,
+    Replies,
+}
+
+impl Direction {
+    /// Returns which numbers of 8 bytes follow the kind of a frame: id, epoch, clock, history, time left and ticket.
+    pub(super) fn fields(self, kind: u8) -> [bool; 6] {
+        let is_request = self == Self::Requests;
+        let has_ticket = is_request && matches!(kind & !HAS_HISTORY, FORWARD | CLAIM);
+        [
+            true,
+            true,
+            true,
+            kind & HAS_HISTORY != 0,
+            is_request,
+            has_ticket,
+        ]
+    }
+
+    /// Returns whether a host id or table id starts at `offset` in the `body` that follows those numbers. Only
+    /// compression depends on this, and a wrong answer merely makes it worse.
+    pub(super) fn has_id_at(self, kind: u8, body: &[u8], offset: usize) -> bool {
+        match (self, kind & !HAS_HISTORY, body) {
+            (Self::Requests, MUTATE | MUTATE_CHECKED, _) => offset == 1,
+            // The step is `distribute`, and the mode has no fields.
+            (Self::Requests, FORWARD, [0, 0 | 1, 0, recipients, ..]) => {
+                let mutation = 4 + 16 * usize::from(*recipients);
+                offset == mutation + 1 || offset < mutation && offset % 16 == 4
+            }
+            _ => false,
+        }
+    }
+}
 
 /// A decoded request frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,6 +200,16 @@ fn put_reply(
     match reply {
         PeerReply::Done => put_head(DONE, id, header, 0, out),
         PeerReply::NotForwarded => put_head(NOT_FORWARDED, id, header, 0, out),
+        PeerReply::PartlyForwarded(hosts) => {
+            put_payload(
+                PARTLY_FORWARDED,
+                id,
+                header,
+                [&encode_hosts(hosts)],
+                bytes_max,
+                out,
+            );
+        }
         PeerReply::Stale => put_head(STALE, id, header, 0, out),
         PeerReply::Data(rows) => put_payload(DATA, id, header, [rows], bytes_max, out),
         PeerReply::Lwt(reply) => put_payload(LWT_REPLY, id, header, [reply], bytes_max, out),
@@ -367,6 +415,9 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
     let reply = match kind {
         DONE => PeerReply::Done,
         NOT_FORWARDED => PeerReply::NotForwarded,
+        PARTLY_FORWARDED => {
+            PeerReply::PartlyForwarded(decode_hosts(&frame).ok_or(Malformed("host ids"))?)
+        }
         STALE => PeerReply::Stale,
         DATA => PeerReply::Data(frame),
         LWT_REPLY => PeerReply::Lwt(frame),
@@ -459,6 +510,7 @@ mod tests {
             PeerReply::Done,
             PeerReply::Stale,
             PeerReply::NotForwarded,
+            PeerReply::PartlyForwarded(vec![quorate_types::HostId(uuid::Uuid::from_u128(3))]),
             PeerReply::Data(payload),
             PeerReply::Superseded {
                 written: -1,

@@ -5,6 +5,7 @@
 //! established, so the refusal of an optional connection fails no call.
 
 use super::client::{PeerConnection, Role};
+use super::queue_limit::QueueLimit;
 use crate::config::{PeersConfig, TransportOptions};
 use crate::message::Destination;
 use crate::outages::Outages;
@@ -12,6 +13,7 @@ use crate::traffic::ConnectionTraffic;
 use quorate_types::HostId;
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -62,6 +64,8 @@ struct Connections {
     thread: usize,
     optional: BTreeMap<Lane, Optional>,
     next_bulk: usize,
+    /// The bytes that queue for all of these connections.
+    queued_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Debug)]
@@ -75,15 +79,6 @@ impl Connections {
     fn all(&self) -> impl Iterator<Item = &PeerConnection> {
         let optional = self.optional.values().map(|one| &one.connection);
         optional.chain([&self.required])
-    }
-
-    /// Returns the number of connections among which the peer's queue limit is divided.
-    fn queue_shares(&self) -> usize {
-        if self.optional.len() < USUAL_LANES {
-            return USUAL_LANES;
-        }
-        let bulk = self.optional.range(Lane::Bulk(0)..).count();
-        USUAL_LANES.max(1 + self.optional.len() - bulk)
     }
 }
 
@@ -111,18 +106,17 @@ impl Pool {
         traffic
     }
 
-    /// Returns the connection for a call by `thread`, and the number of bytes that may queue for it.
+    /// Returns the connection for a call by `thread`.
     pub(crate) fn choose(
         &self,
         host: HostId,
         to: &Destination,
         thread: usize,
         is_bulk: bool,
-    ) -> (PeerConnection, usize) {
+    ) -> PeerConnection {
         let mut state = lock(&self.state);
         let lanes = state.request_lanes;
         if let Some(peer) = state.peers.get_mut(&host) {
-            let queue_bytes_max = self.config.queue_bytes_max / peer.queue_shares();
             let lane = if is_bulk {
                 peer.next_bulk = (peer.next_bulk + 1) % BULK_LANES;
                 Lane::Bulk(peer.next_bulk)
@@ -133,26 +127,31 @@ impl Pool {
                 && own.connection.takes_calls_to(to)
             {
                 own.was_used = true;
-                return (own.connection.clone(), queue_bytes_max);
+                return own.connection.clone();
             }
             if peer.required.takes_calls_to(to) {
                 if lane != Lane::Requests(peer.thread % lanes) && !peer.optional.contains_key(&lane)
                 {
                     self.open_optional(peer, (host, lane), to);
                 }
-                return (peer.required.clone(), queue_bytes_max);
+                return peer.required.clone();
             }
         }
-        let connection = self.open_required(&mut state, host, to, thread);
-        (connection, self.config.queue_bytes_max / USUAL_LANES)
+        self.open_required(&mut state, host, to, thread)
     }
 
-    fn open(&self, to: &Destination, role: Role) -> PeerConnection {
+    fn open(
+        &self,
+        to: &Destination,
+        role: Role,
+        queued_bytes: &Arc<AtomicUsize>,
+    ) -> PeerConnection {
         PeerConnection::open(
             &self.config,
             &self.options.compression,
             to,
             role,
+            QueueLimit::new(&self.config, Arc::clone(queued_bytes)),
             &self.outages,
         )
     }
@@ -167,7 +166,9 @@ impl Pool {
         thread: usize,
     ) -> PeerConnection {
         let mut optional = BTreeMap::new();
+        let mut queued_bytes = Arc::default();
         if let Some(former) = state.peers.remove(&host) {
+            queued_bytes = former.queued_bytes;
             former.required.retire();
             for (lane, one) in former.optional {
                 if one.connection.takes_calls_to(to) {
@@ -182,12 +183,13 @@ impl Pool {
                 .peers
                 .retain(|_, peer| peer.all().any(|one| one.traffic().is_some()));
         }
-        let required = self.open(to, Role::Required);
+        let required = self.open(to, Role::Required, &queued_bytes);
         let connections = Connections {
             required: required.clone(),
             thread,
             optional,
             next_bulk: 0,
+            queued_bytes,
         };
         state.peers.insert(host, connections);
         state.request_lanes = request_lanes(self.options.workers, state.peers.len());
@@ -204,7 +206,7 @@ impl Pool {
         let Ok(slot) = Arc::clone(&self.optional_slots).try_acquire_owned() else {
             return;
         };
-        let connection = self.open(to, Role::Optional);
+        let connection = self.open(to, Role::Optional, &peer.queued_bytes);
         let state = Arc::downgrade(&self.state);
         tokio::spawn(retire_when_unused(state, (host, lane), connection.clone()));
         peer.optional.insert(

@@ -4,6 +4,7 @@
 use super::admission::OptionalSlots;
 use super::buffers::BufferRelease;
 use super::compressed::{codec_if, receive};
+use super::frame::Direction;
 use super::{UNSENT_BYTES_MAX, frame, handshake};
 use crate::error::AdmissionError;
 use crate::limits::{IN_FLIGHT_MAX, MESSAGE_BYTES_MAX};
@@ -80,7 +81,7 @@ async fn serve<H: Handler>(
     let (mut reader, mut writer) = tokio::io::split(connection);
     let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
     let (from, reply_bytes_max) = (accepted.caller.from, accepted.reply_bytes_max);
-    let (mut compressor, mut decompressor) = codec_if(accepted.is_compressed);
+    let (mut compressor, mut decompressor) = codec_if(accepted.is_compressed, Direction::Replies);
     let mut buffers = BufferRelease::default();
     let mut sending = SendProgress::default();
     let mut shutdown = pin!(shutdown.grace());

@@ -1,8 +1,12 @@
 //! Counts the bytes and the connections between two nodes.
 
 use super::*;
-use crate::data::{IDLE_INTERVAL, Pool};
+use crate::data::{Completion, IDLE_INTERVAL, Pool};
 use crate::{Compression, Forward, ForwardStep, TransportOptions, WriteMode};
+use bytes::BufMut;
+use prost::encoding::encode_varint;
+use std::iter::repeat_n;
+use std::ops::Range;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -82,23 +86,97 @@ async fn writes_hints_and_replies_are_compressed_as_configured() {
     }
 }
 
+/// Returns an encoded `INSERT` of one value, as in `docs/formats/mutation.md`.
+fn mutation(key: u64, timestamp: WriteTimestamp, value: &[u8]) -> Bytes {
+    let mut fragment = vec![1_u8, 1];
+    fragment.put_i64(timestamp.micros());
+    fragment.put_slice(&[3, 0]);
+    encode_varint(value.len() as u64, &mut fragment);
+    fragment.put_slice(value);
+    let mut mutation = [vec![1], noise(0, 16), vec![9, 8]].concat();
+    mutation.put_u64(key);
+    mutation.put_slice(&[1, 2, 0x40, 0x38]);
+    encode_varint(fragment.len() as u64, &mut mutation);
+    [mutation, fragment].concat().into()
+}
+
+/// Each message is sent alone, and the recipients vary as they do in a large datacenter.
 #[tokio::test(start_paused = true)]
 async fn incompressible_write_to_three_replicas_costs_under_a_fifth_more_than_its_size() {
+    const WRITES: u64 = 500;
+    const VALUE_BYTES: usize = 200;
     let _clock = hold_clock();
     let (to, total) = counted(&start().await.1).await;
     let links = [(); 3].map(|()| client(Compression::All));
-    for ticket in 0..100 {
-        let clock = WriteTimestamp::saturating(ticket as i64 * 1_234_567);
-        let distribute = ForwardStep::Distribute(WriteMode::Plain, vec![host(3), host(4)]);
-        let mut request = Forward::request(ticket, distribute, noise(ticket, 1_000).into());
+    let random_host = |seed| HostId(Uuid::from_slice(&noise(seed, 16)).unwrap());
+    for ticket in 0..WRITES {
+        let clock = WriteTimestamp::saturating((1 << 50) + ticket as i64 * 1_234);
+        let recipients = vec![random_host(1 + ticket % 5), random_host(6 + ticket % 7)];
+        let distribute = ForwardStep::Distribute(WriteMode::Plain, recipients);
+        let mutation = mutation(ticket, clock, &noise(ticket, VALUE_BYTES));
+        let mut request = Forward::request(ticket, distribute, mutation);
         for link in links.iter().cycle().skip(ticket as usize).take(3) {
             let call = link.call(&to, MessageHeader { clock, ..HEADER }, TIMEOUT, request);
             assert_eq!(call.await.unwrap().reply, PeerReply::Done);
             request = Forward::request(ticket, ForwardStep::Claim(WriteMode::Plain), Bytes::new());
         }
     }
-    let bytes = total.load(Ordering::Relaxed);
-    assert!((100_000..120_000).contains(&bytes), "{bytes}");
+    let bytes = total.load(Ordering::Relaxed) / WRITES as usize;
+    assert!(
+        (VALUE_BYTES..VALUE_BYTES * 6 / 5).contains(&bytes),
+        "{bytes}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_connections_share_the_queue_of_a_peer_without_shrinking_it() {
+    const WRITE_BYTES: usize = 1_000;
+    let _clock = hold_clock();
+    let (_, to, ..) = start_until(&reserve_port(), [None, None], 100, std::future::pending()).await;
+    let config = PeersConfig {
+        queue_bytes_max: 128 * WRITE_BYTES,
+        ..config(None)
+    };
+    let options = TransportOptions {
+        workers: 16,
+        ..TransportOptions::default()
+    };
+    let pool = Pool::new(config, options, Arc::default());
+    // Queues writes without yielding, and returns how many succeed.
+    let burst = async |threads: Range<usize>, writes: usize| {
+        let threads = threads.flat_map(|thread| repeat_n(thread, writes));
+        let calls = threads.map(|thread| write(&pool, &to, thread, false, WRITE_BYTES));
+        let outcomes = join_all(calls).await;
+        let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
+        assert!(errors.all(|error| *error == CallError::Overloaded));
+        outcomes.iter().flatten().count()
+    };
+    assert_eq!(burst(0..1, 100).await, 32);
+    burst(0..16, 1).await;
+    while pool.is_connecting() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(pool.traffic().len(), 16);
+    assert_eq!(burst(5..6, 100).await, 32);
+    for _ in 0..2 {
+        // Four connections fill the queue, and each of the others still takes one write.
+        assert_eq!(burst(0..16, 100).await, 128 + 12);
+    }
+}
+
+/// Queues a write on the connection of a thread.
+fn write(
+    pool: &Pool,
+    to: &Destination,
+    thread: usize,
+    is_bulk: bool,
+    bytes: usize,
+) -> impl Future<Output = Result<PeerReply, CallError>> + use<> {
+    let (sender, answered) = oneshot::channel();
+    let request = PeerRequest::Mutate(vec![0; bytes].into());
+    let connection = pool.choose(host(1), to, thread, is_bulk);
+    connection.call(HEADER, TIMEOUT, request, Completion::Channel(sender));
+    async move { answered.await.unwrap().map(|answered| answered.reply) }
 }
 
 /// The server has room for two optional connections.
@@ -113,17 +191,10 @@ async fn refused_optional_connections_fail_no_call_and_unused_ones_close() {
         };
         let pool = Pool::new(config(None), options, Arc::default());
         let call = async |thread: usize| {
-            let (sender, answered) = oneshot::channel();
-            let (connection, bytes_max) = pool.choose(host(1), &to, thread, is_bulk);
-            let reply = crate::data::Completion::Channel(sender);
-            connection.call(
-                (10, bytes_max),
-                HEADER,
-                TIMEOUT,
-                PeerRequest::Mutate(Bytes::new()),
-                reply,
+            assert_eq!(
+                write(&pool, &to, thread, is_bulk, 0).await,
+                Ok(PeerReply::Done)
             );
-            assert_eq!(answered.await.unwrap().unwrap().reply, PeerReply::Done);
         };
         for thread in 0..32 {
             call(thread).await;

@@ -1,13 +1,17 @@
 //! Tests writes from node 1 to a second datacenter, which consists of the nodes 4 to 6.
 
+use crate::World;
 use crate::context::fence::Cause;
-use crate::testing::{Faults, TestCluster, host, with_datacenters};
+use crate::context::silence::probe_rounds;
+use crate::testing::{CallFault, Faults, TestCluster, host, with_datacenters};
 use quorate_internode::{ForwardStep, Handler, PeerReply, PeerRequest};
 use quorate_types::ConsistencyLevel::{self, All, EachQuorum};
 use std::time::Duration;
 
 const REMOTE: [u32; 3] = [4, 5, 6];
 const INSERT: &str = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
+/// A delay that exceeds the wait of a claim, and makes a node silent.
+const CONGESTION: CallFault = CallFault::Delay(Duration::from_millis(950));
 
 fn create_schema(cluster: &TestCluster) {
     for text in [
@@ -35,12 +39,35 @@ async fn run(cluster: &TestCluster, text: &str, level: ConsistencyLevel) -> (usi
     let latency = cluster.node(1).now().since(started);
     let calls = cluster.take_calls().into_iter();
     let crossing = calls.filter(|(from, to, _)| (*from > host(3)) != (*to > host(3)));
-    let copies = crossing.filter(|(.., request)| match request {
+    let copies = crossing.filter(|(.., request)| has_mutation(request));
+    (copies.count(), latency)
+}
+
+fn has_mutation(request: &PeerRequest) -> bool {
+    match request {
         PeerRequest::Forward(forward) => !forward.mutation.is_empty(),
         PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) | PeerRequest::Hint { .. } => true,
         _ => false,
-    });
-    (copies.count(), latency)
+    }
+}
+
+/// Returns the forwarder of `INSERT` and one of its recipients.
+async fn find_route(cluster: &TestCluster) -> [u32; 2] {
+    cluster.take_calls();
+    cluster.execute(1, INSERT, All).await.unwrap();
+    let mut calls = cluster.take_calls().into_iter();
+    let copy = calls.find(|(from, _, request)| *from > host(3) && has_mutation(request));
+    let (from, to, _) = copy.unwrap();
+    [from, to].map(|host| host.0.as_u128() as u32)
+}
+
+/// Lets these nodes send probes until they have found the silent ones.
+async fn probe_from(cluster: &TestCluster, probers: &[u32]) {
+    for number in probers {
+        let context = cluster.node(*number).context().clone();
+        context.world.spawn(probe_rounds(context.clone()));
+    }
+    cluster.sleep(Duration::from_secs(2)).await;
 }
 
 fn applied(cluster: &TestCluster) -> [usize; 3] {
@@ -93,7 +120,79 @@ fn silent_forwarder_is_bypassed_in_time_and_then_avoided() {
         })
     });
     copies.sort_unstable();
-    assert_eq!(copies, [1, 1, 3]);
+    assert_eq!(copies, [1, 1, 2]);
+}
+
+#[test]
+fn silent_recipient_does_not_stop_forwarding_to_the_healthy_one() {
+    // The coordinator writes to the recipient directly unless it finds it silent too.
+    for (probers, copies) in [(&[4, 5, 6][..], 2), (&[1, 4, 5, 6], 1)] {
+        with_forwarding(async |cluster| {
+            let [_, recipient] = find_route(cluster).await;
+            cluster.silence(recipient, true);
+            probe_from(cluster, probers).await;
+            assert_eq!(
+                run(cluster, INSERT, EachQuorum).await,
+                (copies, Duration::ZERO)
+            );
+            assert_only_hinted(cluster, recipient, 1).await;
+        });
+    }
+}
+
+#[test]
+fn forwarder_with_a_full_queue_is_replaced_at_once() {
+    with_forwarding(async |cluster| {
+        let [forwarder, _] = find_route(cluster).await;
+        cluster.set_call_faults(move |_, to, _| {
+            (to == host(forwarder)).then_some(CallFault::QueueFull)
+        });
+        for _ in 0..2 {
+            assert_eq!(run(cluster, INSERT, EachQuorum).await, (1, Duration::ZERO));
+        }
+        assert_only_hinted(cluster, forwarder, 2).await;
+    });
+}
+
+#[test]
+fn copy_that_the_forwarder_cannot_queue_is_sent_directly_at_once() {
+    with_forwarding(async |cluster| {
+        let link = find_route(cluster).await.map(host);
+        cluster.set_call_faults(move |from, to, _| {
+            ([from, to] == link).then_some(CallFault::QueueFull)
+        });
+        for copies in [2, 1] {
+            assert_eq!(run(cluster, INSERT, All).await, (copies, Duration::ZERO));
+        }
+    });
+}
+
+#[test]
+fn forwarding_continues_when_congestion_makes_every_replica_silent() {
+    with_forwarding(async |cluster| {
+        cluster
+            .set_call_faults(|from, to, _| (from <= host(3) && to > host(3)).then_some(CONGESTION));
+        probe_from(cluster, &[1]).await;
+        let context = cluster.node(1).context().clone();
+        assert_eq!(context.silence.hosts(), REMOTE.map(host));
+        assert_eq!(run(cluster, INSERT, All).await.0, 1);
+    });
+}
+
+#[test]
+fn forwarding_continues_when_congestion_delays_every_mutation() {
+    with_forwarding(async |cluster| {
+        cluster.set_call_faults(|from, to, request| {
+            (from <= host(3) && to > host(3) && has_mutation(request)).then_some(CONGESTION)
+        });
+        let mut copies = Vec::new();
+        for key in 0..8 {
+            let insert = format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1)");
+            copies.push(run(cluster, &insert, All).await.0);
+        }
+        // The first delay looks like the fault of one forwarder.
+        assert_eq!(copies, [2, 1, 1, 1, 1, 1, 1, 1]);
+    });
 }
 
 #[test]
@@ -140,8 +239,8 @@ fn replicas_that_cannot_reach_each_other_are_written_directly_at_once() {
                 node.context().liveness.set(host(peer), false, node.now());
             }
         }
-        for copies in [4, 4, 4, 3] {
-            assert_eq!(run(cluster, INSERT, All).await, (copies, Duration::ZERO));
+        for _ in 0..4 {
+            assert_eq!(run(cluster, INSERT, All).await, (3, Duration::ZERO));
         }
         cluster.sleep(Duration::from_secs(10)).await;
         assert_eq!(applied(cluster), [4; 3]);
