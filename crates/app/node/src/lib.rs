@@ -33,7 +33,7 @@ pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
     CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, MetadataService,
     NewerFormat, Renewal, RenewalError, check_format, engine_snapshots, engine_tables,
-    knows_cluster, recorded_metadata,
+    fetch_snapshot, knows_cluster, recorded_metadata,
 };
 pub use membership::readiness::NotReady;
 pub use node::startup::{StartError, check_membership};

@@ -2,13 +2,15 @@
 
 use crate::world::load_blob;
 use anyhow::{Context, ensure};
-use quorate_internode::{Destination, MessageHeader, PeerReply, PeerRequest, Peers};
-use quorate_node::{Identity, NodeConfig, Renewal};
+use quorate_internode::{
+    Answered, CallError, Destination, MessageHeader, PeerReply, PeerRequest, Peers,
+};
+use quorate_node::{Identity, NodeConfig, Renewal, fetch_snapshot};
 use quorate_storage::BlobStore;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
 use std::time::Duration;
 
-/// Timeout for a node's reply.
+/// Timeout for a voter's reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -54,9 +56,8 @@ pub(crate) async fn renew_metadata(
             );
         }
         for (host, address) in missing {
-            if let Some(PeerReply::MetadataSnapshot(Some(state))) =
-                ask(peers, host, &address, PeerRequest::MetadataSnapshot).await
-            {
+            let call = |timeout, request| ask(peers, host, &address, timeout, request);
+            if let Some(state) = fetch_snapshot(call).await {
                 renewal
                     .record_reply(host, &state)
                     .with_context(|| format!("cannot use the metadata from {address}"))?;
@@ -67,9 +68,9 @@ pub(crate) async fn renew_metadata(
     }
     let mut silent = 0;
     for (host, address, request) in renewal.voters() {
-        let answer = ask(peers, Some(host), &address, request).await;
+        let answer = ask(peers, Some(host), &address, ANSWER_TIMEOUT, request).await;
         let answer = answer.with_context(|| format!("{address} stopped responding while the metadata log was fetched; retry when it is up"))?;
-        silent += usize::from(matches!(answer, PeerReply::Failed { .. }));
+        silent += usize::from(matches!(answer.reply, PeerReply::Failed { .. }));
     }
     for (name, bytes) in renewal.files(silent) {
         let written = blobs.persist(name, bytes.to_vec()).await;
@@ -83,8 +84,9 @@ async fn ask(
     peers: &Peers,
     host: Option<HostId>,
     address: &Endpoint,
+    timeout: Duration,
     request: PeerRequest,
-) -> Option<PeerReply> {
+) -> Result<Answered, CallError> {
     let to = Destination {
         address: address.clone(),
         host,
@@ -95,6 +97,5 @@ async fn ask(
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };
-    let asked = peers.call(&to, header, ANSWER_TIMEOUT, request);
-    Some(asked.await.ok()?.reply)
+    peers.call(&to, header, timeout, request).await
 }

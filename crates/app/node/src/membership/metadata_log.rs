@@ -26,6 +26,7 @@ mod votes;
 
 pub use errors::{CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat};
 pub(crate) use fetch::TransferTimeout;
+pub use fetch::fetch_snapshot;
 pub use format::check_format;
 pub use renewal::{Renewal, RenewalError};
 pub(crate) use votes::VoteRecovery;

@@ -7,7 +7,9 @@ use crate::context::fence::{Cause, Fence};
 use crate::context::forks::mark_of;
 use crate::context::losses::LossStore;
 use crate::context::world::BlobError;
-use crate::membership::metadata_log::{engine_snapshots, engine_tables, replace_stored};
+use crate::membership::metadata_log::{
+    engine_snapshots, engine_tables, fetch_snapshot, replace_stored,
+};
 use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
 use crate::replica::watermarks::RepairState;
@@ -18,7 +20,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_cluster::{Ancestry, CorruptMetadata, Metadata, TableSchema};
 use quorate_engine::{Engine, EngineError};
-use quorate_internode::{Answered, Destination, MessageHeader, PeerReply, PeerRequest};
+use quorate_internode::{Destination, MessageHeader, PeerReply, PeerRequest};
 use quorate_paxos::Request;
 use quorate_types::{Endpoint, Epoch, HostId, TokenRange, WriteTimestamp};
 use std::collections::BTreeSet;
@@ -62,11 +64,19 @@ pub(super) struct Adoption<'a, W: World> {
 impl<W: World> Adoption<'_, W> {
     /// Adopts the metadata of the node at `source`, if the two histories have forked.
     pub(super) async fn run(&self, source: &Endpoint) -> Result<(), AdoptionError> {
-        let answer = self
-            .ask(source, None, self.own, PeerRequest::MetadataSnapshot)
-            .await;
-        let Some(PeerReply::MetadataSnapshot(Some(bytes))) = answer.map(|answer| answer.reply)
-        else {
+        let to = Destination {
+            address: source.clone(),
+            host: None,
+            cluster: self.own.cluster_id,
+        };
+        // A peer that saw a newer epoch would try to catch up with this node before it answered the ping.
+        let header = MessageHeader {
+            epoch: Epoch::NONE,
+            history: 0,
+            clock: WriteTimestamp::saturating(0),
+        };
+        let call = |timeout, request| self.world.call(to.clone(), header, timeout, request);
+        let Some(bytes) = fetch_snapshot(call).await else {
             return Err(AdoptionError::NoAnswer(source.clone()));
         };
         let adopted = Metadata::decode(&bytes)?;
@@ -106,39 +116,26 @@ impl<W: World> Adoption<'_, W> {
         Ok(())
     }
 
-    /// Sends a request as a node that has the metadata `state`.
-    async fn ask(
-        &self,
-        address: &Endpoint,
-        host: Option<HostId>,
-        state: &Metadata,
-        request: PeerRequest,
-    ) -> Option<Answered> {
-        let to = Destination {
-            address: address.clone(),
-            host,
-            cluster: state.cluster_id,
-        };
-        let header = MessageHeader {
-            epoch: state.epoch,
-            history: state.history.head(),
-            clock: WriteTimestamp::saturating(0),
-        };
-        self.world
-            .call(to, header, REPLY_TIMEOUT, request)
-            .await
-            .ok()
-    }
-
     /// Returns whether a node answers at an address, and has the adopted history.
     async fn has_history(&self, host: HostId, address: &Endpoint, adopted: &Metadata) -> bool {
         let probe = PeerRequest::Metadata(Request::Fetch {
             after: adopted.epoch,
             count_max: 1,
         });
-        self.ask(address, Some(host), adopted, probe)
+        let to = Destination {
+            address: address.clone(),
+            host: Some(host),
+            cluster: adopted.cluster_id,
+        };
+        let header = MessageHeader {
+            epoch: adopted.epoch,
+            history: adopted.history.head(),
+            clock: WriteTimestamp::saturating(0),
+        };
+        self.world
+            .call(to, header, REPLY_TIMEOUT, probe)
             .await
-            .is_some_and(|answer| {
+            .is_ok_and(|answer| {
                 matches!(answer.reply, PeerReply::Metadata(_))
                     && adopted.ancestry(mark_of(answer.header)) != Ancestry::Forked
             })

@@ -255,7 +255,11 @@ impl<W: World> Startup<W> {
             host: Some(context.me()),
             ..self.context.cluster.destination_at(recorded.clone())
         };
-        let probe = PeerRequest::MetadataSnapshot;
+        // The reply must be small, because a timeout counts as the absence of the original.
+        let probe = PeerRequest::Metadata(quorate_paxos::Request::Fetch {
+            after: metadata.epoch,
+            count_max: 1,
+        });
         match context
             .world
             .call(original, context.message_header(), SEED_TIMEOUT, probe)

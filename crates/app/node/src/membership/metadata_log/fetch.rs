@@ -5,9 +5,10 @@
 
 use super::{MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{PeerFailure, ping};
+use bytes::Bytes;
 use futures_util::future::select;
-use quorate_internode::{PeerReply, PeerRequest};
+use quorate_internode::{Answered, CallError, PeerReply, PeerRequest};
 use quorate_paxos::{Reply, Request};
 use quorate_types::{Deadline, FailureReason, HostId};
 use std::pin::pin;
@@ -43,6 +44,34 @@ impl TransferTimeout {
         };
         self.triplings.store(triplings, Ordering::Relaxed);
     }
+}
+
+/// Fetches a peer's metadata for a node that has not started its services. `call` sends a request with a timeout.
+/// Returns `None` if the peer does not reply, or has no metadata.
+pub async fn fetch_snapshot<F>(call: impl Fn(Duration, PeerRequest) -> F) -> Option<Bytes>
+where
+    F: Future<Output = Result<Answered, CallError>>,
+{
+    // Only a peer that has just replied gets the long timeouts.
+    call(TRANSFER_TIMEOUT_MIN, ping()).await.ok()?;
+    let timeout = TransferTimeout::default();
+    for _ in 0..=TRIPLINGS_MAX {
+        match call(timeout.get(), PeerRequest::MetadataSnapshot).await {
+            Ok(Answered {
+                reply: PeerReply::MetadataSnapshot(state),
+                ..
+            }) => return state,
+            Err(CallError::TimedOut) => {
+                tracing::info!(
+                    timeout_secs = timeout.get().as_secs(),
+                    "the metadata of a peer did not arrive in time; the timeout grows with each attempt"
+                );
+                timeout.record(true);
+            }
+            Ok(_) | Err(_) => return None,
+        }
+    }
+    None
 }
 
 /// The timeouts of the two kinds of transfer. A transfer holds its lock, so one of each kind runs at a time.
@@ -132,5 +161,51 @@ async fn transfer_snapshot<W: World>(service: Arc<MetadataService<W>>, from: Hos
         && let Err(error) = service.install_snapshot(&bytes).await
     {
         tracing::error!(%error, "failed to install a metadata snapshot from a peer; this node's schema and topology are out of date");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use quorate_internode::MessageHeader;
+    use quorate_types::{Epoch, WriteTimestamp};
+    use std::cell::Cell;
+    use std::future::ready;
+
+    /// Returns whether the snapshot arrives from a peer that needs these times, and the number of calls.
+    fn fetch(ping_secs: u64, snapshot_secs: u64) -> (bool, u32) {
+        let calls = Cell::new(0);
+        let call = |timeout: Duration, request: PeerRequest| {
+            calls.set(calls.get() + 1);
+            let (secs, reply) = match request {
+                PeerRequest::MetadataSnapshot => (
+                    snapshot_secs,
+                    PeerReply::MetadataSnapshot(Some(Bytes::new())),
+                ),
+                _ => (ping_secs, PeerReply::Done),
+            };
+            let header = MessageHeader {
+                epoch: Epoch(1),
+                history: 0,
+                clock: WriteTimestamp::saturating(0),
+            };
+            let is_in_time = secs < timeout.as_secs();
+            ready(
+                is_in_time
+                    .then(|| Answered::new(header, reply))
+                    .ok_or(CallError::TimedOut),
+            )
+        };
+        let state = fetch_snapshot(call).now_or_never().unwrap();
+        (state.is_some(), calls.get())
+    }
+
+    #[test]
+    fn snapshot_gets_longer_timeouts_only_from_a_peer_that_replies() {
+        assert_eq!(fetch(0, 0), (true, 2));
+        assert_eq!(fetch(0, 600), (true, 7));
+        assert_eq!(fetch(0, u64::MAX), (false, 7));
+        assert_eq!(fetch(u64::MAX, u64::MAX), (false, 1));
     }
 }
