@@ -4,6 +4,7 @@
 //! keep a disk busy. With distant ones, the work in flight grows until replies take a small multiple of the round trip.
 //! It shrinks when they take longer, so it respects a source's throttle and causes no timeouts on a slow link.
 
+use crate::PageLimits;
 use quorate_cluster::Replica;
 use quorate_types::{Token, TokenRange, murmur3_h1};
 use std::time::Duration;
@@ -12,6 +13,10 @@ use std::time::Duration;
 pub const LANES_MIN: usize = 4;
 /// The bytes of the window for each further lane. A lane also needs memory for the file that it writes.
 const BYTES_PER_LANE: usize = 2 << 20;
+/// The same for a lane that streams a single page.
+const BYTES_PER_SHORT_LANE: usize = 256 << 10;
+/// The same for the repair of a short range. It takes more round trips, but each lane can occupy a thread on a replica.
+const BYTES_PER_SHORT_REPAIR: usize = BYTES_PER_LANE / 12;
 /// The round trip from which a replica is distant.
 pub const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
 /// A longer round trip counts as this one. A throttled source delays pages by up to a second, which must shrink the window.
@@ -23,8 +28,18 @@ const FIRST_WINDOW_BYTES: usize = 4 << 20;
 const NEAR_PAGE_BYTES_MAX: usize = 256 << 10;
 const DISTANT_PAGE_BYTES_MAX: usize = 8 << 20;
 
-/// The number of pieces into which the ranges of a table are divided at least, so that few tokens still fill the lanes.
+/// Only digests cross the link in a repair, so it can start with more.
+const FIRST_REPAIR_WINDOW_BYTES: usize = 16 << 20;
+/// A shorter round trip counts as this one in a repair, because its pages would be inefficiently small.
+const REPAIR_ROUND_TRIP_MIN: Duration = Duration::from_millis(20);
+const REPAIR_PAGE_BYTES_MIN: u32 = 16 << 10;
+/// The round trips of the repair of a short range. Only one of them is for rows.
+const ROUND_TRIPS_PER_REPAIR: usize = 4;
+
+/// The number of pieces into which the ranges of a large table are divided at least, so that few tokens fill the lanes.
 const PIECES_MIN: u64 = 16;
+/// The size below which a piece is not worth the round trips that begin and end its repair.
+const PIECE_BYTES_MIN: u64 = 1 << 20;
 /// The size of a piece. The number of lanes can fall only when a piece ends.
 const PIECE_BYTES: u64 = 256 << 20;
 
@@ -33,23 +48,24 @@ pub fn lanes_max(window_bytes_max: usize) -> usize {
     (window_bytes_max / BYTES_PER_LANE).max(LANES_MIN)
 }
 
-/// Returns the number of lanes for repair, after `lanes` have completed `requests` in `elapsed`.
-pub fn next_lanes(lanes: usize, requests: u64, elapsed: Duration, round_trip: Duration) -> usize {
-    let on_the_wire = requests as f64 * round_trip.min(ROUND_TRIP_MAX).div_duration_f64(elapsed);
-    // Requests complete in bursts, so one quiet period proves little.
-    ((3.0 * on_the_wire) as usize)
-        .max(lanes * 3 / 4)
-        .max(LANES_MIN)
+/// Like [`lanes_max`], for lanes that read a single page.
+pub fn short_lanes_max(window_bytes_max: usize) -> usize {
+    (window_bytes_max / BYTES_PER_SHORT_LANE).max(LANES_MIN)
 }
 
-/// Divides a range into pieces of equal width. It has the fraction `share` of a table's `table_bytes` that move.
+/// Divides a range into pieces of equal width. It has the fraction `share` of a table's bytes that move, if those are
+/// known.
 pub fn pieces_of(
     range: TokenRange,
     share: f64,
-    table_bytes: u64,
+    table_bytes: Option<u64>,
 ) -> impl Iterator<Item = TokenRange> {
-    let count =
-        ((share * (table_bytes / PIECE_BYTES).max(PIECES_MIN) as f64).ceil() as i128).max(1);
+    let of_table = table_bytes.map_or(PIECES_MIN, |bytes| {
+        (bytes / PIECE_BYTES_MIN)
+            .min(PIECES_MIN)
+            .max(bytes / PIECE_BYTES)
+    });
+    let count = ((share * of_table as f64).ceil() as i128).max(1);
     let start = i128::from(range.start());
     let width = i128::from(range.end().value()) - start;
     let count = count.min(width);
@@ -144,6 +160,91 @@ impl StreamWindow {
     }
 }
 
+/// The lanes of a post-streaming repair, and the bytes that they compare at once. The default is for near replicas.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RepairWindow {
+    distant: Option<StreamWindow>,
+    lanes: usize,
+    /// The sum of [`Self::weight`] over the lanes.
+    load: usize,
+}
+
+impl RepairWindow {
+    /// Returns the first window for replicas of which the farthest has this round trip.
+    pub fn new(round_trip: Duration, bytes_max: usize) -> Self {
+        let window = StreamWindow {
+            round_trip: round_trip.clamp(REPAIR_ROUND_TRIP_MIN, ROUND_TRIP_MAX),
+            bytes: FIRST_REPAIR_WINDOW_BYTES,
+            bytes_max: bytes_max.max(FIRST_REPAIR_WINDOW_BYTES),
+        };
+        Self {
+            distant: (round_trip >= DISTANT_ROUND_TRIP).then_some(window),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the page sizes for each lane, or `None` if the replicas are near.
+    pub fn limits(self) -> Option<PageLimits> {
+        let bytes = self.distant?.page_bytes(self.lanes);
+        Some(PageLimits {
+            bytes: bytes.clamp(REPAIR_PAGE_BYTES_MIN, PageLimits::REMOTE.bytes),
+            ..PageLimits::REMOTE
+        })
+    }
+
+    /// Adds a lane for a range of about this size. Returns `false` if there is no room for it.
+    pub fn try_start(&mut self, range_bytes: u64) -> bool {
+        let load = self.load + Self::weight(range_bytes);
+        let has_room = self.lanes < LANES_MIN
+            || self.distant.is_some_and(|window| {
+                load <= window.bytes_max.min(ROUND_TRIPS_PER_REPAIR * window.bytes)
+            });
+        if has_room {
+            self.lanes += 1;
+            self.load = load;
+        }
+        has_room
+    }
+
+    /// Removes a lane that [`Self::try_start`] has added with this size.
+    pub fn finish(&mut self, range_bytes: u64) {
+        self.lanes -= 1;
+        self.load -= Self::weight(range_bytes);
+    }
+
+    /// Returns the part of the window that the lane of a range counts for.
+    fn weight(range_bytes: u64) -> usize {
+        (range_bytes as usize / ROUND_TRIPS_PER_REPAIR)
+            .clamp(BYTES_PER_SHORT_REPAIR, BYTES_PER_LANE)
+    }
+
+    /// Adjusts the window after the digests of a page that was requested under the window `used`. `full_bytes` is
+    /// the size of the page, or `None` if it reached the end of its range.
+    pub fn on_page(&mut self, used: Self, took: Duration, full_bytes: Option<u32>) {
+        let (Some(window), Some(before)) = (&mut self.distant, used.distant) else {
+            return;
+        };
+        // The pages after a difference are smaller than the window allows.
+        let is_full = full_bytes
+            .zip(used.limits())
+            .is_some_and(|(bytes, limits)| 2 * bytes >= limits.bytes);
+        window.on_page(before, took, is_full);
+        // Small tables have no full pages, so one slow reply would otherwise limit their lanes for the whole step.
+        if !is_full && took < 2 * window.round_trip {
+            window.bytes = window
+                .bytes
+                .max(FIRST_REPAIR_WINDOW_BYTES.min(2 * before.bytes));
+        }
+    }
+
+    /// Returns to the smallest window after a failed repair.
+    pub const fn on_failure(&mut self) {
+        if let Some(window) = &mut self.distant {
+            window.on_failure();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -175,14 +276,60 @@ mod tests {
         );
     }
 
+    /// Starts as many ranges of this size as possible, and returns their number.
+    fn fill(window: &mut RepairWindow, range_bytes: u64) -> usize {
+        (0..1_000).filter(|_| window.try_start(range_bytes)).count()
+    }
+
     #[test]
-    fn repair_has_many_lanes_only_while_they_wait_for_the_network() {
-        let second = Duration::from_secs(1);
-        assert!(next_lanes(8, 8 * 12, second, ROUND_TRIP) > 16);
-        let throttled = (0..10).fold(32, |lanes, _| {
-            next_lanes(lanes, lanes as u64, second, ROUND_TRIP)
-        });
-        assert_eq!(throttled, LANES_MIN);
+    fn repair_has_more_lanes_for_shorter_ranges_of_distant_replicas() {
+        let lanes = |round_trip| {
+            [0, 4 << 20, 1 << 30]
+                .map(|bytes| fill(&mut RepairWindow::new(round_trip, 64 << 20), bytes))
+        };
+        assert_eq!(lanes(ROUND_TRIP), [384, 64, 32]);
+        assert_eq!(lanes(Duration::from_millis(1)), [LANES_MIN; 3]);
+    }
+
+    #[test]
+    fn repair_pages_follow_the_rate_of_the_replicas_within_the_memory_limit() {
+        let mut window = RepairWindow::new(ROUND_TRIP, 64 << 20);
+        let lanes = fill(&mut window, 1 << 30);
+        let mut in_flight_mib = |mib_per_second: f64| {
+            for _ in 0..10 {
+                let bytes = window.limits().unwrap().bytes;
+                let mib = lanes as f64 * f64::from(bytes) / 1_048_576.0;
+                window.on_page(
+                    window,
+                    Duration::from_secs_f64(mib / mib_per_second),
+                    Some(bytes),
+                );
+            }
+            (lanes * window.limits().unwrap().bytes as usize) >> 20
+        };
+        assert_eq!([9_000.0, 4.0, 110.0].map(&mut in_flight_mib), [64, 1, 17]);
+    }
+
+    #[test]
+    fn repair_of_small_tables_regains_its_lanes_after_a_failure() {
+        let mut window = RepairWindow::new(ROUND_TRIP, 64 << 20);
+        window.on_failure();
+        assert_eq!(fill(&mut window, 0), 24);
+        for _ in 0..10 {
+            window.on_page(window, ROUND_TRIP, None);
+        }
+        assert_eq!(fill(&mut window, 0), 384 - 24);
+        window.finish(0);
+        assert_eq!(fill(&mut window, 0), 1);
+    }
+
+    #[test]
+    fn small_table_is_not_divided() {
+        let count = |bytes| pieces_of(TokenRange::FULL, 1.0, bytes).count();
+        assert_eq!(
+            [Some(0), Some(3 << 20), Some(1 << 30), None].map(count),
+            [1, 3, 16, 16]
+        );
     }
 
     #[test]
@@ -193,7 +340,7 @@ mod tests {
             range(-7, 90),
             range(i64::MAX - 1, i64::MAX),
         ] {
-            for (share, bytes) in [(0.0, 0), (0.3, 0), (1.0, 1 << 40)] {
+            for (share, bytes) in [(0.0, None), (0.3, None), (1.0, Some(1 << 40))] {
                 let end = pieces_of(whole, share, bytes).fold(whole.start(), |start, piece| {
                     assert_eq!(piece.start(), start);
                     piece.end().value()

@@ -4,7 +4,7 @@ mod large_cluster;
 mod transfers;
 
 pub use large_cluster::{Phase, run_large_cluster};
-pub use transfers::{Bootstrap, BootstrapReport, run_slow_metadata};
+pub use transfers::{Change, Transfer, TransferReport, run_slow_metadata};
 
 use crate::cluster::Cluster;
 use crate::cluster::convergence::{check_converged, until};

@@ -7,6 +7,7 @@
 //!   be covered by tombstones that every replica has purged.
 //! * **MO2** Streaming is only an optimization: streamed data does not count until it has been repaired.
 
+mod distance;
 mod error;
 mod guard;
 mod lanes;
@@ -36,6 +37,7 @@ use quorate_cluster::{
     TableSchema, Takeovers, Transformation,
 };
 use quorate_engine::Engine;
+use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, RequestError, TokenRange};
 use std::future::pending;
 use std::pin::pin;
@@ -61,6 +63,7 @@ pub struct MovementService<W: World> {
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
     stalls: liveness::Stalls,
+    distances: distance::Distances,
 }
 
 impl<W: World> MovementService<W> {
@@ -89,6 +92,7 @@ impl<W: World> MovementService<W> {
             comparer: comparer.clone(),
             has_retired: AtomicBool::new(false),
             stalls: liveness::Stalls::default(),
+            distances: distance::Distances::default(),
         })
     }
 
@@ -114,6 +118,7 @@ impl<W: World> MovementService<W> {
             } else {
                 takeovers = Takeovers::default();
                 self.stalls.clear();
+                self.distances.clear();
                 self.clean_up_lost_ranges().await
             };
             match done {
@@ -346,6 +351,9 @@ impl<W: World> MovementService<W> {
                         trigger: RepairTrigger::PostStreaming,
                     };
                     let compared = session.repair_around_corruption(&mut left, may_skip).await;
+                    if compared.as_ref().is_err_and(|failure| !failure.is_stale) {
+                        lock(&self.comparer.window).on_failure();
+                    }
                     compared.map_err(MovementError::Replica)
                 }
                 Err(why) => Err(why),

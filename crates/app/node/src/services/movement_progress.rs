@@ -45,7 +45,6 @@ struct StepProgress {
     persisted_at: Monotonic,
     done: BTreeSet<(TableId, TokenRange)>,
     tables: BTreeMap<TableId, TableProgress>,
-    pages: u64,
 }
 
 /// The fractions of the ring that are wanted and done, and the bytes processed.
@@ -116,7 +115,6 @@ impl<W: World> ProgressTracker<W> {
             persisted_at: self.context.now(),
             done: std::mem::take(&mut step.done),
             tables: BTreeMap::new(),
-            pages: 0,
         };
         for (table, range) in ranges {
             step.tables.entry(table).or_default().wanted += range.fraction();
@@ -156,7 +154,6 @@ impl<W: World> ProgressTracker<W> {
             let one = step.tables.entry(table).or_default();
             one.done += part.map_or(0.0, TokenRange::fraction);
             one.bytes += bytes as u64;
-            step.pages += 1;
             let is_due = now.since(step.gossiped_at) >= REPORT_INTERVAL;
             is_due.then(|| {
                 step.gossiped_at = now;
@@ -168,11 +165,6 @@ impl<W: World> ProgressTracker<W> {
                 .gossip()
                 .set(ApplicationState::Copying, progress.to_text());
         }
-    }
-
-    /// Returns the number of pages since the last call, or since the step began.
-    pub(super) fn take_page_count(&self) -> u64 {
-        std::mem::take(&mut lock(&self.step).pages)
     }
 
     /// Returns the ranges that an earlier run or attempt has streamed for a movement. Their rows are durable

@@ -2,13 +2,21 @@
 
 use quorate_node::NodeConfig;
 use quorate_sim::network::WideArea;
-use quorate_sim::scale::{Bootstrap, run_large_cluster, run_slow_metadata};
+use quorate_sim::scale::{Change, Transfer, TransferReport, run_large_cluster, run_slow_metadata};
 use std::time::Duration;
 use std::{env, thread};
 
 const LINK: WideArea = WideArea {
     round_trip: Duration::from_millis(80),
     bytes_per_second: 150_000_000,
+};
+
+const BOOTSTRAP: Transfer = Transfer {
+    change: Change::Bootstrap(1),
+    num_tokens: 16,
+    bytes: 0,
+    small_tables: 0,
+    wide_area: LINK,
 };
 
 fn simulate<T: Send + 'static>(run: impl FnOnce() -> Result<T, String> + Send + 'static) -> T {
@@ -24,11 +32,11 @@ fn simulate<T: Send + 'static>(run: impl FnOnce() -> Result<T, String> + Send + 
 
 #[test]
 fn new_node_streams_from_its_own_datacenter() {
-    let bootstrap = Bootstrap {
-        members: 3,
+    let bootstrap = Transfer {
+        change: Change::Bootstrap(3),
         num_tokens: 4,
         bytes: 2 << 20,
-        wide_area: LINK,
+        ..BOOTSTRAP
     };
     let traffic = simulate(move || bootstrap.run()).traffic;
     assert!(traffic.near_bytes > 2 << 20, "{traffic:?}");
@@ -41,11 +49,11 @@ fn streaming_over_a_slow_link_fetches_no_page_twice() {
         bytes_per_second: 500_000,
         ..LINK
     };
-    let bootstrap = Bootstrap {
-        members: 1,
+    let bootstrap = Transfer {
         num_tokens: 1,
         bytes: 16 << 20,
         wide_area,
+        ..BOOTSTRAP
     };
     let traffic = simulate(move || bootstrap.run()).traffic;
     assert!(
@@ -54,30 +62,78 @@ fn streaming_over_a_slow_link_fetches_no_page_twice() {
     );
 }
 
+fn measure(mut transfer: Transfer, round_trip: Duration) -> TransferReport {
+    transfer.wide_area.round_trip = round_trip;
+    let report = simulate(move || transfer.run());
+    println!("{transfer:?}\n  {report:.2?}");
+    let bytes_max = NodeConfig::default().stream_bytes_max as u64;
+    assert!(report.traffic.far_bytes_in_flight_max <= bytes_max);
+    report
+}
+
+/// Checks that the delay leaves 70% of the rate, with and without the waits before and after the movement.
+fn check_rate(transfer: Transfer) {
+    let near = measure(transfer, Duration::ZERO);
+    let far = measure(transfer, LINK.round_trip);
+    let movement = (near.streaming + near.repair).div_duration_f64(far.streaming + far.repair);
+    let total = near.total.div_duration_f64(far.total);
+    println!("  share of the rate: {movement:.2} for the movement, {total:.2} in total");
+    assert!(movement >= 0.7 && total >= 0.7);
+}
+
 #[test]
 #[ignore = "release tier: process"]
-fn streaming_fills_a_link_with_a_long_round_trip() {
-    const BYTES: usize = 512 << 20;
-    let rate = |num_tokens, round_trip| {
-        let bootstrap = Bootstrap {
-            members: 1,
-            num_tokens,
-            bytes: BYTES,
-            wide_area: WideArea { round_trip, ..LINK },
-        };
-        let report = simulate(move || bootstrap.run());
-        let rate = BYTES as f64 / report.streaming.as_secs_f64() / 1e6;
-        println!("{num_tokens} tokens, {round_trip:?}: {rate:.0} MB/s, {report:?}");
-        assert!(
-            report.traffic.far_bytes_in_flight_max <= NodeConfig::default().stream_bytes_max as u64
-        );
-        assert!(report.repair < report.streaming);
-        rate
+fn whole_bootstrap_keeps_its_rate_over_a_long_round_trip() {
+    // The rows take eleven seconds. The fixed round trips of a bootstrap add less than three.
+    check_rate(Transfer {
+        bytes: 1_536 << 20,
+        ..BOOTSTRAP
+    });
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn single_token_fills_a_link_with_a_long_round_trip() {
+    let bootstrap = Transfer {
+        num_tokens: 1,
+        bytes: 512 << 20,
+        ..BOOTSTRAP
     };
-    let without_delay = rate(16, Duration::ZERO);
-    for num_tokens in [1, 16] {
-        assert!(rate(num_tokens, LINK.round_trip) >= (0.7 * without_delay).max(100.0));
+    let report = measure(bootstrap, LINK.round_trip);
+    let rate = bootstrap.bytes as f64 / report.streaming.as_secs_f64();
+    assert!(rate >= 0.7 * LINK.bytes_per_second as f64);
+    assert!(report.repair < report.streaming / 2);
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn other_movements_keep_their_rate_over_a_long_round_trip() {
+    // With a slower link, fewer rows outweigh the fixed number of round trips.
+    let wide_area = WideArea {
+        bytes_per_second: 20_000_000,
+        ..LINK
+    };
+    for (change, bytes) in [
+        (Change::Replacement, 128 << 20),
+        (Change::Decommission, 160 << 20),
+        (Change::RaisedFactor, 160 << 20),
+    ] {
+        check_rate(Transfer {
+            change,
+            bytes,
+            wide_area,
+            ..BOOTSTRAP
+        });
     }
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn small_tables_share_their_round_trips() {
+    check_rate(Transfer {
+        small_tables: 200,
+        ..BOOTSTRAP
+    });
 }
 
 #[test]

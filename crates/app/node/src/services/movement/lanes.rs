@@ -1,43 +1,35 @@
-//! Measures the distance to the replicas of a step, and runs as many of its ranges at once as that requires.
-//! `quorate_repair::stream_window` has the rules.
+//! Runs as many ranges of a step at once as the distance to their replicas requires. `quorate_repair::stream_window`
+//! has the rules.
 
 use super::MovementService;
 use super::error::MovementError;
 use crate::World;
-use crate::context::peer_calls::ping;
 use futures_util::StreamExt;
-use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Metadata, MovementStep, TableSchema};
 use quorate_repair::stream_window::{
-    DISTANT_ROUND_TRIP, LANES_MIN, StreamWindow, lanes_max, next_lanes, pieces_of,
+    DISTANT_ROUND_TRIP, LANES_MIN, RepairWindow, StreamWindow, lanes_max, pieces_of,
+    short_lanes_max,
 };
+use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use tokio::sync::Semaphore;
 
-const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of slow pings after which a peer in this datacenter, or in another, is distant.
-const LOCAL_PINGS: u32 = 8;
-const REMOTE_PINGS: u32 = 2;
-/// The round trip to another datacenter that does not reply at the start of a step.
-const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(100);
-/// The round trips of a repair besides those for its pages.
-const REQUESTS_PER_REPAIR: u64 = 3;
-/// The interval, in round trips, at which the number of lanes is adjusted.
-const ADJUSTMENT_ROUND_TRIPS: u32 = 6;
+/// The number of ranges for each lane above which it pays to stream the short ones first.
+const MANY_RANGES_PER_LANE: usize = 4;
 
-type Part = (Arc<TableSchema>, TokenRange);
+pub(super) type Part = (Arc<TableSchema>, TokenRange);
+type RangeSet = BTreeSet<(TableId, TokenRange)>;
 
 /// The state that the lanes of a streaming step share.
 #[derive(Default)]
 pub(super) struct Lanes {
     /// The window for each datacenter whose distance is known.
     pub(super) windows: Mutex<BTreeMap<Arc<str>, StreamWindow>>,
-    /// The number of lanes. It never rises, so their pages together never exceed the largest window.
+    /// The number of lanes. It never rises while pages are in flight, so they never exceed the largest window.
     pub(super) count: AtomicUsize,
 }
 
@@ -49,17 +41,12 @@ impl<W: World> MovementService<W> {
         movement: Epoch,
         host: HostId,
     ) -> Result<(), MovementError> {
-        let mut parts = metadata.assigned_ranges(MovementStep::Copying, host);
-        let round_trips = self.round_trips(metadata, &parts, 1).await;
+        let ranges = metadata.assigned_ranges(MovementStep::Copying, host);
+        let round_trips = self.round_trips(metadata, &ranges, 1).await;
         let is_distant = round_trips.values().any(|time| *time >= DISTANT_ROUND_TRIP);
-        let done = self.progress_tracker.streamed_ranges(movement);
-        let is_done = |(table, range): &Part| done.contains(&(table.id, *range));
-        let was_split = parts.iter().filter(|part| is_done(part)).count() < done.len();
-        if is_distant || was_split {
-            // The pieces must be the same after a restart, so they do not depend on sizes.
-            parts = split(&parts, &done, |_| 0);
-        }
-        parts.retain(|part| !is_done(part));
+        let mut done = self.progress_tracker.streamed_ranges(movement);
+        let was_split = ranges.iter().filter(|part| contains(&done, part)).count() < done.len();
+        let mut parts = unfinished(&ranges, &done, is_distant || was_split);
         self.progress_tracker
             .begin_step(parts.iter().map(|(table, range)| (table.id, *range)));
         let bytes_max = self.context.config.stream_bytes_max;
@@ -76,6 +63,11 @@ impl<W: World> MovementService<W> {
             windows: Mutex::new(windows),
             count: AtomicUsize::new(count),
         };
+        if is_distant && ranges.len() > MANY_RANGES_PER_LANE * count {
+            self.stream_short_ranges(lanes, movement, &ranges, &mut done)
+                .await?;
+            parts = unfinished(&ranges, &done, true);
+        }
         let mut parts = parts.into_iter();
         let mut running = FuturesUnordered::new();
         loop {
@@ -98,6 +90,53 @@ impl<W: World> MovementService<W> {
         }
     }
 
+    /// Streams the ranges that fit into one small page, and adds them to `done`. Far more of these can be in flight,
+    /// because they need no open file meanwhile. A table is left out once one of its ranges has not fitted.
+    async fn stream_short_ranges(
+        &self,
+        lanes: &Lanes,
+        movement: Epoch,
+        ranges: &[Part],
+        done: &mut RangeSet,
+    ) -> Result<(), MovementError> {
+        let bytes_max = self.context.config.stream_bytes_max;
+        let count = short_lanes_max(bytes_max);
+        lanes.count.store(count, Ordering::Relaxed);
+        let writers = &Semaphore::new(lanes_max(bytes_max));
+        let mut large_tables = BTreeSet::new();
+        let mut ranges = ranges.iter();
+        let mut running = FuturesUnordered::new();
+        loop {
+            while running.len() < count
+                && let Some(part) = ranges.next()
+            {
+                let (table, range) = part;
+                if contains(done, part) || large_tables.contains(&table.id) {
+                    continue;
+                }
+                running.push(async move {
+                    let is_streamed = self
+                        .stream_if_short(lanes, writers, movement, table, *range)
+                        .await?;
+                    if is_streamed {
+                        self.progress_tracker
+                            .record_streamed_range(movement, (table.id, *range))
+                            .await?;
+                    }
+                    Ok::<_, MovementError>((table.id, *range, is_streamed))
+                });
+            }
+            let Some((table, range, is_streamed)) = running.next().await.transpose()? else {
+                return Ok(());
+            };
+            if is_streamed {
+                done.insert((table, range));
+            } else {
+                large_tables.insert(table);
+            }
+        }
+    }
+
     /// Repairs the moving ranges that are assigned to `host`.
     pub(super) async fn repair_moved_ranges(
         &self,
@@ -106,127 +145,65 @@ impl<W: World> MovementService<W> {
         host: HostId,
     ) -> Result<(), MovementError> {
         let context = &self.context;
-        let mut parts = metadata.assigned_ranges(MovementStep::Settling, host);
-        let round_trips = self.round_trips(metadata, &parts, usize::MAX).await;
+        let ranges = metadata.assigned_ranges(MovementStep::Settling, host);
+        let round_trips = self.round_trips(metadata, &ranges, usize::MAX).await;
         let round_trip = round_trips.into_values().max().unwrap_or_default();
-        let mut count_max = LANES_MIN;
-        let mut interval = Duration::from_hours(1);
-        if round_trip >= DISTANT_ROUND_TRIP {
-            parts = split(&parts, &BTreeSet::new(), |table| {
-                context.table_stats(table).bytes_on_disk
-            });
-            // A page of repair between datacenters is twice the size that a lane is counted for.
-            count_max = lanes_max(context.config.stream_bytes_max / 2);
-            interval = round_trip * ADJUSTMENT_ROUND_TRIPS;
-        }
+        let parts: Vec<_> = if round_trip >= DISTANT_ROUND_TRIP {
+            split(&ranges, &RangeSet::new(), |table| {
+                let stats = context.table_stats(table);
+                Some(stats.bytes_on_disk + stats.memtable_bytes)
+            })
+        } else {
+            ranges.into_iter().map(|part| (part, 0)).collect()
+        };
         self.progress_tracker
-            .begin_step(parts.iter().map(|(table, range)| (table.id, *range)));
-        let mut parts = parts.into_iter();
+            .begin_step(parts.iter().map(|((table, range), _)| (table.id, *range)));
+        let window = &self.comparer.window;
+        *lock(window) = RepairWindow::new(round_trip, context.config.stream_bytes_max);
+        let mut parts = parts.into_iter().peekable();
         let mut running = FuturesUnordered::new();
-        let mut count = LANES_MIN;
         loop {
-            let started_at = context.now();
-            let mut requests = 0;
-            let mut adjustment = pin!(context.world.sleep(interval));
-            loop {
-                while running.len() < count
-                    && let Some((table, range)) = parts.next()
-                {
-                    running.push(
-                        async move { self.repair_moved_range(movement, &table, range).await },
-                    );
-                }
-                match select(running.next(), adjustment.as_mut()).await {
-                    Either::Left((Some(repaired), _)) => repaired?,
-                    Either::Left((None, _)) => return Ok(()),
-                    Either::Right(_) => break,
-                }
-                requests += REQUESTS_PER_REPAIR;
-            }
-            requests += self.progress_tracker.take_page_count();
-            count = next_lanes(count, requests, context.now().since(started_at), round_trip)
-                .min(count_max);
-        }
-    }
-
-    /// Returns the round trip to each datacenter that has one of the `nearest` replicas of a part.
-    async fn round_trips(
-        &self,
-        metadata: &Metadata,
-        parts: &[Part],
-        nearest: usize,
-    ) -> BTreeMap<Arc<str>, Duration> {
-        let mut hosts = BTreeMap::new();
-        let mut remote = BTreeSet::new();
-        for (table, range) in parts {
-            let Some(set) = metadata.replicas_in(table.id, range.end()) else {
-                continue;
-            };
-            for source in self
-                .ranked_sources(&set.natural, table.id, *range)
-                .into_iter()
-                .take(nearest)
+            while let Some(((table, range), bytes)) =
+                parts.next_if(|(_, bytes)| lock(window).try_start(*bytes))
             {
-                if source.datacenter != self.context.identity().datacenter {
-                    remote.insert(source.datacenter.clone());
-                }
-                if source.host_id != self.context.me() && self.context.is_peer_up(source.host_id) {
-                    hosts
-                        .entry(source.datacenter.clone())
-                        .or_insert(source.host_id);
-                }
+                running.push(async move {
+                    let repaired = self.repair_moved_range(movement, &table, range).await;
+                    lock(window).finish(bytes);
+                    repaired
+                });
+            }
+            match running.next().await {
+                Some(repaired) => repaired?,
+                None => return Ok(()),
             }
         }
-        let pings: Vec<_> = hosts
-            .values()
-            .map(|host| self.round_trip_to(*host))
-            .collect();
-        let times = join_all(pings).await;
-        let mut round_trips: BTreeMap<_, _> = hosts
-            .into_keys()
-            .zip(times)
-            .filter_map(|(datacenter, time)| Some((datacenter, time?)))
-            .collect();
-        for datacenter in remote {
-            round_trips.entry(datacenter).or_insert(ASSUMED_ROUND_TRIP);
-        }
-        round_trips
-    }
-
-    /// Returns the shortest of several round trips, because a ping may open a connection or meet a busy peer.
-    async fn round_trip_to(&self, host: HostId) -> Option<Duration> {
-        let context = &self.context;
-        let mut shortest = PING_TIMEOUT;
-        let is_local = context
-            .current_metadata()
-            .nodes
-            .get(&host)
-            .is_some_and(|node| *node.datacenter == *context.identity().datacenter);
-        for _ in 0..if is_local { LOCAL_PINGS } else { REMOTE_PINGS } {
-            if shortest >= DISTANT_ROUND_TRIP
-                && let Some(to) = context.cluster.destination_of(host)
-            {
-                let sent_at = context.now();
-                let call = context
-                    .world
-                    .call(to, context.message_header(), PING_TIMEOUT, ping());
-                if call.await.is_err() {
-                    break;
-                }
-                shortest = shortest.min(context.now().since(sent_at));
-            }
-        }
-        (shortest < PING_TIMEOUT).then_some(shortest)
     }
 }
 
-/// Divides the parts that are not `done` into pieces.
+fn contains(set: &RangeSet, (table, range): &Part) -> bool {
+    set.contains(&(table.id, *range))
+}
+
+/// Returns the ranges, or their pieces, that remain to be streamed.
+fn unfinished(ranges: &[Part], done: &RangeSet, in_pieces: bool) -> Vec<Part> {
+    let mut parts: Vec<_> = if in_pieces {
+        // The pieces must be the same after a restart, so they do not depend on sizes.
+        let pieces = split(ranges, done, |_| None);
+        pieces.into_iter().map(|(part, _)| part).collect()
+    } else {
+        ranges.to_vec()
+    };
+    parts.retain(|part| !contains(done, part));
+    parts
+}
+
+/// Divides the parts that are not `done` into pieces, and estimates the size of each.
 fn split(
     parts: &[Part],
-    done: &BTreeSet<(TableId, TokenRange)>,
-    bytes_of: impl Fn(&TableSchema) -> u64,
-) -> Vec<Part> {
-    let mut totals: BTreeMap<TableId, (f64, u64)> = BTreeMap::new();
+    done: &RangeSet,
+    bytes_of: impl Fn(&TableSchema) -> Option<u64>,
+) -> Vec<(Part, u64)> {
+    let mut totals: BTreeMap<TableId, (f64, Option<u64>)> = BTreeMap::new();
     for (table, range) in parts {
         let (fraction, _) = totals
             .entry(table.id)
@@ -235,11 +212,13 @@ fn split(
     }
     parts
         .iter()
-        .filter(|(table, range)| !done.contains(&(table.id, *range)))
+        .filter(|part| !contains(done, part))
         .flat_map(|(table, range)| {
-            let (fraction, bytes) = totals.get(&table.id).copied().unwrap_or((1.0, 0));
-            pieces_of(*range, range.fraction() / fraction, bytes)
-                .map(move |piece| (table.clone(), piece))
+            let (fraction, bytes) = totals.get(&table.id).copied().unwrap_or((1.0, None));
+            pieces_of(*range, range.fraction() / fraction, bytes).map(move |piece| {
+                let piece_bytes = bytes.unwrap_or(0) as f64 * piece.fraction() / fraction;
+                ((table.clone(), piece), piece_bytes as u64)
+            })
         })
         .collect()
 }

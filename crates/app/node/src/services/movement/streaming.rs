@@ -16,6 +16,7 @@ use quorate_types::{Deadline, Epoch, TableId, TokenRange};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// The timeout for reading one page from a source.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,19 +47,9 @@ impl<W: World> MovementService<W> {
             }
             let command = ReadCommand {
                 after: after.clone(),
-                ..ReadCommand::all_of(
-                    (table.id, metadata.epoch),
-                    ReadTarget::Copy(range),
-                    self.context.clock.expiry_time(),
-                    0, // Set for each source.
-                )
+                ..self.copy_command(table.id, metadata.epoch, range)
             };
-            let streamed = match self.replica.keeps_diverting(table.id).await {
-                Ok(true) => self.ingest_pages(lanes, &set.natural, command).await,
-                Ok(false) => self.log_page(lanes, &set.natural, &command).await,
-                Err(error) => Err(StorageError::Engine(error).into()),
-            };
-            match streamed {
+            match self.stream_pages(lanes, &set.natural, command).await {
                 Ok(None) => return Ok(()),
                 Ok(position) => after = position,
                 Err(why) => self.report_failure(table, &why).await,
@@ -67,14 +58,69 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// Writes the next page through the commit log, and returns the position at which it ended.
-    pub(super) async fn log_page(
+    /// Streams a range if it fits into one page, and returns whether it did. After a failure it returns `false`,
+    /// because [`Self::stream_range`] reports and retries those.
+    pub(super) async fn stream_if_short(
+        &self,
+        lanes: &Lanes,
+        writers: &Semaphore,
+        movement: Epoch,
+        table: &TableSchema,
+        range: TokenRange,
+    ) -> Result<bool, MovementError> {
+        self.context.wait_while_paused().await;
+        let step = (movement, MovementStep::Copying);
+        let Some((metadata, set)) = self.moving(step, table, range)? else {
+            return Ok(true);
+        };
+        let command = self.copy_command(table.id, metadata.epoch, range);
+        let page = match self.read_page(lanes, &set.natural, &command).await {
+            Ok(page) if page.stopped_at.is_none() => page,
+            Ok(_) | Err(_) => return Ok(false),
+        };
+        let _writer = writers.acquire().await;
+        let stored = match self.replica.keeps_diverting(table.id).await {
+            Ok(true) if !page.partitions.is_empty() => {
+                self.ingest_pages(lanes, &set.natural, command, page).await
+            }
+            Ok(_) => self.log_page(&command, page).await,
+            Err(_) => return Ok(false),
+        };
+        Ok(stored.is_ok())
+    }
+
+    /// Returns the command for the first page of a range. Its size is set for each source.
+    fn copy_command(&self, table: TableId, epoch: Epoch, range: TokenRange) -> ReadCommand {
+        let now = self.context.clock.expiry_time();
+        ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, 0)
+    }
+
+    /// Streams at least one page, and returns the position at which the last one ended.
+    pub(super) async fn stream_pages(
         &self,
         lanes: &Lanes,
         sources: &[Arc<Replica>],
-        command: &ReadCommand,
+        command: ReadCommand,
     ) -> Result<Option<Position>, MovementError> {
-        let page = self.read_page(lanes, sources, command).await?;
+        let ingests = self
+            .replica
+            .keeps_diverting(command.table)
+            .await
+            .map_err(StorageError::Engine)?;
+        let page = self.read_page(lanes, sources, &command).await?;
+        if ingests {
+            self.ingest_pages(lanes, sources, command, page).await
+        } else {
+            self.log_page(&command, page).await
+        }
+    }
+
+    /// Writes a page through the commit log, and returns the position at which it ended.
+    async fn log_page(
+        &self,
+        command: &ReadCommand,
+        page: DataReply,
+    ) -> Result<Option<Position>, MovementError> {
         let bytes = page.bytes();
         let pieces = |copied| {
             self.context
@@ -99,16 +145,17 @@ impl<W: World> MovementService<W> {
         Ok(page.stopped_at)
     }
 
-    /// Ingests pages until they fill a file, a read fails or the metadata changes. Returns the position at which they
-    /// ended.
+    /// Ingests `first` and the next pages until they fill a file, a read fails or the metadata changes. Returns the
+    /// position at which they ended.
     async fn ingest_pages(
         &self,
         lanes: &Lanes,
         sources: &[Arc<Replica>],
         mut command: ReadCommand,
+        first: DataReply,
     ) -> Result<Option<Position>, MovementError> {
         let context = &self.context;
-        let mut next = Some(self.read_page(lanes, sources, &command).await?);
+        let mut next = Some(first);
         let (mut ingestion, mut total) =
             (context.engine().ingest((command.table, command.epoch)), 0);
         while let Some(page) = next.take() {

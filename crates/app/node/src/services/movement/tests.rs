@@ -234,7 +234,7 @@ fn the_pieces_of_a_large_row_are_queued_one_at_a_time() {
         let lanes = lanes::Lanes::default();
         let streamed = node
             .movements()
-            .log_page(&lanes, &replicas.natural, &command);
+            .stream_pages(&lanes, &replicas.natural, command);
         select(pin!(streamed), cluster.sleep(RETRY_PAUSE)).await;
         assert_eq!(node.engine().stalled(), 1);
     });

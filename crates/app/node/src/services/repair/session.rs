@@ -29,14 +29,16 @@ use incremental::Shortcut;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
+use quorate_repair::stream_window::RepairWindow;
 use quorate_repair::{
     PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, PaxosPage, PaxosPager, RowPager,
     repaired_part, throttle_pause,
 };
+use quorate_types::sync::lock;
 use quorate_types::{
     Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token, TokenRange,
 };
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The number of partitions whose Paxos state is written concurrently.
@@ -182,7 +184,15 @@ impl<W: World> RepairSession<'_, W> {
         Ok(repaired)
     }
 
+    /// Returns the window that this session shares with the others of a range movement.
+    fn window(&self) -> Option<RepairWindow> {
+        (self.trigger == RepairTrigger::PostStreaming).then(|| *lock(&self.comparer.window))
+    }
+
     fn page_limits(&self) -> PageLimits {
+        if let Some(limits) = self.window().and_then(RepairWindow::limits) {
+            return limits;
+        }
         let context = &self.comparer.context;
         PageLimits::of(&context.current_metadata(), context.me(), &self.hosts)
     }
@@ -304,8 +314,15 @@ impl<W: World> RepairSession<'_, W> {
         loop {
             command.now = self.comparer.context.clock.expiry_time();
             command.limits.reply_bytes = pager.bytes();
+            let window = self.window();
+            let sent_at = self.comparer.context.now();
             let (digests, own) = self.digests(&command).await?;
             let compared_at = self.comparer.context.now();
+            if let Some(used) = window {
+                let is_full = digests.iter().any(|(_, stopped_at)| stopped_at.is_some());
+                let full_bytes = is_full.then_some(command.limits.reply_bytes);
+                lock(&self.comparer.window).on_page(used, compared_at.since(sent_at), full_bytes);
+            }
             let stopped_at = match pager.on_digests(&digests, self.page_limits()) {
                 PageAction::Advance(stopped_at) => stopped_at,
                 PageAction::Retry => continue,
@@ -422,6 +439,8 @@ pub(crate) struct RangeComparer<W: World> {
     pub(crate) context: Arc<NodeContext<W>>,
     replica: Arc<LocalReplica<W>>,
     progress_tracker: Arc<ProgressTracker<W>>,
+    /// The window of the current post-streaming repair.
+    pub(crate) window: Mutex<RepairWindow>,
 }
 
 impl<W: World> RangeComparer<W> {
@@ -434,6 +453,7 @@ impl<W: World> RangeComparer<W> {
             context: context.clone(),
             replica: replica.clone(),
             progress_tracker: progress_tracker.clone(),
+            window: Mutex::default(),
         })
     }
 
