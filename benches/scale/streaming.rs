@@ -48,14 +48,22 @@ pub(crate) fn delay(rows: u64) -> anyhow::Result<Figures> {
     let (bytes, near) = bootstrap(rows, Duration::ZERO)?;
     let (_, far) = bootstrap(rows, ROUND_TRIP)?;
     let rate = |time: Duration| format!("{:.1} MB/s", bytes as f64 / 1e6 / time.as_secs_f64());
-    let share = 100.0 * near.streaming.div_duration_f64(far.streaming);
+    let share =
+        |near: Duration, far: Duration| format!("{:.0}%", 100.0 * near.div_duration_f64(far));
     Ok(vec![
         ("Streamed", megabytes(bytes)),
         ("Streaming without delay", rate(near.streaming)),
         ("Streaming at 80 ms", rate(far.streaming)),
-        ("Share of the rate without delay", format!("{share:.0}%")),
+        (
+            "Streaming, share of the rate without delay",
+            share(near.streaming, far.streaming),
+        ),
         ("Whole bootstrap without delay", seconds(near.total)),
         ("Whole bootstrap at 80 ms", seconds(far.total)),
+        (
+            "Whole bootstrap, share of the rate without delay",
+            share(near.total, far.total),
+        ),
     ])
 }
 
@@ -66,6 +74,8 @@ fn bootstrap(rows: u64, round_trip: Duration) -> anyhow::Result<(u64, Movement)>
     setup::create_keyspace(&cluster, "'dc1': 3")?;
     let mut data = Data::create(&cluster, "t", "")?;
     data.load(&cluster, ConsistencyLevel::Quorum, rows)?;
+    // Compactions would compete with streaming, and recent writes would make the sources throttle it.
+    usage::wait_until_quiet(&cluster)?;
     delays.push(cluster.add_behind_proxy()?);
     for delay in &delays {
         delay.set(round_trip);
