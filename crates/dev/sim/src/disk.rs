@@ -34,6 +34,8 @@ pub struct Disk {
     pub(crate) has_lost_log: bool,
     /// The unreadable range of each table that has a corrupt file.
     pub(crate) corrupt: BTreeMap<TableId, TokenRange>,
+    /// Whether a corrupt file costs its whole table, although most of that is readable.
+    pub(crate) loses_whole_tables: bool,
     exports: exports::Exports,
     pub(crate) held_log: held_log::HeldLog,
     pub(crate) journals: journals::Journals,

@@ -382,9 +382,15 @@ impl Engine for SimEngine {
     }
 
     async fn confine_damage(&self, table: TableId) -> Result<Vec<TokenRange>, EngineError> {
-        Ok(Vec::from_iter(
-            lock(&self.0.disk).corrupt.get(&table).copied(),
-        ))
+        let disk = lock(&self.0.disk);
+        let unreadable = disk.corrupt.get(&table).copied();
+        Ok(Vec::from_iter(unreadable.map(|range| {
+            if disk.loses_whole_tables {
+                TokenRange::FULL
+            } else {
+                range
+            }
+        })))
     }
 
     async fn discard(&self, table: TableId) -> Result<(), EngineError> {

@@ -142,7 +142,7 @@ pub enum Scenario {
     HolderLosesPower,
     /// Writes with W = 1 are followed by serial reads, and by a change to R = 1.
     WriteQuorumIsOne,
-    /// With W = 1, the only replica that has a write finds a corrupt file elsewhere in the table.
+    /// With W = 1, the only replica that has a write must discard it because of a corrupt block elsewhere.
     OnlyHolderIsCorrupt,
     /// A write reaches a quorum of the old size, but not of the new one.
     WriteDuringQuorumChange,

@@ -357,6 +357,9 @@ impl ScenarioRunner {
             .await?;
         self.write_to_one_replica().await?;
         self.0.network().drop_if(|_, _, _| false);
+        // The row is readable but will be discarded, so only the handover can save it.
+        let disk = self.0.disk(0).ok_or("node 0 has no disk")?;
+        lock(&disk).loses_whole_tables = true;
         self.0.corrupt_table(0, 0, TokenRange::only(Token::MAX));
         until(
             &self.0,
