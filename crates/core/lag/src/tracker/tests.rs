@@ -149,3 +149,15 @@ fn barrier_from_before_a_suspension_proves_nothing() {
     reply(&mut tracker, 50, BarrierReply::default());
     assert_eq!(lag(&tracker, 1, 5), Some(50));
 }
+
+#[test]
+fn many_lost_partitions_do_not_open_a_gap_between_them() {
+    let mut tracker = tracker();
+    tracker.tables.get_mut(&table(1)).unwrap().shared = RangeSet::from_iter([range(0, 1_000)]);
+    let lost: Vec<_> = (0..400).map(|n| range(2 * n, 2 * n + 1)).collect();
+    tracker.on_range_loss(table(1), &lost, NOW);
+    assert_eq!(
+        [5, 6].map(|token| lag(&tracker, 1, token)),
+        [None, Some(90)]
+    );
+}
