@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-release check build install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 # Cargo would run this script too, but would hide its progress.
@@ -65,7 +65,7 @@ endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB eac
 		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
 
 # tidy is not a prerequisite because it also runs as a test.
-test: setup-test fmt-check lint clippy server ## the fast tier: format, lints and tests; run it for every change
+test: setup-test server ## the fast tier of the tests; run it for every change
 	@$(IN_ENV) scripts/progress.sh 'Compiling the tests' 9 cargo test --workspace --no-run
 	@$(IN_ENV) scripts/run_tests.py
 
@@ -76,7 +76,9 @@ check: ## lints and tests of one crate, while you work on it: make check CRATE=q
 	@cd crates/*/$${CRATE:?which crate? make check CRATE=query} && $(CURDIR)/$(IN_ENV) \
 		sh -c 'cargo clippy --all-targets -- -D warnings && cargo test'
 
-verify: setup-test fmt-check lint clippy doc tidy ## format, lints, documentation and tidy, without tests
+style: setup-test fmt-check lint clippy ## format and lints of all languages; CI runs it before make test
+
+verify: style doc tidy ## format, lints, documentation and tidy, without tests
 
 bench: rocksdb ## all benchmarks of benches/
 	@scripts/setup.sh budget java latte
