@@ -14,6 +14,7 @@ use super::adoption::Adoption;
 use crate::admin::operations::Admin;
 use crate::context::NodeContext;
 use crate::context::fence::Fence;
+use crate::context::peer_calls::ping;
 use crate::context::silence::probe_rounds;
 use crate::context::world::BlobError;
 use crate::coordinator::batch_log::BatchReplayer;
@@ -39,7 +40,7 @@ use crate::statements::requests::Executor;
 use crate::{Identity, Node, NodeConfig, World};
 use arc_swap::ArcSwap;
 use quorate_gossip::{ApplicationState, Config as GossipConfig, Generation, Gossip, WallSeconds};
-use quorate_internode::{Destination, PeerRequest};
+use quorate_internode::{Destination, MessageHeader};
 use quorate_types::{Endpoint, Epoch, HostId};
 use replacement::HeartbeatWatch;
 use std::fmt::Display;
@@ -255,14 +256,15 @@ impl<W: World> Startup<W> {
             host: Some(context.me()),
             ..self.context.cluster.destination_at(recorded.clone())
         };
-        // The reply must be small, because a timeout counts as the absence of the original.
-        let probe = PeerRequest::Metadata(quorate_paxos::Request::Fetch {
-            after: metadata.epoch,
-            count_max: 1,
-        });
+        // A timeout counts as the absence of the original, so its reply must wait neither for its disk nor for an epoch.
+        let header = MessageHeader {
+            epoch: Epoch::NONE,
+            history: 0,
+            ..context.message_header()
+        };
         match context
             .world
-            .call(original, context.message_header(), SEED_TIMEOUT, probe)
+            .call(original, header, SEED_TIMEOUT, ping())
             .await
         {
             Ok(_) => Err(StartError::Cloned(recorded)),
@@ -469,4 +471,32 @@ fn gossiped_identity(identity: &Identity, epoch: Epoch) -> Vec<(ApplicationState
         (ApplicationState::Build, identity.build.clone()),
         (ApplicationState::Epoch, epoch.to_string()),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::with_nodes;
+
+    #[test]
+    fn copy_of_a_node_is_refused_while_the_original_writes_its_metadata_log() {
+        with_nodes(1, async |cluster| {
+            let original = cluster.node(1);
+            let (world, metadata) = (original.world().clone(), original.current_metadata());
+            world
+                .persist_blob(metadata_log::STATE_BLOB, metadata.encode())
+                .await
+                .unwrap();
+            let config = NodeConfig {
+                cluster_name: metadata.cluster_name.clone(),
+                ..original.config().clone()
+            };
+            let mut identity = original.identity().clone();
+            identity.internode.port += 1;
+            let service = original.metadata_service();
+            let _writing = service.log().lock().await;
+            let copy = Node::open(world, identity, config).await;
+            assert!(matches!(copy, Err(StartError::Cloned(_))));
+        });
+    }
 }
