@@ -21,7 +21,9 @@ use quorate_engine::{
     Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion, LogPage,
     PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
-use quorate_internode::{Answered, CallError, Destination, Handler, MessageHeader, PeerRequest};
+use quorate_internode::{
+    Answered, CallError, Destination, Handler, MessageHeader, PeerReply, PeerRequest,
+};
 use quorate_query::Plan;
 use quorate_request::{Execute, Frontend, Operation, Options, Response, Statement};
 use quorate_types::sync::lock;
@@ -65,6 +67,8 @@ pub(crate) enum CallFault {
     Delay(Duration),
     /// The request is not sent, because the queue for the peer is full.
     QueueFull,
+    /// The peer ignores the request, and replies as if to a claim that got no copy.
+    NotForwarded,
 }
 
 /// Chooses the fault of a call from its sender, receiver and request.
@@ -518,6 +522,9 @@ impl World for TestWorld {
             .and_then(|(faults, called)| faults(self.me, called.me(), &request));
         let transit = match fault {
             Some(CallFault::QueueFull) => return Either::Left(ready(Err(CallError::Overloaded))),
+            Some(CallFault::NotForwarded) => {
+                return Either::Left(ready(Ok(Answered::new(header, PeerReply::NotForwarded))));
+            }
             Some(CallFault::Delay(transit)) => transit,
             None => Duration::ZERO,
         };

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The longest time for which a claim waits for its copy.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(2);
-/// How often a claim is repeated on a congested link. A third of the timeout is then left for another route.
+/// How often a claim is repeated on a congested link.
 const CLAIM_REPEATS_MAX: u8 = 3;
 /// Unclaimed copies are kept in two generations, each with these limits.
 const GENERATION_BYTES_MAX: usize = 8 << 20;
@@ -159,10 +159,12 @@ impl RouteProgress {
             .collect()
     }
 
-    /// Handles a claim that got no copy. `rank` must already count this failure against the forwarder.
+    /// Handles a claim that got no copy. `rank` must already count this failure against the forwarder. `is_early`
+    /// says whether more than half of the write's timeout is left.
     pub fn on_missing_copy(
         &mut self,
         host: HostId,
+        is_early: bool,
         rank: impl Fn(HostId) -> ForwarderRank,
     ) -> MissingCopy {
         let recipient = self
@@ -177,7 +179,8 @@ impl RouteProgress {
             return MissingCopy::Resend(self.abandon(|other| other == host));
         }
         // If several replicas are late, the link is at fault, and a second mutation would only lengthen its queue.
-        let is_congested = self.is_detour || rank(host) >= rank(self.forwarder);
+        // The forwarder may hang nevertheless, and each claim costs a round trip, so time must remain for a detour.
+        let is_congested = self.is_detour || is_early && rank(host) >= rank(self.forwarder);
         if is_congested && recipient.claim_repeats < CLAIM_REPEATS_MAX {
             recipient.claim_repeats += 1;
             return MissingCopy::ClaimAgain;
@@ -267,20 +270,23 @@ mod tests {
         let route = Route::among(vec![a, b, c], rank).unwrap();
         let mut progress = RouteProgress::new(&route, false);
         for _ in 0..CLAIM_REPEATS_MAX {
-            assert_eq!(progress.on_missing_copy(c, rank), MissingCopy::ClaimAgain);
+            assert_eq!(
+                progress.on_missing_copy(c, true, rank),
+                MissingCopy::ClaimAgain
+            );
         }
         assert_eq!(
-            progress.on_missing_copy(c, rank),
+            progress.on_missing_copy(c, true, rank),
             MissingCopy::Resend(vec![c, b])
         );
         assert_eq!(
-            progress.on_missing_copy(b, rank),
+            progress.on_missing_copy(b, true, rank),
             MissingCopy::Resend(vec![])
         );
         let mut progress = RouteProgress::new(&route, false);
         progress.on_outcome(a);
         assert_eq!(
-            progress.on_missing_copy(b, rank),
+            progress.on_missing_copy(b, true, rank),
             MissingCopy::Resend(vec![b])
         );
         assert_eq!(progress.abandon(|_| true), [c]);

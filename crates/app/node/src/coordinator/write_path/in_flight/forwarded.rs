@@ -99,6 +99,10 @@ impl<W: World> ForwardedWrite<W> {
         trailer: ReplyTrailer,
     ) {
         match &mut reply {
+            Ok(PeerReply::NotForwarded) if host == self.forwarder => {
+                let failure = PeerFailure::corrupt("the forwarder replied as if to a claim");
+                return self.on_reply(host, Err(failure), trailer);
+            }
             Ok(PeerReply::NotForwarded) => return self.on_missing_copy(host),
             Ok(PeerReply::PartlyForwarded(unreached)) => {
                 // A recipient that is silent here too would not answer a direct write any sooner.
@@ -126,7 +130,10 @@ impl<W: World> ForwardedWrite<W> {
     fn on_missing_copy(self: &Arc<Self>, host: HostId) {
         let context = &self.write.writer.context;
         self.avoid_forwarder();
-        let action = lock(&self.progress).on_missing_copy(host, |other| rank(context, other));
+        let now = context.now();
+        let is_early = self.write.deadline.remaining(now) > now.since(self.write.started);
+        let action =
+            lock(&self.progress).on_missing_copy(host, is_early, |other| rank(context, other));
         match action {
             MissingCopy::ClaimAgain => self.claim(host),
             MissingCopy::Resend(hosts) => self.resend(hosts),

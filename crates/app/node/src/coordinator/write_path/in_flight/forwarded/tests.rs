@@ -124,6 +124,20 @@ fn silent_forwarder_is_bypassed_in_time_and_then_avoided() {
 }
 
 #[test]
+fn distant_forwarder_that_hangs_is_bypassed_in_time_although_all_are_avoided() {
+    with_forwarding(async |cluster| {
+        let [forwarder, _] = find_route(cluster).await;
+        let node = cluster.node(1);
+        for number in REMOTE {
+            node.context().forwarding.avoid(host(number), node.now());
+        }
+        cluster.set_latency(node.config().write_timeout / 6);
+        cluster.silence(forwarder, true);
+        assert_eq!(run(cluster, INSERT, EachQuorum).await.0, 2);
+    });
+}
+
+#[test]
 fn silent_recipient_does_not_stop_forwarding_to_the_healthy_one() {
     // The coordinator writes to the recipient directly unless it finds it silent too.
     for (probers, copies) in [(&[4, 5, 6][..], 2), (&[1, 4, 5, 6], 1)] {
@@ -151,6 +165,18 @@ fn forwarder_with_a_full_queue_is_replaced_at_once() {
             assert_eq!(run(cluster, INSERT, EachQuorum).await, (1, Duration::ZERO));
         }
         assert_only_hinted(cluster, forwarder, 2).await;
+    });
+}
+
+#[test]
+fn forwarder_that_replies_as_if_to_a_claim_gets_a_hint() {
+    with_forwarding(async |cluster| {
+        let [forwarder, _] = find_route(cluster).await;
+        cluster.set_call_faults(move |_, to, _| {
+            (to == host(forwarder)).then_some(CallFault::NotForwarded)
+        });
+        cluster.execute(1, INSERT, EachQuorum).await.unwrap();
+        assert_only_hinted(cluster, forwarder, 1).await;
     });
 }
 
