@@ -41,6 +41,8 @@ pub struct EngineConfig {
     pub preallocates: bool,
     /// The time after which closing the engine flushes no further table. The next start replays the others.
     pub close_flush_time: Duration,
+    /// The bytes of a table's files that could be fetched for the cost of one more damaged range.
+    pub damaged_range_cost_bytes: u64,
     /// The bug that a test injected on the thread that created this value. It applies to all threads of the engine.
     injected: Option<ProtocolBug>,
 }
@@ -112,6 +114,8 @@ impl EngineConfig {
             preallocates: true,
             // The supplied service and manifests allow two minutes for the whole shutdown.
             close_flush_time: Duration::from_secs(45),
+            // A range takes several round trips and a sync, while the table is fenced.
+            damaged_range_cost_bytes: 32 << 10,
             injected: ProtocolBug::injected(),
         }
     }

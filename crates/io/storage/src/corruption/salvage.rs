@@ -28,8 +28,6 @@ const COPY_KEYS: usize = 1_024;
 const COPY_BYTES_MAX: u64 = 4 << 30;
 /// The first step of the search for the end of an unreadable span: a part of a block.
 const STEP_BYTES: u64 = 2 << 10;
-/// The bytes that could be fetched for the cost of one more damaged range.
-const RANGE_COST_BYTES: u64 = 1 << 10;
 /// The pause while memory or disk space is short.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -138,7 +136,8 @@ impl Salvage<'_> {
             let listed = prefixes.iter().filter(|prefix| span.contains(*prefix));
             let listed: Vec<Span> = listed.map(|prefix| *prefix..=*prefix).collect();
             let bytes = self.table_bytes(&span.start().to_be_bytes(), &span.end().to_be_bytes());
-            if bytes.is_ok_and(|bytes| bytes < listed.len() as u64 * RANGE_COST_BYTES) {
+            let listed_cost = listed.len() as u64 * self.state.config.damaged_range_cost_bytes;
+            if bytes.is_ok_and(|bytes| bytes < listed_cost) {
                 lost.push(span);
             } else {
                 lost.extend(listed);

@@ -102,6 +102,7 @@ pub(crate) fn config(directory: &Path) -> EngineConfig {
     config.memory.write_buffer_bytes = 8 << 20;
     config.disk_free_bytes_min = Some(1 << 20);
     config.hints.file_bytes_max = 4 << 10;
+    config.damaged_range_cost_bytes = 1 << 10;
     config
 }
 

@@ -363,6 +363,20 @@ fn a_small_level0_file_costs_the_same_in_a_table_ten_times_as_large() {
 }
 
 #[test]
+fn many_lost_partitions_of_a_small_table_are_fetched_as_one_range() {
+    let dir = temp_dir();
+    let engine = compacted(&dir, 3_000);
+    small_file(&engine, 60);
+    let (_, files) = stop(engine);
+    let file = &files[0];
+    flip(file, file.size - 1);
+    let mut settings = config(dir.path());
+    settings.damaged_range_cost_bytes = EngineConfig::new(dir.path()).damaged_range_cost_bytes;
+    let (engine, _) = DiskEngine::open(settings, &[schema(1, 0)]).unwrap();
+    assert_eq!(locate(&engine, file).len(), 1);
+}
+
+#[test]
 fn a_token_list_that_is_cut_short_is_not_used() {
     let cut = |list: &Path| fs::write(list, &fs::read(list).unwrap()[..28]).unwrap();
     assert!(cost_of_small_file(1_500, 5, 100, cut) > 1_000);
