@@ -23,6 +23,8 @@ pub struct Change {
     pub slices: Vec<Slice>,
     /// Whether the Paxos state has changed.
     pub has_paxos_state: bool,
+    /// Whether slices were joined to save memory. A later page need not contain the rows that lay between them.
+    pub is_widened: bool,
 }
 
 /// All changes in the first part of a token range.
@@ -115,6 +117,7 @@ impl ChangeSet {
         let known = self.page.partitions.entry(partition).or_default();
         known.slices.extend(change.slices);
         known.has_paxos_state |= change.has_paxos_state;
+        known.is_widened |= change.is_widened;
         if self.bytes > self.bytes_max {
             self.shrink();
         }
@@ -175,6 +178,7 @@ impl Change {
 
     /// Closes half of the gaps between the slices. Few rows lie between bounds that have a long common prefix.
     fn join_nearest(&mut self) {
+        self.is_widened = true;
         let neighbours = self.slices.iter().zip(self.slices.iter().skip(1));
         let distances = neighbours.map(|(left, right)| {
             Reverse(
@@ -209,4 +213,31 @@ pub fn merge_slices(slices: &mut Vec<Slice>) {
         }
         overlaps
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the change of a partition with this many changed rows, after its page has joined those of other replicas.
+    fn change_of(rows: u32) -> Change {
+        let mut replica = ChangeSet::new(TokenRange::FULL);
+        let change = Change {
+            slices: (0..rows)
+                .map(|row| Slice::point(&row.to_be_bytes()))
+                .collect(),
+            ..Change::default()
+        };
+        replica.add((Token::new(1), Bytes::new()), change);
+        let mut all = ChangeSet::new(TokenRange::FULL);
+        all.add_page(replica.finish());
+        all.finish().partitions.into_values().next().unwrap()
+    }
+
+    #[test]
+    fn a_change_says_whether_its_slices_were_joined() {
+        let (few, many) = (change_of(1_000), change_of(20_000));
+        assert_eq!((few.slices.len(), few.is_widened), (1_000, false));
+        assert!(many.slices.len() < 20_000 && many.is_widened);
+    }
 }

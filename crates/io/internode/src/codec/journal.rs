@@ -107,6 +107,7 @@ fn page_to_proto(page: ChangePage) -> Page {
                 .flat_map(|slice| [slice.start.0, slice.end.0])
                 .collect(),
             has_paxos_state: change.has_paxos_state,
+            is_widened: change.is_widened,
         });
     Page {
         start: page.range.start(),
@@ -128,6 +129,7 @@ fn page_from_proto(page: Page) -> Result<ChangePage, Malformed> {
         let change = Change {
             slices: slices.collect::<Result<_, _>>()?,
             has_paxos_state: partition.has_paxos_state,
+            is_widened: partition.is_widened,
         };
         partitions.insert((Token::of_key(&partition.key), partition.key), change);
     }

@@ -124,6 +124,10 @@ impl<'j, W: World> RangeUpload<'j, W> {
                 return Ok(None);
             };
             for ((token, key), change) in &changes.partitions {
+                // The unchanged rows would lose the writes of the absent replica, and its return would not restore them.
+                if change.is_widened && !sources.are_all {
+                    return Ok(None);
+                }
                 patch.replace(*token, key, &change.slices);
                 budget.list(key, &change.slices);
             }
