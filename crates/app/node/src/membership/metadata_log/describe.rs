@@ -191,6 +191,7 @@ fn describe_backup(change: &BackupChange) -> String {
             message,
             ..
         } => match outcome {
+            JobOutcome::Succeeded if message.is_empty() => format!("job {job} succeeded"),
             JobOutcome::Succeeded => format!("job {job} succeeded: {message}"),
             JobOutcome::Failed => format!("job {job} failed: {message}"),
             JobOutcome::Cancelled => format!("cancelled job {job}"),

@@ -152,7 +152,7 @@ impl<W: World> Recovery<W> {
         tracing::info!(
             table = name_of(context, table),
             ranges = damaged.len(),
-            ring_percent = fraction * 100.0,
+            ring_percent = (fraction * 1e6).round() / 1e4,
             "discarding the damaged ranges of a table to fetch them again"
         );
         if damaged == [TokenRange::FULL] {
