@@ -15,6 +15,8 @@ use std::time::Duration;
 
 const ROW_BYTES: usize = 16 << 10;
 const SMALL_TABLE_ROWS: usize = 20;
+/// The pause after the load, which would otherwise still throttle the sources.
+const IDLE_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A change after which one node, the receiver, replicates every row. Nodes alternate between two datacenters.
@@ -129,6 +131,7 @@ impl Transfer {
         converge(cluster).await?;
         create_table(cluster, "SimpleStrategy", factor).await?;
         self.load(cluster).await?;
+        cluster.executor().sleep(IDLE_TIME).await;
         cluster.network().set_wide_area(2, self.wide_area);
         let requested_at = now(cluster);
         self.change.start(cluster).await?;

@@ -62,6 +62,7 @@ fn streaming_over_a_slow_link_fetches_no_page_twice() {
     );
 }
 
+#[expect(clippy::print_stdout, reason = "the test prints its figures")]
 fn measure(mut transfer: Transfer, round_trip: Duration) -> TransferReport {
     transfer.wide_area.round_trip = round_trip;
     let report = simulate(move || transfer.run());
@@ -72,6 +73,7 @@ fn measure(mut transfer: Transfer, round_trip: Duration) -> TransferReport {
 }
 
 /// Checks that the delay leaves 70% of the rate, with and without the waits before and after the movement.
+#[expect(clippy::print_stdout, reason = "the test prints its figures")]
 fn check_rate(transfer: Transfer) {
     let near = measure(transfer, Duration::ZERO);
     let far = measure(transfer, LINK.round_trip);
