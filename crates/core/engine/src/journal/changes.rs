@@ -224,7 +224,7 @@ mod tests {
         let mut replica = ChangeSet::new(TokenRange::FULL);
         let change = Change {
             slices: (0..rows)
-                .map(|row| Slice::point(&row.to_be_bytes()))
+                .map(|row| Slice::point(&hidden_clustering(&u128::from(row).to_be_bytes())))
                 .collect(),
             ..Change::default()
         };
