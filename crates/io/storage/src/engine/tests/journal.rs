@@ -234,7 +234,10 @@ fn a_scan_replaces_the_changes_only_if_they_touch_most_blocks() {
         let since = visit(&engine);
         let rows = rows.step_by(step);
         let writes = rows.map(|row| insert(1, &row.to_be_bytes(), 1, &[7; 20], 1));
-        block_on(engine.apply_many(writes.collect())).unwrap();
+        // All rows at once would overflow the commit log's queue.
+        for group in writes.collect::<Vec<_>>().chunks(1_000) {
+            block_on(engine.apply_many(group.to_vec())).unwrap();
+        }
         block_on(engine.flush(None)).unwrap();
         if compacts {
             block_on(engine.compact(table_id(1))).unwrap();
