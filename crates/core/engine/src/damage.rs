@@ -9,10 +9,19 @@ const FRACTION_MAX: f64 = 0.9;
 
 /// Returns a few sorted, disjoint ranges that contain all the `lost` ones.
 pub fn damaged_ranges(lost: impl IntoIterator<Item = TokenRange>) -> Vec<TokenRange> {
+    join(lost, RANGES_MAX)
+}
+
+/// Like [`damaged_ranges`], but never joins ranges that have tokens between them, unless they cover most of the ring.
+pub fn lost_ranges(lost: impl IntoIterator<Item = TokenRange>) -> Vec<TokenRange> {
+    join(lost, usize::MAX)
+}
+
+fn join(lost: impl IntoIterator<Item = TokenRange>, count_max: usize) -> Vec<TokenRange> {
     let mut ranges: Vec<TokenRange> = lost.into_iter().collect();
     ranges.sort_unstable_by_key(|range| range.start());
     let mut gap = 0;
-    while gap == 0 || ranges.len() > RANGES_MAX {
+    while gap == 0 || ranges.len() > count_max {
         ranges.dedup_by(|next, range| {
             let is_near = next.start() <= range.end().value().saturating_add(gap);
             let joined =
@@ -51,6 +60,7 @@ mod tests {
         let many = (0..3_000)
             .map(|n| range(n * 10, n * 10 + 1))
             .chain([range(50_000, 50_001)]);
+        assert_eq!(lost_ranges(many.clone()).len(), 3_001);
         assert_eq!(
             damaged_ranges(many),
             [range(0, 29_991), range(50_000, 50_001)]

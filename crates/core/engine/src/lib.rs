@@ -14,7 +14,7 @@ mod log_tail;
 mod read_origin;
 mod snapshots;
 
-pub use damage::{damaged_ranges, equal_parts};
+pub use damage::{damaged_ranges, equal_parts, lost_ranges};
 pub use error::EngineError;
 pub use garbage::{
     Deletions, FileGarbage, GarbageSummary, Samples, Shadowed, SummaryBuilder, extend_span,
@@ -93,8 +93,9 @@ pub trait Engine: Send + Sync + 'static {
         std::future::ready(Ok(vec![TokenRange::FULL]))
     }
 
-    /// Durably removes all rows in these ranges, and the corrupt files whose damage has been confined to them. If a file
-    /// cannot be removed, [`Engine::confine_damage`] returns the whole ring from then on.
+    /// Durably removes the corrupt files whose damage has been confined to these ranges, and every partition that their
+    /// unreadable parts may have held. Other rows in the ranges may remain. If a file cannot be removed,
+    /// [`Engine::confine_damage`] returns the whole ring from then on.
     fn discard_damage(
         &self,
         table: TableId,

@@ -64,6 +64,16 @@ pub(crate) fn clear(
     table: &Table,
     ranges: &[TokenRange],
 ) -> Result<(), EngineError> {
+    clear_within(context, table, ranges, ranges)
+}
+
+/// Like [`clear`], but deletes only these `parts` of the ranges, which may be very many.
+pub(crate) fn clear_within(
+    context: &WriterContext<'_>,
+    table: &Table,
+    ranges: &[TokenRange],
+    parts: &[TokenRange],
+) -> Result<(), EngineError> {
     let db = &context.state.db;
     let Some(family) = table.handle(db).filter(|_| !table.is_dropped()) else {
         return Err(EngineError::UnknownTable(table.id));
@@ -71,7 +81,7 @@ pub(crate) fn clear(
     let mut batch = WriteBatch::default();
     // A range deletion would keep ingested files out of the bottom level.
     let is_blank = context.state.is_blank(table);
-    for range in ranges.iter().filter(|_| !is_blank) {
+    for range in parts.iter().filter(|_| !is_blank) {
         let (lower, upper) = token_bounds(*range);
         batch.delete_range_cf(&family, &lower[..], upper.as_deref().unwrap_or(&KEYS_END));
     }

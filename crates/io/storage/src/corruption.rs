@@ -77,10 +77,12 @@ pub(crate) fn confine(
         // The salvage of one file can reveal another.
         isolate(state);
         let files = table.damage.files().clone();
-        let lost = damaged_ranges(files.values().flatten().flat_map(Salvaged::lost_tokens));
         let next = files.iter().find(|(_, salvaged)| salvaged.is_none());
-        let Some((name, _)) = next.filter(|_| lost != [TokenRange::FULL]) else {
-            return Ok(lost);
+        let Some((name, _)) = next.filter(|_| !table.damage.is_total()) else {
+            let salvaged = files.values().flatten();
+            return Ok(damaged_ranges(
+                salvaged.flat_map(Salvaged::tokens_to_repair),
+            ));
         };
         let salvaged = salvage::salvage(state, writer, table, name);
         state.health.check_running()?;

@@ -1,5 +1,6 @@
 //! The corrupt files of one table, and the keys that are lost with each.
 
+use quorate_engine::lost_ranges;
 use quorate_types::sync::lock;
 use quorate_types::{Token, TokenRange};
 use std::collections::BTreeMap;
@@ -19,18 +20,26 @@ pub(crate) struct Damage {
 }
 
 /// A corrupt file whose readable keys have been written again.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Salvaged {
     /// The file, and the files that can only be removed together with it.
     pub(crate) files: Vec<String>,
     /// The keys that were not written again.
     pub(crate) lost: Vec<Span>,
+    /// Spans that contain all of `lost`, and are cheaper to repair than its many single tokens.
+    pub(crate) to_repair: Vec<Span>,
 }
 
 impl Damage {
     /// Locks the files by name. The value is `None` until the file has been salvaged.
     pub(crate) fn files(&self) -> MutexGuard<'_, BTreeMap<String, Option<Salvaged>>> {
         lock(&self.files)
+    }
+
+    /// Returns whether the salvaged files have lost so much that the whole table is discarded.
+    pub(crate) fn is_total(&self) -> bool {
+        let files = self.files().clone();
+        lost_ranges(files.values().flatten().flat_map(Salvaged::lost_tokens)) == [TokenRange::FULL]
     }
 
     /// Records the state of a file, unless the table was emptied meanwhile.
@@ -47,23 +56,32 @@ impl Salvaged {
         Self {
             files: Vec::new(),
             lost: vec![0..=u64::MAX],
+            to_repair: vec![0..=u64::MAX],
         }
     }
 
     pub(crate) fn lost_tokens(&self) -> impl Iterator<Item = TokenRange> {
-        let token = |prefix: u64| Token::from_sorted_bytes(prefix.to_be_bytes());
-        let rows = self.lost.iter().filter(|span| *span.end() > 0);
-        rows.filter_map(move |span| {
-            TokenRange::new(
-                token((*span.start()).max(1)).value() - 1,
-                token(*span.end()),
-            )
-        })
+        tokens_of(&self.lost)
+    }
+
+    pub(crate) fn tokens_to_repair(&self) -> impl Iterator<Item = TokenRange> {
+        tokens_of(&self.to_repair)
     }
 
     pub(crate) fn has_lost_index_entries(&self) -> bool {
         self.lost.iter().any(|span| span.contains(&0))
     }
+}
+
+fn tokens_of(spans: &[Span]) -> impl Iterator<Item = TokenRange> {
+    let token = |prefix: u64| Token::from_sorted_bytes(prefix.to_be_bytes());
+    let rows = spans.iter().filter(|span| *span.end() > 0);
+    rows.filter_map(move |span| {
+        TokenRange::new(
+            token((*span.start()).max(1)).value() - 1,
+            token(*span.end()),
+        )
+    })
 }
 
 /// Returns the number that stands for a key in a [`Span`]. The only shorter keys precede the index entries.

@@ -5,15 +5,15 @@
 //! * **DM1** A corrupt file is removed only when every key that it may hold or hide has a newer put or deletion in
 //!   another file. Its removal therefore uncovers no older row, and a crash before it changes nothing.
 
-use super::{SPACE_WAIT_MAX, family_of, files_of, quarantine, update_pause};
+use super::{SPACE_WAIT_MAX, discard, family_of, files_of, quarantine, update_pause};
 use crate::apply::{ApplySink, run_on_writer};
-use crate::clear::clear;
+use crate::clear::clear_within;
 use crate::damage::Salvaged;
 use crate::state::State;
 use crate::table::Table;
 use crate::{error, file_removal, index, replay_floors};
 use quorate_commitlog::LogWriter;
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, lost_ranges};
 use quorate_types::TokenRange;
 use rocksdb::{CompactionOptions, ErrorKind};
 use std::sync::Arc;
@@ -34,6 +34,10 @@ pub(crate) fn excise(
     table: &Arc<Table>,
     ranges: Vec<TokenRange>,
 ) -> Result<(), EngineError> {
+    if ranges == [TokenRange::FULL] && table.damage.is_total() {
+        let table = Arc::clone(table);
+        return run_on_writer(state, writer, move |context| discard(context, &table));
+    }
     let files = cover(state, writer, table, ranges)?;
     outlast_reads(state)?;
     for (name, salvaged) in &files {
@@ -50,7 +54,8 @@ pub(crate) fn excise(
     Ok(())
 }
 
-/// Durably deletes the ranges, and returns the files that are now redundant (**DM1**).
+/// Durably deletes the lost keys of the files that lose none outside the sorted `ranges`, and returns those files, which
+/// are now redundant (**DM1**). The other rows of the ranges stay, because they may have no other copy.
 pub(crate) fn cover(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -59,8 +64,8 @@ pub(crate) fn cover(
 ) -> Result<Vec<(String, Salvaged)>, EngineError> {
     let is_covered = |lost: TokenRange| {
         ranges
-            .iter()
-            .any(|range| range.intersection(lost) == Some(lost))
+            .get(ranges.partition_point(|range| range.end() < lost.end()))
+            .is_some_and(|range| range.intersection(lost) == Some(lost))
     };
     let known = table.damage.files().clone();
     let files: Vec<(String, Salvaged)> = known
@@ -72,6 +77,7 @@ pub(crate) fn cover(
         return Ok(files);
     }
     let drops_indexes = files.iter().any(|(_, file)| file.has_lost_index_entries());
+    let lost = lost_ranges(files.iter().flat_map(|(_, file)| file.lost_tokens()));
     let cleared = Arc::clone(table);
     run_on_writer(state, writer, move |context| {
         if drops_indexes {
@@ -82,7 +88,7 @@ pub(crate) fn cover(
             watch.note_all(cleared.id);
         }
         // This also stores the log position, whose only copy may be in a corrupt file.
-        clear(context, &cleared, &ranges)
+        clear_within(context, &cleared, &ranges, &lost)
     })?;
     replay_floors::flush_and_raise(state, writer, table)?;
     Ok(files)

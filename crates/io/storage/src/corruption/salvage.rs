@@ -56,16 +56,13 @@ pub(super) fn salvage(
         })
         .find(|group| group.iter().any(|file| file.name == name))
         .unwrap_or_default();
-    let mut lost = Vec::new();
+    let mut salvaged = Salvaged::default();
     for file in group {
         job.salvage_file(file)?;
-        lost.extend(job.take_lost(file));
+        job.record(file, &mut salvaged);
     }
     state.flush(table)?;
-    Ok(Salvaged {
-        files: group.iter().map(|file| file.name.clone()).collect(),
-        lost,
-    })
+    Ok(salvaged)
 }
 
 struct Salvage<'a> {
@@ -123,27 +120,29 @@ impl Salvage<'_> {
         self.copy(from, &end)
     }
 
-    /// Takes the lost spans of a file. Where the table is much denser than the file, only the file's tokens are lost.
-    fn take_lost(&mut self, file: &LiveFile) -> Vec<Span> {
+    /// Moves the lost spans of a file to `salvaged`. If the file has a token list, only the listed tokens are lost.
+    fn record(&mut self, file: &LiveFile, salvaged: &mut Salvaged) {
+        salvaged.files.push(file.name.clone());
         let spans = mem::take(&mut self.lost);
         let path = self.state.config.rocksdb_directory().join(&file.name);
         let last = file.end_key.as_deref().map_or(0, prefix_of);
         let Some(prefixes) = token_list::read(&path, file.size as u64, last) else {
-            return spans;
+            salvaged.to_repair.extend_from_slice(&spans);
+            salvaged.lost.extend(spans);
+            return;
         };
-        let mut lost = Vec::new();
         for span in spans {
             let listed = prefixes.iter().filter(|prefix| span.contains(*prefix));
             let listed: Vec<Span> = listed.map(|prefix| *prefix..=*prefix).collect();
             let bytes = self.table_bytes(&span.start().to_be_bytes(), &span.end().to_be_bytes());
             let listed_cost = listed.len() as u64 * self.state.config.damaged_range_cost_bytes;
             if bytes.is_ok_and(|bytes| bytes < listed_cost) {
-                lost.push(span);
+                salvaged.to_repair.push(span);
             } else {
-                lost.extend(listed);
+                salvaged.to_repair.extend_from_slice(&listed);
             }
+            salvaged.lost.extend(listed);
         }
-        lost
     }
 
     /// Estimates the size of the table's files between two keys.

@@ -7,7 +7,7 @@ use crate::corruption::{confine, excision, isolate};
 use crate::index::ROWS_START;
 use quorate_random::Random;
 use rocksdb::{Direction, IteratorMode, LiveFile, ReadOptions};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileExt;
 
 /// Three blocks of rows from [`fill`].
@@ -90,16 +90,18 @@ fn locate(engine: &DiskEngine, file: &LiveFile) -> Vec<TokenRange> {
     confine(state, &engine.inner.writer, &table_of(engine)).unwrap()
 }
 
-/// Discards the ranges, checks that all other entries are unchanged, and returns the number of lost entries.
+/// Discards the damage, checks that only whole partitions within the ranges are gone and that nothing else has changed,
+/// and returns the number of lost entries.
 fn discard(engine: &DiskEngine, lost: &[TokenRange], before: &Pairs) -> usize {
     block_on(engine.discard_damage(table_id(1), lost.to_vec())).unwrap();
     engine.inner.state.db.verify_checksum().unwrap();
+    let found = pairs(engine);
+    let kept: BTreeSet<&[u8]> = found.keys().map(|key| &key[..8]).collect();
     let mut expected = before.clone();
     expected.retain(|key, _| {
         let token = Token::from_sorted_bytes(*key.first_chunk().unwrap());
-        !lost.iter().any(|range| range.contains(token))
+        kept.contains(&key[..8]) || !lost.iter().any(|range| range.contains(token))
     });
-    let found = pairs(engine);
     assert!(
         found == expected,
         "{} entries instead of {}",
@@ -326,15 +328,15 @@ fn small_file(engine: &DiskEngine, keys: u32) {
     }
 }
 
-/// Flips a bit at a fraction of a small level 0 file's size, and returns the number of entries that this costs.
-fn cost_of_small_file(rows: u32, keys: u32, permille: usize, spoil_list: impl Fn(&Path)) -> usize {
+/// Flips a bit in a small level 0 file, at most in its last byte, and returns the number of entries that this costs.
+fn cost_of_small_file(rows: u32, keys: u32, offset: usize, spoil_list: impl Fn(&Path)) -> usize {
     let dir = temp_dir();
     let engine = compacted(&dir, rows);
     small_file(&engine, keys);
     let (before, files) = stop(engine);
     let file = &files[0];
     assert_eq!(file.level, 0);
-    flip(file, (file.size - 1) * permille / 1_000);
+    flip(file, offset.min(file.size - 1));
     let list = Path::new(&file.directory)
         .join(&file.name[1..])
         .with_extension("tokens");
@@ -351,10 +353,11 @@ fn cost_of_small_file(rows: u32, keys: u32, permille: usize, spoil_list: impl Fn
 
 #[test]
 fn a_small_level0_file_costs_the_same_in_a_table_ten_times_as_large() {
-    // The only block, one of several, and the footer.
-    for (keys, permille) in [(5, 100), (60, 500), (5, 1_000)] {
-        let lost = [1_500, 15_000].map(|rows| cost_of_small_file(rows, keys, permille, |_| {}));
-        println!("{keys} keys, at {permille}: lost {lost:?}");
+    // The only block, the middle of the second, and the footer. The search for a block's end takes steps that depend on
+    // the file's size, so the end of the third block is not always overshot by the same number of keys.
+    for (keys, offset) in [(5, 500), (60, 12_000), (5, usize::MAX)] {
+        let lost = [1_500, 15_000].map(|rows| cost_of_small_file(rows, keys, offset, |_| {}));
+        println!("{keys} keys, at {offset}: lost {lost:?}");
         assert!(
             lost[0] == lost[1] && (1..=4 * keys as usize).contains(&lost[0]),
             "{lost:?}"
@@ -363,23 +366,42 @@ fn a_small_level0_file_costs_the_same_in_a_table_ten_times_as_large() {
 }
 
 #[test]
-fn many_lost_partitions_of_a_small_table_are_fetched_as_one_range() {
+fn many_lost_partitions_of_a_small_table_are_fetched_as_one_range_whose_other_rows_stay() {
     let dir = temp_dir();
     let engine = compacted(&dir, 3_000);
     small_file(&engine, 60);
-    let (_, files) = stop(engine);
+    let (before, files) = stop(engine);
     let file = &files[0];
     flip(file, file.size - 1);
     let mut settings = config(dir.path());
     settings.damaged_range_cost_bytes = EngineConfig::new(dir.path()).damaged_range_cost_bytes;
     let (engine, _) = DiskEngine::open(settings, &[schema(1, 0)]).unwrap();
-    assert_eq!(locate(&engine, file).len(), 1);
+    let damaged = locate(&engine, file);
+    assert_eq!(damaged, [TokenRange::FULL]);
+    assert_eq!(discard(&engine, &damaged, &before), 4 * 60);
+    assert_eq!(engine.corrupt_tables(), []);
+}
+
+#[test]
+fn rows_between_thousands_of_lost_partitions_stay() {
+    let dir = temp_dir();
+    let engine = compacted(&dir, 2_000);
+    fill(&engine, 10_000..13_000, 2);
+    let (before, files) = stop(engine);
+    let file = &files[0];
+    flip(file, file.size - 1);
+    let mut settings = config(dir.path());
+    settings.damaged_range_cost_bytes = 0;
+    let (engine, _) = DiskEngine::open(settings, &[schema(1, 0)]).unwrap();
+    let damaged = locate(&engine, file);
+    assert!((1_000..=2_048).contains(&damaged.len()));
+    assert_eq!(discard(&engine, &damaged, &before), 3_000);
 }
 
 #[test]
 fn a_token_list_that_is_cut_short_is_not_used() {
     let cut = |list: &Path| fs::write(list, &fs::read(list).unwrap()[..28]).unwrap();
-    assert!(cost_of_small_file(1_500, 5, 100, cut) > 1_000);
+    assert!(cost_of_small_file(1_500, 5, 500, cut) > 1_000);
 }
 
 /// Crashes an engine, and corrupts the block that holds the log position of table 1. Returns the entries and the file.
