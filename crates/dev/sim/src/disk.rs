@@ -34,6 +34,8 @@ pub struct Disk {
     pub(crate) has_lost_log: bool,
     /// The unreadable range of each table that has a corrupt file.
     pub(crate) corrupt: BTreeMap<TableId, TokenRange>,
+    /// Whether the node has yet to read a corrupt block.
+    pub(crate) is_corruption_latent: bool,
     /// Whether a corrupt file costs its whole table, although most of that is readable.
     pub(crate) loses_whole_tables: bool,
     exports: exports::Exports,
@@ -76,15 +78,22 @@ impl Disk {
     }
 
     /// Fails as RocksDB does if a range touches a corrupt block.
-    pub(crate) fn check_readable(&self, id: TableId, range: TokenRange) -> Result<(), EngineError> {
+    pub(crate) fn check_readable(
+        &mut self,
+        id: TableId,
+        range: TokenRange,
+    ) -> Result<(), EngineError> {
         match self
             .corrupt
             .get(&id)
             .and_then(|corrupt| corrupt.intersection(range))
         {
-            Some(_) => Err(EngineError::Io(
-                "Corruption: block checksum mismatch".to_owned(),
-            )),
+            Some(_) => {
+                self.is_corruption_latent = false;
+                Err(EngineError::Io(
+                    "Corruption: block checksum mismatch".to_owned(),
+                ))
+            }
             None => Ok(()),
         }
     }

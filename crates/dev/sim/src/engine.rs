@@ -262,7 +262,7 @@ impl SimEngine {
         let mut state = lock(&self.0.state);
         let counters = state.counters.entry(command.table).or_default();
         counters.reads += 1;
-        let disk = lock(&self.0.disk);
+        let mut disk = lock(&self.0.disk);
         disk.check_readable(command.table, command.target.tokens())?;
         let tables = state.unsynced_view.as_ref().unwrap_or(&disk.tables);
         let table = tables
@@ -372,9 +372,10 @@ impl Engine for SimEngine {
     }
 
     fn corrupt_tables(&self) -> Vec<TableId> {
-        let is_reported = self.0.injected != Some(InjectedBug::HideCorruptFile);
-        lock(&self.0.disk)
-            .corrupt
+        let disk = lock(&self.0.disk);
+        let is_reported =
+            self.0.injected != Some(InjectedBug::HideCorruptFile) && !disk.is_corruption_latent;
+        disk.corrupt
             .keys()
             .copied()
             .filter(|_| is_reported)

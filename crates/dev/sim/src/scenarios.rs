@@ -99,6 +99,8 @@ pub enum Scenario {
     JoinBesideFullDisk,
     /// Any number of nodes have corrupt files, in the same or different tables, with a crash or a lost commit log.
     CorruptFiles,
+    /// Both replicas that have some quorum writes cannot read them, and only one of them knows.
+    SourceIsCorrupt,
     /// Any number of nodes lose their commit log in a power failure, and another never returns.
     PowerFailure,
     /// A replica of a view is down for longer than the view's gc_grace.
@@ -284,6 +286,7 @@ impl Scenario {
             Self::SessionsOutlastRestarts => runner.sessions_outlast_restarts().await,
             Self::JoinBesideStalledDisk => runner.join_beside_stalled_disk().await,
             Self::CorruptFiles => runner.corrupt_files().await,
+            Self::SourceIsCorrupt => runner.source_is_corrupt().await,
             Self::PowerFailure => runner.power_failure().await,
             Self::ViewReplicaIsAway => runner.view_replica_is_away().await,
             Self::DatacenterReturns => runner.datacenter_returns().await,

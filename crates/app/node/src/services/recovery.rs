@@ -4,10 +4,11 @@
 //!
 //! * **RC1** The fence is lifted only after every range in doubt has been compared with enough replicas to find each write
 //!   that a quorum acknowledged.
-//! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared, and only the
-//!   writes that the repair cannot have seen are kept. Other rows may have been deleted by tombstones that no longer exist.
-//! * **RC3** The damaged ranges of a table are discarded only while healthy replicas can restore the table, or after all
-//!   other replicas have taken over their rows (`handover.rs`).
+//! * **RC2** After a loss of writes, a range whose repair watermark has advanced elsewhere is emptied before it is compared,
+//!   and only the writes that the repair cannot have seen are kept. Other rows may have been deleted by tombstones that
+//!   no longer exist.
+//! * **RC3** The damaged ranges of a table are discarded only after enough healthy replicas have read them
+//!   (`source_check.rs`), or after all other replicas have taken over their rows (`handover.rs`).
 //! * **RC4** A node waits for a fenced peer only in a range that the peer has yet to repair, and every node empties its
 //!   own copy before it waits. Recoveries therefore cannot wait for each other in a cycle.
 //! * **RC5** The stored fence covers a damaged range before any of its rows is discarded.
@@ -15,6 +16,7 @@
 mod error;
 mod handover;
 mod rebuild;
+mod source_check;
 mod sources;
 mod watermark;
 

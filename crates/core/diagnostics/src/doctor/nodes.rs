@@ -75,7 +75,7 @@ fn conditions(node: &NodeReport, findings: &mut Findings) {
     }
     if has_condition(node, "corrupt_file") {
         let message = "A table file is corrupt, and the table has not been rebuilt yet.";
-        let advice = "The node's log names the table. Start its other replicas, or restore it from a backup. To read the log:";
+        let advice = "The node rebuilds the table from its other replicas, so start any that are down. If it has none, restore it from a backup. The log names the table and what the rebuild waits for:";
         findings
             .critical("corrupt_file", &node.address, message)
             .fix(advice, SHOW_LOG);

@@ -83,6 +83,41 @@ impl ScenarioRunner {
         Ok(missing)
     }
 
+    /// Returns the number of rows that quorum reads miss before the operator has accepted their loss.
+    pub(super) async fn source_is_corrupt(&self) -> Result<usize, String> {
+        let first = self.0.plan().seed as usize % NODES;
+        let [second, stale] = [1, 2].map(|step| (first + step) % NODES);
+        self.create_cluster(3).await?;
+        self.0.crash(stale);
+        self.sleep(MOMENT).await;
+        self.query_each_key(first, INSERT, Quorum).await?;
+        let disk = self.0.disk(second).ok_or("the node has no disk")?;
+        lock(&disk).is_corruption_latent = true;
+        for node in [first, second] {
+            self.0.corrupt_table(node, 0, TokenRange::FULL);
+        }
+        self.0.start(stale, false);
+        self.sleep(CLIENT_TIMEOUT).await;
+        let mut missing = 0;
+        for key in 0..ROWS {
+            let select = SELECT.replace('?', &key.to_string());
+            missing += usize::from(self.query(stale, select, Quorum).await == Ok(0));
+        }
+        for node in (0..NODES).filter_map(|node| self.0.node(node)) {
+            node.accept_data_loss(&BTreeSet::new(), true)
+                .map_err(|error| error.to_string())?;
+        }
+        until(
+            &self.0,
+            4 * CLIENT_TIMEOUT,
+            "the table is not rebuilt",
+            check_converged,
+        )
+        .await?;
+        self.query_each_key(stale, SELECT, All).await?;
+        Ok(missing)
+    }
+
     /// Crashes a node when one of the `corrupt` nodes has just emptied its table, and reads through the others.
     async fn crash_during_rebuild(
         &self,

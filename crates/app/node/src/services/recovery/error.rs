@@ -21,6 +21,9 @@ pub(super) enum RecoveryError {
         "several replicas cannot read the same rows, and no other is known to have all of them; to give up the writes that only they have, run `quorate admin accept-data-loss --corrupt-rows`"
     )]
     SharedCorruption,
+    /// A replica that seemed healthy cannot read the damaged ranges (**RC3**).
+    #[error("another replica has just found a corrupt file in the same ranges")]
+    SourceCorrupt,
     /// The other replicas cannot take over the rows of a corrupt table (**RC3**).
     #[error("another replica is down, full or rebuilding the table")]
     NoRecipients,

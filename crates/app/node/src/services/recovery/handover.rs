@@ -30,25 +30,39 @@ impl<W: World> Recovery<W> {
         })
     }
 
-    /// Succeeds once the other replicas can restore the damaged ranges of a table.
+    /// Succeeds once the other replicas can restore the damaged ranges of a table, which must be fenced.
     pub(super) async fn prepare_discard(
         &self,
         table: TableId,
         damaged: &[TokenRange],
     ) -> Result<(), RecoveryError> {
         if self.can_rebuild(table) {
-            return Ok(());
+            self.check_sources(table, damaged).await
+        } else {
+            self.hand_over(table, damaged).await
         }
+    }
+
+    /// Gives the other replicas the readable rows of the damaged ranges, and checks that they have the rest.
+    pub(super) async fn hand_over(
+        &self,
+        table: TableId,
+        damaged: &[TokenRange],
+    ) -> Result<(), RecoveryError> {
         if !self.can_hand_over(table) {
             return Err(RecoveryError::NoRecipients);
         }
         for range in damaged {
-            self.hand_over(table, *range).await?;
+            self.hand_over_range(table, *range).await?;
         }
         Ok(())
     }
 
-    async fn hand_over(&self, table: TableId, damaged: TokenRange) -> Result<(), RecoveryError> {
+    async fn hand_over_range(
+        &self,
+        table: TableId,
+        damaged: TokenRange,
+    ) -> Result<(), RecoveryError> {
         let service = &self.service;
         let mut left = Some(damaged);
         while let Some(rest) = left {
@@ -118,6 +132,7 @@ impl<W: World> Recovery<W> {
         if has_other_copies
             || unreadable == 2
                 && !is_readable_here
+                && !others.is_empty()
                 && self.is_any_current(&others, session.table).await
         {
             Ok(())
@@ -164,7 +179,8 @@ pub(super) async fn send_readable_parts<W: World>(
     Ok(())
 }
 
-async fn can_read<W: World>(
+/// Returns whether a replica reads a whole part without finding corruption.
+pub(super) async fn can_read<W: World>(
     session: &RepairSession<'_, W>,
     host: HostId,
     part: TokenRange,

@@ -17,19 +17,28 @@ const POSTPONE_FACTOR: u32 = 4;
 /// The size of a part of a range that is worth a session of its own.
 const PART_BYTES_MIN: f64 = 2e6;
 
+/// The pause after a failed rebuild. It ends early if the other replicas become able or unable to restore the table.
+pub(super) struct Postponement {
+    until: Monotonic,
+    could_rebuild: bool,
+}
+
 impl<W: World> Recovery<W> {
-    /// Rebuilds the corrupt tables that can be rebuilt now. `postponed` has the earliest time for another attempt.
+    /// Rebuilds the corrupt tables that can be rebuilt now.
     pub(super) async fn rebuild_corrupt_tables(
         &mut self,
-        postponed: &mut BTreeMap<TableId, Monotonic>,
+        postponed: &mut BTreeMap<TableId, Postponement>,
     ) {
         let service = self.service.clone();
-        postponed.retain(|table, until| {
-            *until > service.context.now() && !service.context.fence.accepts_loss_in(*table)
+        postponed.retain(|table, pause| {
+            pause.until > service.context.now()
+                && pause.could_rebuild == self.can_rebuild(*table)
+                && (pause.could_rebuild || !service.context.fence.accepts_loss_in(*table))
         });
         for table in service.context.engine().corrupt_tables() {
-            let is_due = self.can_rebuild(table)
-                || !postponed.contains_key(&table) && self.can_hand_over(table);
+            let could_rebuild = self.can_rebuild(table);
+            let is_due =
+                !postponed.contains_key(&table) && (could_rebuild || self.can_hand_over(table));
             let started_at = service.context.now();
             if is_due
                 && service.context.fence.cause().is_none()
@@ -43,7 +52,14 @@ impl<W: World> Recovery<W> {
                     ),
                 );
                 let pause = service.context.now().since(started_at) * POSTPONE_FACTOR;
-                postponed.insert(table, service.context.now().after(pause.max(RETRY_PAUSE)));
+                let until = service.context.now().after(pause.max(RETRY_PAUSE));
+                postponed.insert(
+                    table,
+                    Postponement {
+                        until,
+                        could_rebuild,
+                    },
+                );
             }
         }
         service
@@ -78,7 +94,9 @@ impl<W: World> Recovery<W> {
             }
         }
         // This check precedes the fence too, so that a rebuild that has to wait does not keep taking the replica away.
-        self.prepare_discard(table, &damaged).await?;
+        if !self.can_rebuild(table) {
+            self.hand_over(table, &damaged).await?;
+        }
         if !context.engine().corrupt_tables().contains(&table) {
             // The table was truncated or dropped meanwhile.
             return Ok(());
@@ -155,15 +173,12 @@ impl<W: World> Recovery<W> {
             ring_percent = (fraction * 1e6).round() / 1e4,
             "discarding the damaged ranges of a table to fetch them again"
         );
-        if damaged == [TokenRange::FULL] {
-            return Ok(context.engine().discard(table).await?);
-        }
         Ok(context.engine().discard_damage(table, damaged).await?)
     }
 
     /// Splits the damaged ranges at the ring's tokens, and large parts further, so that several are fetched at once.
     /// The parts of other nodes are included, because this node may gain them before they are discarded.
-    fn parts_to_fetch(&self, table: TableId, damaged: &[TokenRange]) -> Vec<TokenRange> {
+    pub(super) fn parts_to_fetch(&self, table: TableId, damaged: &[TokenRange]) -> Vec<TokenRange> {
         let context = &self.service.context;
         let owned = self.ranges_of(table);
         let share: f64 = owned.iter().map(|range| range.fraction()).sum();

@@ -436,3 +436,33 @@ fn restarted_node_remembers_that_recovery_has_deleted_rows() {
         assert_eq!(fence.cause().unwrap().0.description(), "restored");
     });
 }
+
+#[test]
+fn rebuild_keeps_the_only_copy_of_an_old_row_in_a_repaired_range() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, 0).id;
+        let insert = "INSERT INTO ks.t (k, v) VALUES (7, 1) USING TIMESTAMP 1";
+        cluster
+            .execute(1, insert, ConsistencyLevel::All)
+            .await
+            .unwrap();
+        let row = TokenRange::only(Token::of_key(&7_i32.to_be_bytes()));
+        for number in [2, 3] {
+            cluster
+                .node(number)
+                .engine()
+                .clear(table, vec![row])
+                .await
+                .unwrap();
+            set_watermark(cluster, number, row).await.unwrap();
+        }
+        let cause = Cause::Table(table, "corrupt".to_owned());
+        cluster.node(1).context().fence.raise(cause);
+        fence(cluster, &[]);
+        recover(cluster, 1).await;
+        assert_eq!(
+            [1, 2, 3].map(|number| cluster.node(number).engine().count(table)),
+            [1; 3]
+        );
+    });
+}

@@ -2,6 +2,7 @@
 
 use super::error::RecoveryError;
 use crate::World;
+use crate::context::fence::Cause;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::repair::session::RepairSession;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -63,7 +64,11 @@ pub(super) async fn adopt<W: World>(
             continue;
         }
         if host == comparer.context.me() {
-            if !is_discarded(session, range).await {
+            // A node that only has a corrupt file has missed no repair. The rows that it kept may have no other copy.
+            if !matches!(
+                comparer.context.fence.cause(),
+                Some((Cause::Table(..) | Cause::Rebuild(_), _))
+            ) {
                 clear(session, range, keeper, newest).await?;
             }
             set_watermark(session, range, newest).await?;
@@ -167,23 +172,6 @@ fn written_within(
     }))
 }
 
-/// Returns whether a rebuild has left a range empty. Clearing each of its many ranges again would flush the table.
-async fn is_discarded<W: World>(session: &RepairSession<'_, W>, range: TokenRange) -> bool {
-    let (replica, fence) = (session.comparer.replica(), &session.comparer.context.fence);
-    if fence.table() != Some(session.table) || !fence.has_emptied(session.table) {
-        return false;
-    }
-    for target in [ReadTarget::Copy(range), ReadTarget::PaxosStates(range)] {
-        let page = replica
-            .read_for(ReadOrigin::Node, session.command(target))
-            .await;
-        if !page.is_ok_and(|page| page.partitions.is_empty() && page.stopped_at.is_none()) {
-            return false;
-        }
-    }
-    true
-}
-
 /// Empties a range, after sending its recent writes to `keeper`.
 async fn clear<W: World>(
     session: &RepairSession<'_, W>,
@@ -203,7 +191,7 @@ async fn clear<W: World>(
     Ok(session.comparer.replica().clear(ranges).await?)
 }
 
-/// Gives an emptied range the watermark of another replica.
+/// Gives an emptied or damaged range the watermark of another replica.
 async fn set_watermark<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
