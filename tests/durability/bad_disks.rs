@@ -211,16 +211,17 @@ fn two_nodes_rebuild_the_same_block() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
-    with_cluster(setup(), async |cluster| {
+    with_cluster(setup().with_proxy(2), async |cluster| {
         fill(cluster, "orders", 1).await?;
         fill(cluster, "logs", 50).await?;
         corrupt_largest_file(cluster, 3).await?;
         touch(cluster, "logs").await;
         until_logged(cluster, 3, "is fenced").await?;
-        // A paused source still counts as up, so the rebuild begins but cannot end.
-        cluster.pause(2)?;
+        // The refill takes several round trips to this source, which is killed during the first.
+        cluster.delay(2, Duration::from_secs(1))?;
         until_logged(cluster, 3, "quarantined").await?;
         cluster.kill(2)?;
+        cluster.delay(2, Duration::ZERO)?;
         expect_rows(cluster, 1, "orders", Quorum).await?;
         cluster.kill(3)?;
         cluster.start(3)?;
@@ -239,6 +240,21 @@ fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
         }
         cluster.start(2)?;
         expect_rows(cluster, 3, "logs", All).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn repair_fails_while_a_range_cannot_be_read() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        fill(cluster, "logs", 50).await?;
+        // Without this replica, the corrupt table cannot be rebuilt.
+        cluster.stop(2).await?;
+        corrupt_largest_file(cluster, 3).await?;
+        fails_with(
+            cluster.admin(1, &["repair", "shop"]).await,
+            "could not be repaired",
+        )
     })
 }
 

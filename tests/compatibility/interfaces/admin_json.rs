@@ -77,9 +77,10 @@ async fn run(address: &str, verb: &str) -> anyhow::Result<String> {
         .args(arguments.split(' '))
         .output()
         .await?;
-    // `verify` exits with 3 if the mock's responses describe a cluster that fails verification.
+    // `verify` and `repair` exit with 3 if the mock's responses describe a failure.
     ensure!(
-        output.status.success() || (verb == "verify" && output.status.code() == Some(3)),
+        output.status.success()
+            || (matches!(verb, "verify" | "repair") && output.status.code() == Some(3)),
         "`admin {verb}` failed: {}",
         String::from_utf8_lossy(&output.stderr)
     );

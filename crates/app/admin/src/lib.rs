@@ -86,6 +86,9 @@ use std::pin::Pin;
 use std::process::ExitCode;
 use uuid::Uuid;
 
+/// The exit code of `repair` if a range has failed.
+const NOT_REPAIRED: u8 = 3;
+
 /// The exit code when the node rejects a command.
 const REFUSED: u8 = 2;
 
@@ -522,5 +525,8 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
         Output::Text => text::of(&report),
         Output::Json => serde_json::to_string(&report)?,
     })?;
-    Ok(ExitCode::SUCCESS)
+    Ok(match report {
+        report::Report::Repaired { failed: 1.., .. } => ExitCode::from(NOT_REPAIRED),
+        _ => ExitCode::SUCCESS,
+    })
 }

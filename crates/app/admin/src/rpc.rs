@@ -222,7 +222,8 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
             last_printed = Instant::now();
             terminal::note(&format!(
                 "{} of {} ranges repaired",
-                now.ranges, now.ranges_total
+                now.ranges.saturating_sub(now.failed),
+                now.ranges_total
             ));
         }
         last = now;
