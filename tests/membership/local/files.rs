@@ -198,3 +198,25 @@ fn auto_snapshot_off_skips_only_the_snapshots_of_drop_and_truncate() -> anyhow::
     }
     Ok(())
 }
+
+#[test]
+fn undrop_without_any_copy_of_the_snapshot_keeps_the_live_table() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    fs::write(
+        directory.path().join("schema.cql"),
+        SCHEMA.replace('3', "1"),
+    )?;
+    let script = r#"
+        "$Q" shell -e 'TRUNCATE k.t'
+        "$Q" admin undrop k.t --replace --allow-partial"#;
+    let mut command = dev(directory.path())?;
+    command.args([
+        "--temporary",
+        "--init=schema.cql",
+        "--",
+        "sh",
+        "-ec",
+        script,
+    ]);
+    expect(&mut command, 2, "no node has this snapshot of k.t").map(drop)
+}

@@ -244,7 +244,7 @@ impl Operator {
     fn may_fail_with(&self, message: &str) -> bool {
         let plan = self.cluster.plan();
         let may_lose_exports = plan.late.is_some() || plan.disaster.is_some();
-        (message.contains("too few replicas") || message.contains("the commit log archive"))
+        (message.contains("too few replicas") || message.contains("no node has") || message.contains("the commit log archive"))
             && may_lose_exports
             // Each wrong clock leaves a gap, and a minority of the nodes can be a quorum of a range.
             || message.contains("the commit log archive") && plan.has_wrong_clocks

@@ -285,10 +285,22 @@ impl<W: World> BackupService<W> {
         } = found.source
         {
             let reports = self.ask_nodes(&metadata).await;
+            let has =
+                |table: &StagingTable, host| reports.has(host, epoch, table.source).unwrap_or(true);
+            let is_absent = |table| !reports.0.keys().any(|host| has(table, *host));
+            // Restoring such a table would replace its rows with nothing.
+            if let Some(table) = tables.iter().find(|table| is_absent(*table))
+                && (options.replaces || tables.iter().all(is_absent))
+                && let Some(schema) = found.catalog.table_by_id(table.source)
+            {
+                return Err(BackupError::invalid(format!(
+                    "no node has this snapshot of {}, because auto_snapshot is off (as in `quorate dev --temporary`), \
+                     or because its replicas have left or ran out of disk space",
+                    schema.full_name()
+                )));
+            }
             if !allows_partial {
-                found.catalog.check_covers(&tables, |table, host| {
-                    reports.has(host, epoch, table.source).unwrap_or(true)
-                })?;
+                found.catalog.check_covers(&tables, has)?;
             }
             found.bytes = tables
                 .iter()
