@@ -217,28 +217,34 @@ pub(crate) fn exports_in(snapshot: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns whether a file has a name that RocksDB uses, or that the engine uses in its directory.
 pub fn is_rocksdb_file(path: &Path) -> bool {
-    has_name(
-        path,
-        &[
-            "#.blob",
-            "#.dbtmp",
-            "#.log",
-            "#.sst",
-            "#.sst.trash",
-            "#.tokens",
-            "CURRENT",
-            "IDENTITY",
-            "LOCK",
-            "LOG",
-            "LOG.old",
-            "LOG.old.#",
-            "MANIFEST-#",
-            "OPTIONS-#",
-            "OPTIONS-#.dbtmp",
-            "replay-floors",
-            "replay-floors.tmp",
-        ],
-    )
+    // RocksDB pads its file numbers to six digits, so `2024.log` is not its own.
+    let digits = file_name(path)
+        .bytes()
+        .take_while(u8::is_ascii_digit)
+        .count();
+    !(1..6).contains(&digits)
+        && has_name(
+            path,
+            &[
+                "#.blob",
+                "#.dbtmp",
+                "#.log",
+                "#.sst",
+                "#.sst.trash",
+                "#.tokens",
+                "CURRENT",
+                "IDENTITY",
+                "LOCK",
+                "LOG",
+                "LOG.old",
+                "LOG.old.#",
+                "MANIFEST-#",
+                "OPTIONS-#",
+                "OPTIONS-#.dbtmp",
+                "replay-floors",
+                "replay-floors.tmp",
+            ],
+        )
 }
 
 /// Returns whether a file has a name that the commit log uses.
@@ -313,6 +319,7 @@ mod tests {
             "erased/notes",
             "hints/notes",
             "quarantine/000007.sst.txt",
+            "rocksdb/2024.log",
             "rocksdb/LOG.saved",
             "snapshots/2025/photo",
             "snapshots/5/notes",
@@ -324,7 +331,7 @@ mod tests {
         }
         EngineConfig::new(directory.path()).erase().unwrap();
         assert_eq!(own.map(|name| path(name).exists()), [false; 7]);
-        assert_eq!(others.map(|name| path(name).exists()), [true; 9]);
+        assert_eq!(others.map(|name| path(name).exists()), [true; 10]);
         assert_eq!(fs::read_dir(path("blobs.erased")).unwrap().count(), 0);
         assert!(path("commitlog").is_symlink());
     }

@@ -10,6 +10,7 @@ use quorate_storage::ownership::{
     has_name, is_blob_file, is_commit_log_file, is_hint_file, is_journal_file, is_named_by_id,
     is_rocksdb_file, is_snapshot_entry,
 };
+use std::fmt;
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
@@ -113,11 +114,22 @@ pub(super) fn is_node(node: &Path) -> bool {
         })
 }
 
-fn foreign(path: &Path) -> String {
-    format!(
-        "{} was not created by Quorate; move it away",
-        path.display()
-    )
+/// A user's file that prevents the removal or the start of a node.
+#[derive(Debug)]
+pub(super) struct ForeignFile(pub(super) PathBuf);
+
+impl fmt::Display for ForeignFile {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "{} was not created by Quorate; move it away",
+            self.0.display()
+        )
+    }
+}
+
+fn foreign(path: &Path) -> ForeignFile {
+    ForeignFile(path.to_owned())
 }
 
 fn entries(directory: &Path) -> anyhow::Result<Vec<fs::DirEntry>> {

@@ -3,6 +3,7 @@
 //! A helper process deletes it when a pipe from `quorate dev` closes. The helper has a process group of its own and
 //! inherits the blocked stop signals, so it survives the signals that end `quorate dev` and its group.
 
+use super::node_files::ForeignFile;
 use super::report::say;
 use super::{child, directory};
 use anyhow::Context;
@@ -59,14 +60,20 @@ pub(super) fn clean_up(path: &Path) -> anyhow::Result<()> {
     while directory::has_running_node(path) {
         thread::sleep(Duration::from_millis(20));
     }
-    directory::remove_nodes(path).with_context(|| format!("{} was kept", path.display()))?;
-    if let Err(error) = fs::remove_dir(path)
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        say(format_args!(
-            "warning: {} was kept: {error}",
-            path.display()
-        ));
-    }
+    let reason = match directory::remove_nodes(path).map(|()| fs::remove_dir(path)) {
+        Err(error) => match error.downcast_ref::<ForeignFile>() {
+            Some(ForeignFile(file)) => format!("Quorate did not create {}", file.display()),
+            None => format!("{error:#}"),
+        },
+        Ok(Err(error)) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
+            "it contains files that Quorate did not create".to_owned()
+        }
+        Ok(Err(error)) if error.kind() != io::ErrorKind::NotFound => error.to_string(),
+        Ok(_) => return Ok(()),
+    };
+    say(format_args!(
+        "warning: {} was kept: {reason}; delete the directory when you no longer need it",
+        path.display()
+    ));
     Ok(())
 }
