@@ -64,6 +64,22 @@ impl Budget {
         }
     }
 
+    /// Returns a warning if the memtables cannot work as configured. Unlike the cache, they do not shrink on demand.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let bytes = self.engine.write_buffer_bytes;
+        if bytes.saturating_add(FIXED_BYTES) > self.limit && bytes > self.limit / 4 {
+            Some(format!(
+                "write_buffer_bytes is {} MiB, which does not fit into the memory limit of {} MiB; lower it, or the node may reject writes",
+                bytes >> 20,
+                self.limit >> 20
+            ))
+        } else {
+            (bytes < 1 << 20).then(|| {
+                format!("write_buffer_bytes is only {bytes} bytes, so the node will flush constantly; add a unit, as in \"64MiB\"")
+            })
+        }
+    }
+
     /// Returns the next capacity of a cache with capacity `size` and usage `holds`, when the
     /// process uses `taken` bytes. Changes are small, because freed memory shows only a second
     /// later.
@@ -116,6 +132,19 @@ mod tests {
         assert_eq!(budget_mib(2_048, None, [0; 3]), [256, 128, 256]);
         assert_eq!(budget_mib(256, Some(4_096), [0; 3]), [32, 24, 8]);
         assert_eq!(budget_mib(16_384, Some(512), [0, 8, 0]), [64, 8, 120]);
+    }
+
+    #[test]
+    fn memtables_that_are_too_large_or_tiny_get_a_warning() {
+        let warns = |bytes| {
+            Budget::new(usize::MAX, Some(512 << 20), [0, bytes, 0])
+                .warning()
+                .is_some()
+        };
+        assert_eq!(
+            [0, 64, 256 << 20, 4 << 30].map(warns),
+            [false, true, false, true]
+        );
     }
 
     #[test]

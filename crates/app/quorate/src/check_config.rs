@@ -57,6 +57,7 @@ pub(crate) fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     findings.add(check_logs(&settings));
     check_repositories(&settings, &mut findings)?;
     findings.warnings.extend(settings.security_warnings());
+    findings.warnings.extend(settings.budget().warning());
     findings.warnings.extend(other_user(&settings));
 
     for warning in &findings.warnings {

@@ -310,6 +310,9 @@ fn allocate_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Resul
         background_threads = engine.background_threads,
         "resource limits"
     );
+    if let Some(warning) = budget.warning() {
+        tracing::warn!("{warning}");
+    }
     let memory = Memory::new(budget.clients);
     monitor.watch_memory(&memory);
     let guarded = memory_guard::spawn(budget, Arc::clone(monitor), Arc::clone(&memory));
