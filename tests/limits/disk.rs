@@ -144,8 +144,10 @@ fn writes_are_rejected_before_the_disk_fills_and_resume_after_drop_table() -> an
             ensure!(fills <= 20, "the disk does not stay full");
             let before = refused;
             refused = write_until_refused(ballast.clone(), before).await?;
+            // On a busy machine, background compactions can outlast any pause.
+            let is_compacted = refused == before && cluster.admin(1, &["compact"]).await.is_ok();
             tokio::time::sleep(Duration::from_secs(2)).await;
-            if refused == before && ballast.write(refused).await.is_err() {
+            if is_compacted && ballast.write(refused).await.is_err() {
                 break;
             }
         }
