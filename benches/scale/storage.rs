@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 
 const SWEEPS_PER_TTL: u32 = 30;
 const SCANS: usize = 32;
-const READ_SAMPLES: u64 = 100;
+const READ_SAMPLES: u64 = 1_000;
+/// A node caches its metrics page for this long.
+const METRICS_AGE_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) fn gc(rows: u64) -> anyhow::Result<Figures> {
     let mut cluster = setup::start(&[1], "'dc1': 1", &[])?;
@@ -142,7 +144,6 @@ pub(crate) fn scans(rows: u64) -> anyhow::Result<Figures> {
     let scan = connection.prepare("SELECT k FROM scale.t WHERE v = ? ALLOW FILTERING")?;
     thread::scope(|scope| {
         let reader = scope.spawn(|| {
-            thread::sleep(Duration::from_millis(500));
             for label in [
                 "First read beside 32 scans",
                 "Repeated read beside 32 scans",
@@ -168,7 +169,10 @@ pub(crate) fn scans(rows: u64) -> anyhow::Result<Figures> {
 
 /// Reads one row of each partition, and describes the latency.
 fn point_reads(cluster: &Cluster, partitions: Range<u64>) -> anyhow::Result<String> {
-    let misses = || metric(cluster, r#"quorate_cache_total{result="miss"}"#);
+    let misses = || {
+        thread::sleep(METRICS_AGE_MAX);
+        metric(cluster, r#"quorate_cache_total{result="miss"}"#)
+    };
     let misses_before = misses()?;
     let mut connection = connect(cluster, 1, One)?;
     let mut micros = hdrhistogram::Histogram::<u64>::new(3)?;
