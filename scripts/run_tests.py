@@ -30,7 +30,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 # The parts of scripts/test-release.sh that consist of Rust tests.
-PARTS = ["process", "console", "drivers", "latte", "migration", "processor", "s3", "upgrade", "wasm"]
+PARTS = ["stress", "process", "console", "drivers", "latte", "migration", "processor", "s3", "upgrade", "wasm"]
 # This suite floods a node and checks that it still answers other clients in time.
 REAL_TIME_SUITE = "untrusted"
 # The tests of this program take minutes each, so each is a job of its own.
@@ -282,7 +282,7 @@ def main() -> int:
     jobs.sort(key=lambda job: -seconds.get(job.name, JOB_SECONDS_MAX))
 
     if arguments.part is None and not arguments.filters:
-        print("== Running the tests: expect 20 to 40 minutes on two cores, and less on more", flush=True)
+        print("== Running the tests: expect 10 to 30 minutes on two cores, and less on more", flush=True)
     runner = Runner(len(jobs))
     outcomes = runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
     outcomes += runner.run_groups(jobs, {Group.REAL_TIME: 1})

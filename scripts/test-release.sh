@@ -7,7 +7,7 @@
 # CONTRIBUTING.md describes the parts.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly all=(lint process storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
+readonly all=(lint stress process storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
 readonly binary_bytes_max=64000000
 
 rust_tests() { # arguments of run_tests.py
@@ -21,6 +21,7 @@ fresh_seeds() {
     echo "to repeat this run: QUORATE_SEED=$QUORATE_SEED make test-release PARTS=seeds"
     rust_tests seeds::every_guarantee quorate_ query:: consistency::conditional consistency::counters \
         durability::kill cql::bad_input cql::indexes cql::random_statements backup::model
+    rust_tests --part stress seeds::every_guarantee consistency::conditional
 }
 
 # Makes test nodes run the binary that is shipped.
@@ -34,6 +35,7 @@ use_release_binary() {
 shipped_storage() {
     use_release_binary
     QUORATE_ROCKSDB=source rust_tests quorate_storage:: durability:: limits:: compatibility::data::
+    QUORATE_ROCKSDB=source rust_tests --part stress limits::
 }
 
 binary_size() {
@@ -64,7 +66,7 @@ busy_demo() {
 run_part() {
     case $1 in
         lint) scripts/setup.sh test && make doc && tests/scripts/lint.sh ;;
-        process | console | upgrade) rust_tests --part "$1" ;;
+        stress | process | console | upgrade) rust_tests --part "$1" ;;
         drivers | migration | wasm | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
         storage) shipped_storage ;;
         processor) scripts/setup.sh processor && use_release_binary && rust_tests --part processor ;;

@@ -144,6 +144,7 @@ async fn add(reader: &Client, lwt_client: &LwtClient, key: i32, name: i32) -> Op
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Result<()> {
     let seed = Random::seed();
     let setup = Setup::nodes(3)

@@ -76,6 +76,7 @@ fn peak(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn oversized_block_cache_stays_within_the_memory_limit() -> anyhow::Result<()> {
     let setup = Setup::nodes(1)
         .in_memory(256 << 20)

@@ -17,6 +17,8 @@ use std::sync::{Mutex, mpsc};
 use std::{env, panic, thread};
 
 /// The number of seeds in the fast tier.
+const FAST_SEEDS: u64 = 10;
+/// The number of seeds that CI runs.
 const SEEDS: u64 = 50;
 /// The number of seeds in both tiers together.
 const RELEASE_SEEDS: u64 = 200;
@@ -29,7 +31,7 @@ const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
 const STACK_BYTES: usize = 16 << 20;
 
-/// The claims that the receipt checker must examine in the seeds of the fast tier.
+/// The claims that the receipt checker must examine in the seeds that CI runs.
 const CLAIMS: &[&str] = &[
     "write failed",
     "write indeterminate",
@@ -109,6 +111,12 @@ fn run_seeds(
 }
 
 #[test]
+fn every_guarantee_holds_under_the_first_seeds() {
+    check_guarantees(0..FAST_SEEDS);
+}
+
+#[test]
+#[ignore = "release tier: stress"]
 fn every_guarantee_holds_under_every_seed() {
     let mut reports = check_guarantees(0..SEEDS);
     if first_seed() != 0 {
@@ -159,6 +167,7 @@ fn a_range_movement_syncs_periodic_logs() {
 /// These runs have a late range movement, replicas with different deletion times, a file ingestion, and a
 /// view that lags behind its table.
 #[test]
+#[ignore = "release tier: stress"]
 fn checkers_accept_rare_but_correct_runs() {
     check_seeds(&[10_227, 10_371, 12_473, 14_211]);
 }
@@ -195,6 +204,7 @@ fn cluster_converges_after_a_clone_with_the_same_generation() {
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn same_seed_produces_the_same_trace() {
     let run = |seed| {
         let (sender, lines) = mpsc::channel();
@@ -279,6 +289,7 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn injected_bugs_are_caught() {
     let every = InjectedBug::value_variants().iter().copied();
     for injected in every.filter(|bug| Scenario::against(*bug).is_none()) {
@@ -294,9 +305,20 @@ fn injected_bugs_are_caught() {
 
 #[test]
 fn no_scenario_loses_or_resurrects_a_row() {
+    assert_scenarios_pass(0..1);
+}
+
+#[test]
+#[ignore = "release tier: stress"]
+fn no_scenario_loses_or_resurrects_a_row_with_other_timing() {
+    assert_scenarios_pass(1..SCENARIO_SEEDS);
+}
+
+fn assert_scenarios_pass(seeds: Range<u64>) {
     let mut failures = Vec::new();
     for scenario in Scenario::value_variants() {
-        let played = (0..SCENARIO_SEEDS)
+        let played = seeds
+            .clone()
             .map(|seed| (scenario, seed, run_scenario(*scenario, seed, None, None)));
         failures.extend(played.filter(|(.., wrong)| *wrong != Ok(0)));
     }
@@ -330,6 +352,7 @@ fn a_copy_that_is_fenced_from_its_start_hands_over_no_rows() {
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn each_scenario_detects_its_injected_bug() {
     assert_scenarios_detect_bugs(0..1);
 }

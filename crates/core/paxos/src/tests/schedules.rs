@@ -456,13 +456,23 @@ fn breaks(invariant: &str, bug: InjectedBug) -> bool {
 
 #[test]
 fn no_schedule_decides_a_slot_twice_and_all_heal() {
+    check_schedules(2_000);
+}
+
+#[test]
+#[ignore = "release tier: stress"]
+fn none_of_20000_schedules_decides_a_slot_twice() {
+    check_schedules(20_000);
+}
+
+fn check_schedules(seeds: usize) {
     let mut decided = 0;
-    for seed in 0..20_000 {
+    for seed in 0..seeds as u64 {
         let (violation, count) = play(seed, InjectedBug::None);
         assert_eq!(violation, None, "seed {seed}");
         decided += count;
     }
-    assert!(decided > 20_000, "the schedules are no idling: {decided}");
+    assert!(decided > seeds, "the schedules are no idling: {decided}");
 }
 
 #[test]
