@@ -137,6 +137,67 @@ fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()
     })
 }
 
+/// Release 0.4.0 neither compresses its connections nor forwards writes.
+#[test]
+#[ignore = "release tier: upgrade"]
+fn writes_reach_both_datacenters_at_every_step_of_an_upgrade() -> anyhow::Result<()> {
+    let old = old_release("0.4.0")?;
+    let setup = Setup::nodes(2).set("num_tokens=2").running(old.clone());
+    with_cluster(setup, async |cluster| {
+        for _ in 0..2 {
+            let number = cluster.add_with(&["--set", "datacenter=dc2"])?;
+            cluster.set(number, "datacenter=dc2")?;
+            cluster.wait_until_ready().await?;
+        }
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 2}",
+            "CREATE TABLE shop.notes (k int PRIMARY KEY, v text)",
+        ] {
+            cluster
+                .direct(1)?
+                .execute(statement, Vec::new(), Consistency::All)
+                .await?;
+        }
+        let mut written = 0;
+        for upgraded in [Some(1), Some(3), Some(2), Some(4), None] {
+            if let Some(number) = upgraded {
+                cluster.stop(number).await?;
+                cluster.install(number, None)?;
+                cluster.start(number)?;
+                cluster.wait_until_ready().await?;
+            } else {
+                finalize(cluster, old.clone()).await?;
+            }
+            for number in 1..=4 {
+                let insert = format!(
+                    "INSERT INTO shop.notes (k, v) VALUES ({written}, '{}')",
+                    "tea ".repeat(500)
+                );
+                cluster
+                    .direct(number)?
+                    .execute(&insert, Vec::new(), Consistency::All)
+                    .await?;
+                written += 1;
+            }
+            for number in 1..=4 {
+                let repair = cluster
+                    .admin(number, &["repair", "shop", "--output", "json"])
+                    .await?;
+                ensure!(
+                    repair.contains(r#""incomplete":0,"failed":0,"partitions":0"#),
+                    "{repair}"
+                );
+                let rows = cluster
+                    .direct(number)?
+                    .read_all_pages("SELECT * FROM shop.notes", Consistency::All, 100)
+                    .await?;
+                assert_eq!(rows.len(), written);
+            }
+        }
+        Ok(())
+    })
+}
+
 #[test]
 fn a_new_cluster_has_nothing_to_finalize() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
