@@ -19,7 +19,7 @@ pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
 
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::health::Health;
-use crate::index_set::put_all;
+use crate::index_set::{Family, put_all};
 use crate::memtable_filters::BUSY_WRITES;
 use crate::partition_sampler::PartitionSampler;
 use crate::rocks::{POSITION_KEY, position_value, write_options};
@@ -293,12 +293,9 @@ impl ApplySink {
     }
 
     /// Adds a mutation to the batch.
-    fn stage(&mut self, mut write: Write, position: LogPosition) {
-        let state = Arc::clone(&self.state);
-        let family = (!write.table.is_dropped())
-            .then(|| write.table.handle(&state.db))
-            .flatten();
-        let Some(family) = family else {
+    fn stage(&mut self, mut write: Write, position: LogPosition, family: Option<&Family<'_>>) {
+        let state = &self.state;
+        let Some(family) = family.filter(|_| !write.table.is_dropped()) else {
             let gone = EngineError::UnknownTable(write.table.id);
             return write.ack.answer(Err(gone));
         };
@@ -309,7 +306,7 @@ impl ApplySink {
         let (batch, key) = (&mut self.batch, &mut self.key);
         let may_lose = write
             .entries
-            .stage(&write.table, &family, batch, key, |key| {
+            .stage(&write.table, family, batch, key, |key| {
                 self.merges += 1;
                 // Hashing the count keeps the sample independent of any period in the writes.
                 if self.merges.wrapping_mul(GOLDEN_RATIO) < u64::MAX / MERGES_PER_SAMPLE {
@@ -502,10 +499,21 @@ impl Sink for ApplySink {
             }
             return Applied::Now;
         }
+        let state = Arc::clone(&self.state);
+        // Finding a column family takes two locks and a hash, so consecutive writes to one table share the lookup.
+        let mut current = None;
         for (item, position) in items.into_iter().zip(positions.iter().copied()) {
             match item {
-                Item::Write(write) => self.stage(write, position),
+                Item::Write(write) => {
+                    current.take_if(|(table, _)| !Arc::ptr_eq(table, &write.table));
+                    let (_, family) = current.get_or_insert_with(|| {
+                        (Arc::clone(&write.table), write.table.handle(&state.db))
+                    });
+                    self.stage(write, position, family.as_ref());
+                }
                 Item::Control(control) => {
+                    // The operation may replace the column family.
+                    current = None;
                     self.commit(position, true);
                     control.run(&mut self.context(log, position));
                 }
