@@ -1,9 +1,10 @@
 //! Measures the resources that a node uses, and limits their growth.
 
+use anyhow::ensure;
 use quorate_benches::nodes::Cluster;
 use std::path::Path;
-use std::time::Duration;
-use std::{fs, io};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 /// The first round is cheaper than the others, because the metadata log and the snapshots have not reached their limits.
 const CPU_RATIO_MAX: f64 = 1.5;
@@ -35,7 +36,9 @@ impl Usage {
             resident_bytes: cluster.resident_bytes()?,
             ..Self::default()
         };
-        usage.add_files(&cluster.folder().join("node1/data"), false)?;
+        let data = cluster.folder().join("node1/data");
+        wait_for_pruning(&data.join("rocksdb"))?;
+        usage.add_files(&data, false)?;
         Ok(usage)
     }
 
@@ -83,4 +86,25 @@ impl Usage {
         .into_iter()
         .filter_map(|(resource, is_exceeded)| is_exceeded.then_some(resource))
     }
+}
+
+/// Waits until the node has removed the token lists of its deleted SST files, which it does every ten seconds.
+fn wait_for_pruning(directory: &Path) -> anyhow::Result<()> {
+    let is_orphan = |path: &Path| {
+        path.extension()
+            .is_some_and(|extension| extension == "tokens")
+            && !path.with_extension("sst").exists()
+    };
+    let started_at = Instant::now();
+    while fs::read_dir(directory)?
+        .flatten()
+        .any(|entry| is_orphan(&entry.path()))
+    {
+        ensure!(
+            started_at.elapsed() < Duration::from_mins(1),
+            "the node keeps the token lists of deleted files"
+        );
+        thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
 }

@@ -215,7 +215,8 @@ fn write_amplification(rows: u64, table_count: usize) -> anyhow::Result<String> 
         data.row_bytes = 3_000;
         tables.push_back((data.prepare_insert(&mut connection, "")?, data));
     }
-    connection.drive(8, up_to((rows / PARTITION_ROWS) as usize), || {
+    // While compactions are behind, a table rejects the writes that exceed its small share of the queue.
+    connection.drive(2, up_to((rows / PARTITION_ROWS) as usize), || {
         tables.rotate_left(1);
         let (insert, data) = tables.front_mut().expect("there is a table");
         data.append_partition(insert)
