@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 /// One node's disk.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct Disk {
     pub(crate) tables: BTreeMap<TableId, MemoryTable>,
     /// The flushed data of each table, which survives the loss of the commit log.
