@@ -13,9 +13,9 @@ use quorate_data::ReadCommand;
 use quorate_data::key::token_bounds;
 use quorate_engine::journal::ChangePage;
 use quorate_types::{Epoch, NowInSeconds, TokenRange};
-use rocksdb::perf::set_perf_stats;
-use rocksdb::{PerfMetric, PerfStatsLevel, Range, with_thread_local};
+use rocksdb::Range;
 use std::collections::BTreeMap;
+use std::fs;
 use std::ops::RangeInclusive;
 
 /// The number of partitions in a sample. Only the changes of many partitions are spread evenly over the tokens.
@@ -36,7 +36,7 @@ pub(crate) fn is_scan_cheaper(state: &State, table: &Table, page: &ChangePage) -
     let dense = SAMPLE_BYTES_MIN..=(slices * BLOCK_BYTES) as u64;
     file_bytes(state, table, sample.range)
         .filter(|bytes| dense.contains(bytes))
-        .is_some_and(|bytes| read_on_trial(state, table, &sample) >= bytes / 4 * 3)
+        .is_some_and(|bytes| read_on_trial(state, table, &sample) >= Some(bytes / 4 * 3))
 }
 
 /// Returns the first partitions of a page and their number of slices, if they represent the table.
@@ -67,22 +67,30 @@ fn file_bytes(state: &State, table: &Table, range: TokenRange) -> Option<u64> {
 }
 
 /// Reads the rows of a page into the block cache, and returns the number of bytes that came from the files.
-fn read_on_trial(state: &State, table: &Table, page: &ChangePage) -> u64 {
+fn read_on_trial(state: &State, table: &Table, page: &ChangePage) -> Option<u64> {
     let command = ReadCommand::all_of(
         (table.id, Epoch(0)),
         page.target(),
         NowInSeconds(0),
         TRIAL_BYTES_MAX,
     );
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    with_thread_local(|counters| {
-        // The job's own read reports any failure.
-        drop(execute(
-            state,
-            table,
-            &command,
-            Tier::Disk { fill_cache: true },
-        ));
-        counters.metric(PerfMetric::BlockReadByte)
-    })
+    let before = thread_bytes_read()?;
+    // The job's own read reports any failure.
+    drop(execute(
+        state,
+        table,
+        &command,
+        Tier::Disk { fill_cache: true },
+    ));
+    thread_bytes_read()?.checked_sub(before)
+}
+
+/// Returns the kernel's count, because the release build of RocksDB has no performance counters.
+fn thread_bytes_read() -> Option<u64> {
+    let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
+    let mut lines = counters.lines();
+    lines
+        .find_map(|line| line.strip_prefix("rchar: "))?
+        .parse()
+        .ok()
 }
