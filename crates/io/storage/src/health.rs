@@ -1,13 +1,17 @@
 //! The engine's health: the failures and shortages that determine whether writes are accepted.
 
 use crate::error;
+use crate::ownership::has_name;
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
+use rust_librocksdb_sys::file_keys::FileKeys;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::fs;
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8};
+use std::sync::{Mutex, OnceLock};
 use tokio::sync::SetOnce;
 
 /// The maximum size of a write or read reply while memory is low.
@@ -148,21 +152,46 @@ impl Health {
 /// RocksDB's error messages by the name of the corrupt file, until `corruption::isolate`
 /// assigns them to tables.
 #[derive(Debug, Default)]
-pub(crate) struct CorruptFiles(Mutex<BTreeMap<String, String>>);
+pub(crate) struct CorruptFiles {
+    reports: Mutex<BTreeMap<String, String>>,
+    /// An error that names no file, but that [`Self::report_unnamed`] has traced to some.
+    unnamed: OnceLock<String>,
+}
 
 impl CorruptFiles {
     /// Records an error message if it is about a corrupt SST file, and returns whether it is.
     pub(crate) fn report(&self, message: &str) -> bool {
         let Some(name) = corrupt_file_name(message) else {
-            return false;
+            return self
+                .unnamed
+                .get()
+                .is_some_and(|known| message.contains(known));
         };
-        let mut reports = lock(&self.0);
+        let mut reports = lock(&self.reports);
         reports.insert(name, message.to_owned());
         true
     }
 
+    /// Attributes an error that names no SST file to those that cannot be opened, and returns whether there are any.
+    /// RocksDB parses a file's properties before it verifies their checksum, and the parser does not know the name.
+    pub(crate) fn report_unnamed(&self, message: &str, directory: &Path) -> bool {
+        // RocksDB appends a sentence that blames the manifest.
+        let message = message.split("  The file ").next().unwrap_or(message);
+        let mut reports = lock(&self.reports);
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            if has_name(&entry.path(), &["#.sst"]) && FileKeys::open(&entry.path()).is_none() {
+                let name = entry.file_name().to_string_lossy().into_owned();
+                reports.insert(
+                    name,
+                    self.unnamed.get_or_init(|| message.to_owned()).clone(),
+                );
+            }
+        }
+        self.unnamed.get().is_some()
+    }
+
     pub(crate) fn take(&self) -> BTreeMap<String, String> {
-        std::mem::take(&mut lock(&self.0))
+        std::mem::take(&mut lock(&self.reports))
     }
 }
 

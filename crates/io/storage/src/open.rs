@@ -290,11 +290,18 @@ fn open_database(
 ) -> Result<DB, rocksdb::Error> {
     let open = |options: &Options| DB::open_cf_with_opts(options, path, families.iter().cloned());
     open(&options).or_else(|error| {
-        // A missing file suggests a wrong manifest or a partial restore, which may affect any table.
-        if !corrupt_file_name(error.as_ref()).is_some_and(|name| path.join(name).exists()) {
+        let (files, message) = (&health.corrupt_files, error.as_ref());
+        let is_file_corrupt = match corrupt_file_name(message) {
+            // A missing file suggests a wrong manifest or a partial restore, which may affect any table.
+            Some(name) => path.join(name).exists() && files.report(message),
+            None => {
+                error.kind() == rocksdb::ErrorKind::Corruption
+                    && files.report_unnamed(message, path)
+            }
+        };
+        if !is_file_corrupt {
             return Err(error);
         }
-        health.corrupt_files.report(error.as_ref());
         options.set_skip_stats_update_on_db_open(true);
         options.set_open_files_async(true)?;
         open(&options)

@@ -485,3 +485,23 @@ fn an_unreadable_log_position_empties_a_table_only_if_its_truncation_was_interru
         }
     }
 }
+
+#[test]
+fn a_file_with_unsorted_properties_is_found_although_the_error_does_not_name_it() {
+    // The first file holds the log position.
+    for number in [0, 1] {
+        let dir = temp_dir();
+        let (before, files) = stop(compacted(&dir, 1_500));
+        let file = &files[number];
+        let bytes = fs::read(format!("{}{}", file.directory, file.name)).unwrap();
+        let name = bytes.windows(9).rposition(|text| text == b"data.size");
+        flip(file, name.unwrap());
+        let engine = start(&dir, schema(1, 0));
+        until("the table is reported", || {
+            !engine.corrupt_tables().is_empty()
+        });
+        let damaged = block_on(engine.confine_damage(table_id(1))).unwrap();
+        assert!((1..=file.num_entries).contains(&(discard(&engine, &damaged, &before) as u64)));
+        assert_eq!(engine.corrupt_tables(), []);
+    }
+}
