@@ -218,6 +218,8 @@ fn a_replica_that_missed_backups_is_not_read_in_full() -> anyhow::Result<()> {
         cluster.wait_until_ready().await?;
         admin(cluster, "backup run main").await?;
         cluster.kill(3)?;
+        // A range whose replica fails during its upload is read in full, and loses that replica's cursors.
+        cluster.wait_until_ready().await?;
         for round in 1..=2 {
             change(cluster, round).await?;
             admin(cluster, "backup run main").await?;
