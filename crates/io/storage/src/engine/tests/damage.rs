@@ -494,7 +494,8 @@ fn a_file_with_unsorted_properties_is_found_although_the_error_does_not_name_it(
         let (before, files) = stop(compacted(&dir, 1_500));
         let file = &files[number];
         let bytes = fs::read(format!("{}{}", file.directory, file.name)).unwrap();
-        let name = bytes.windows(9).rposition(|text| text == b"data.size");
+        // Names omit the prefix that they share with the previous one, and versions of RocksDB have different names.
+        let name = bytes.windows(5).rposition(|text| text == b"data.");
         flip(file, name.unwrap());
         let engine = start(&dir, schema(1, 0));
         until("the table is reported", || {
