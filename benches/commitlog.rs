@@ -157,7 +157,7 @@ struct AckSink {
 impl Sink for AckSink {
     type Item = Record;
 
-    fn payload<'a>(&self, item: &'a Record) -> Option<&'a [u8]> {
+    fn payload(item: &Record) -> Option<&[u8]> {
         Some(&item.payload)
     }
 
@@ -169,11 +169,7 @@ impl Sink for AckSink {
         outcome: Result<(), &LogError>,
         _may_wait: bool,
     ) -> Applied {
-        self.batches.fetch_add(1, Relaxed);
-        for item in items {
-            // Sending fails only if the writer no longer waits.
-            let _ = item.done.send(outcome.is_ok());
-        }
+        self.acknowledge(items, outcome.is_ok());
         // Release full segments for reuse, as a flush would.
         if log.end().segment != self.segment {
             self.segment = log.end().segment;
@@ -181,5 +177,19 @@ impl Sink for AckSink {
             discarded.expect("the log was written a moment ago");
         }
         Applied::Now
+    }
+
+    fn apply_pipelined(&mut self, items: Vec<Record>, _: &[LogPosition], _: LogPosition) {
+        self.acknowledge(items, true);
+    }
+}
+
+impl AckSink {
+    fn acknowledge(&self, items: Vec<Record>, is_logged: bool) {
+        self.batches.fetch_add(1, Relaxed);
+        for item in items {
+            // Sending fails only if the writer no longer waits.
+            let _ = item.done.send(is_logged);
+        }
     }
 }

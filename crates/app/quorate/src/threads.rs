@@ -12,7 +12,7 @@ use crate::world::RealWorld;
 use anyhow::Context;
 use quorate_net::Cores;
 use quorate_node::{Node, critical_job};
-use quorate_storage::DiskEngine;
+use quorate_storage::{DiskEngine, run_completions};
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::sync::{Arc, mpsc};
@@ -76,7 +76,7 @@ impl Threads {
         })
     }
 
-    /// Makes each worker thread commit inline to the engine's commit log.
+    /// Makes each worker thread commit inline to the engine's commit log, and complete its own writes.
     pub(crate) fn enable_inline_commits(&self, node: &Node<RealWorld>) {
         let engine = node.engine();
         for runtime in self.cores.runtimes() {
@@ -85,6 +85,7 @@ impl Threads {
                 "group commit",
                 commit_loop(engine.clone()),
             ));
+            runtime.spawn(critical_job(node, "write completions", run_completions()));
         }
         engine.allow_inline_commits(wake_commit_task);
     }

@@ -285,6 +285,35 @@ impl<'a> CellStateRef<'a> {
     }
 }
 
+/// Encodes a row from borrowed values. Items must ascend by column and path, and no deletion may cover a cell.
+#[derive(Debug)]
+pub struct RowWriter<'o>(FragmentWriter<'o>);
+
+impl<'o> RowWriter<'o> {
+    /// Starts a fragment at the end of `out`.
+    #[inline]
+    pub fn new(liveness: Option<Liveness>, out: &'o mut Vec<u8>) -> Self {
+        Self(FragmentWriter::new(
+            &Head {
+                liveness,
+                ..Head::default()
+            },
+            out,
+        ))
+    }
+
+    /// Appends the deletion of a collection, which must precede its cells.
+    pub fn delete_column(&mut self, column: ColumnId, tombstone: Tombstone) {
+        self.0.item(&ItemRef::ColumnDeletion(column, tombstone));
+    }
+
+    /// Appends a cell.
+    #[inline]
+    pub fn cell(&mut self, cell: &CellRef<'_>) {
+        self.0.cell(cell);
+    }
+}
+
 /// A row fragment read in place.
 #[derive(Debug, Clone)]
 pub struct FragmentView<'a> {
@@ -297,6 +326,7 @@ impl<'a> FragmentView<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, CorruptFragment> {
         let (head, items) = codec::open(bytes)?;
         let mut checked = items.clone();
+        checked.visit_plain(|_, _| {});
         while checked.next()?.is_some() {}
         Ok(Self { head, items })
     }

@@ -208,10 +208,16 @@ impl EntryKind {
             Self::Header | Self::Static | Self::PaxosState if suffix.len() == 1 => Ok(kind),
             Self::Header | Self::Static | Self::PaxosState => error("a kind byte alone"),
             Self::RangeTombstone => split_range_tombstone(suffix).map(|_| kind),
-            Self::Row if suffix.len() > 1 && suffix.last() == Some(&END) => Ok(kind),
+            Self::Row if is_row_suffix(suffix) => Ok(kind),
             Self::Row => error("a framed clustering"),
         }
     }
+}
+
+/// Returns whether [`EntryKind::check_suffix`] would find a row.
+#[inline]
+pub(crate) const fn is_row_suffix(suffix: &[u8]) -> bool {
+    matches!(suffix, [kind, .., END] if *kind == EntryKind::Row.byte())
 }
 
 /// The suffix of the row with this framed clustering (`38` alone for a table without clustering
@@ -235,6 +241,7 @@ pub fn hidden_clustering(name: &[u8; 16]) -> Bytes {
 
 /// Returns whether a suffix belongs to a row made by [`hidden_clustering`]. Such rows are purged as soon as they
 /// expire, because they are never needed afterwards.
+#[inline]
 pub fn is_hidden(suffix: &[u8]) -> bool {
     suffix.starts_with(&[EntryKind::Row.byte(), HIDDEN])
 }
@@ -314,11 +321,17 @@ impl Bound {
     /// Returns a start bound that includes or excludes the rows with `prefix`. The prefix consists of framed components
     /// without a terminator, and may be empty.
     pub fn starting(prefix: &[u8], inclusive: bool) -> Self {
+        if prefix.is_empty() && inclusive {
+            return Self::BOTTOM;
+        }
         Self::closing(prefix, if inclusive { BEFORE } else { AFTER })
     }
 
     /// Returns an end bound that includes or excludes the rows with `prefix`.
     pub fn ending(prefix: &[u8], inclusive: bool) -> Self {
+        if prefix.is_empty() && inclusive {
+            return Self::TOP;
+        }
         Self::closing(prefix, if inclusive { AFTER } else { BEFORE })
     }
 
@@ -363,6 +376,14 @@ impl Slice {
         }
     }
 
+    /// The point of the one row in a partition without clustering columns.
+    pub const fn only_row() -> Self {
+        Self {
+            start: Bound(Bytes::from_static(&[JUST_BEFORE])),
+            end: Bound(Bytes::from_static(&[JUST_AFTER])),
+        }
+    }
+
     /// Returns the slice of all hidden rows: see [`hidden_clustering`].
     pub const fn hidden() -> Self {
         Self {
@@ -376,6 +397,9 @@ impl Slice {
     /// `Bound::starting(prefix, true)` to `Bound::ending(prefix, true)` holds the same row, but is
     /// a scan.
     pub fn point(framed_clustering: &[u8]) -> Self {
+        if framed_clustering == [END] {
+            return Self::only_row();
+        }
         Self {
             start: Bound::just_before(framed_clustering),
             end: Bound::just_after(framed_clustering),
@@ -384,9 +408,32 @@ impl Slice {
 
     /// The framed clustering, when this was made by [`Slice::point`].
     pub fn as_point(&self) -> Option<Bytes> {
-        let prefix = self.start.0.strip_suffix(&[JUST_BEFORE])?;
-        (self.end.0.strip_suffix(&[JUST_AFTER]) == Some(prefix))
-            .then(|| Bound::closing(prefix, END).0)
+        Some(Bound::closing(self.point_prefix()?, END).0)
+    }
+
+    /// Returns whether this was made by [`Slice::point`].
+    #[inline]
+    pub fn is_point(&self) -> bool {
+        self.point_prefix().is_some()
+    }
+
+    /// Returns the storage key of a point's row in the partition with this prefix.
+    pub(crate) fn point_key(&self, partition_prefix: &[u8]) -> Option<Vec<u8>> {
+        let clustering = self.point_prefix()?;
+        let mut key = Vec::with_capacity(partition_prefix.len() + clustering.len() + 2);
+        key.extend_from_slice(partition_prefix);
+        key.push(EntryKind::Row.byte());
+        key.extend_from_slice(clustering);
+        key.push(END);
+        Some(key)
+    }
+
+    #[inline]
+    fn point_prefix(&self) -> Option<&[u8]> {
+        match (&*self.start.0, &*self.end.0) {
+            ([start @ .., JUST_BEFORE], [end @ .., JUST_AFTER]) if start == end => Some(start),
+            _ => None,
+        }
     }
 
     /// Returns whether the slice can contain no row.

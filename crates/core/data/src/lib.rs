@@ -26,7 +26,7 @@ pub mod vector;
 
 pub use fragment::{
     Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, Expiring, FragmentView,
-    Liveness, Row, Tombstone,
+    Liveness, Row, RowWriter, Tombstone,
 };
 pub use key::{Bound, EntryKind, Slice};
 pub use mutation::{CorruptMutation, EncodedMutation, Mutation};

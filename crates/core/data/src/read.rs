@@ -161,7 +161,7 @@ pub use merge::{MergedRead, merge_replies};
 pub use nearest::{NearestRows, Ranked};
 pub use points::Point;
 pub use predicate::{Comparison, PredicateTarget, Source, Test};
-pub use rows::{LiveCells, LivePartition, live_rows};
+pub use rows::{ColumnValues, LiveCells, LivePartition, live_rows};
 
 /// The row limit of the unfiltered read that follows a digest mismatch on a filtered read.
 const UNFILTERED_ROWS: u32 = 1_000;

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 pub use crate::fragment::codec::QUARANTINED;
 pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
-pub use overwrite::{NotedWrite, Versions, newest_timestamp, oldest_timestamp};
+pub use overwrite::{NotedWrite, Version, Versions, newest_timestamp, oldest_timestamp};
 pub use quarantine::{Quarantined, merge_or_quarantine};
 
 /// Returns the winner of two versions of a cell.

@@ -123,7 +123,7 @@ pub trait Engine: Send + Sync + 'static {
         &self,
         _origin: ReadOrigin,
         command: ReadCommand,
-    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
         self.read(command)
     }
 

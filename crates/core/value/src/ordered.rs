@@ -299,6 +299,10 @@ fn decode_value(cql_type: Scalar, reader: &mut Reader<'_>) -> Result<Bytes, Corr
 /// Appends a self-delimiting encoding of `bytes` that preserves their order, with a prefix first.
 pub fn encode_blob_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     out.reserve(bytes.len() + 1);
+    if !bytes.contains(&0) {
+        out.extend_from_slice(bytes);
+        return out.push(ESCAPE);
+    }
     let mut in_zeros = false;
     for byte in bytes {
         match (in_zeros, *byte) {

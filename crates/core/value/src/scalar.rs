@@ -163,6 +163,7 @@ impl Scalar {
                 .iter()
                 .find(|byte| !byte.is_ascii())
                 .map(|byte| format!("Invalid byte for ascii: {}", byte.cast_signed())),
+            Self::Text if wire.is_ascii() => None,
             Self::Text => std::str::from_utf8(wire)
                 .err()
                 .map(|_| "String didn't validate.".to_owned()),

@@ -31,4 +31,4 @@ pub use position::LogPosition;
 pub use record_file::{RecordFileError, RecordFileReader, RecordFileWriter};
 pub use replay::{Replay, ReplayRecord, ReplaySummary, TornTail};
 pub use tail::{Tail, TailPage};
-pub use writer::{Applied, LogWriter, Sink, WriterConfig, spawn_writer};
+pub use writer::{Applied, LogObserver, LogWriter, Sink, WriterConfig, spawn_writer};

@@ -12,6 +12,9 @@
 //! blocks for long. Slow work is left to the log's thread: items marked as long, rolling to a new
 //! segment, a sink that would block, and all batches while syncs are slow.
 //!
+//! The log's thread also takes over when a backlog builds up during an inline commit. It *pipelines*
+//! large batches: a second thread applies one while the next is appended and synced.
+//!
 //! This module forms batches, and decides which thread commits them and when they are synced. The
 //! `Sink` interprets the items.
 //!
@@ -21,12 +24,18 @@
 //! * **L8** Items are applied in the order in which they were submitted, except that one that was
 //!   rejected individually comes after its batch.
 //! * **L9** Every accepted item is applied or, after a panic of the sink, dropped.
+//! * **L11** At most one batch is being applied. An item without a record is applied while nothing
+//!   is appended or synced.
 
 mod batches;
 mod clock;
 mod delay;
+mod pipeline;
+mod sink;
 
-use crate::{CommitLog, LogError, LogPosition};
+pub use sink::{Applied, LogObserver, Sink};
+
+use crate::{CommitLog, LogError};
 use batches::Batches;
 use clock::Clock;
 use quorate_types::sync::{IgnorePoison, lock};
@@ -38,86 +47,6 @@ use std::{fmt, io};
 
 /// The group commit delay is skipped once this many items are queued.
 const DELAY_ITEMS_MAX: usize = 64;
-
-/// Applies items after they have been logged.
-pub trait Sink: Send + 'static {
-    /// A submitted item: the bytes to log, and the means to reply to the submitter.
-    type Item: Send + 'static;
-
-    /// Bytes to log for this item; `None` when there is nothing to log and only its place in the
-    /// order matters (a control item, such as "run this closure between batches").
-    fn payload<'a>(&self, item: &'a Self::Item) -> Option<&'a [u8]>;
-
-    /// Bytes this item counts for against [`WriterConfig::queue_bytes_max`]. Override it when items
-    /// own memory: the default sees only the item itself.
-    fn queued_bytes(item: &Self::Item) -> usize {
-        size_of_val(item)
-    }
-
-    /// Returns whether applying the item may take long. Only the log's own thread applies such
-    /// items.
-    fn is_long(item: &Self::Item) -> bool {
-        let _ = item;
-        false
-    }
-
-    /// Returns whether the item must be synced before it is acknowledged, even in periodic mode.
-    fn must_sync(item: &Self::Item) -> bool {
-        let _ = item;
-        false
-    }
-
-    /// Called before the records of each batch are appended. The sink may append a record of its own.
-    fn before_batch(&mut self, log: &mut CommitLog) {
-        let _ = log;
-    }
-
-    /// Called once per batch, after the append and, in group and batch mode, after the sync.
-    /// `positions` has one entry per item: the start of its record or, for an item without a
-    /// record, of the next record. The sink must reply to each item itself.
-    ///
-    /// On `Err`, no item of the batch may be acknowledged. A record that was rejected individually
-    /// (oversized, empty, or no segment available) is passed alone with its error, and the log
-    /// remains usable. Any other error means that the log is poisoned and rejects all later
-    /// submissions. The batch is empty if a sync between batches failed.
-    ///
-    /// If `may_wait` is false, a sink that would block keeps the items and returns
-    /// [`Applied::Later`]. [`Sink::resume_apply`] is then called next, on a thread that may block.
-    ///
-    /// Must not wait for [`LogWriter::join`].
-    fn apply(
-        &mut self,
-        log: &mut CommitLog,
-        items: Vec<Self::Item>,
-        positions: &[LogPosition],
-        outcome: Result<(), &LogError>,
-        may_wait: bool,
-    ) -> Applied;
-
-    /// Called before each sync that [`Sink::synced`] reports.
-    fn sync_begins(&self, now: Instant) {
-        let _ = now;
-    }
-
-    /// Called with the duration of each sync.
-    fn synced(&self, took: Duration) {
-        let _ = took;
-    }
-
-    /// Applies the items that [`Sink::apply`] deferred. May block.
-    fn resume_apply(&mut self, log: &mut CommitLog) {
-        let _ = log;
-    }
-}
-
-/// Whether a batch was applied.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Applied {
-    /// The batch was applied, and every item has been replied to.
-    Now,
-    /// The batch was deferred, because the sink would have blocked.
-    Later,
-}
 
 /// Limits of the writer's queue and batches.
 #[derive(Debug, Clone, PartialEq, Eq)]

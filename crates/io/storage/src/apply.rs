@@ -5,21 +5,27 @@
 //! operations (truncations, table drops, sweeps and log trimming) run between mutations.
 //!
 //! ```text
-//!   callers ──submit──▶ queue ──▶ append all · sync · apply (here) · acknowledge all
+//!   callers ──submit──▶ queue ──▶ append all · sync ──▶ apply (here) ──▶ acknowledge on the callers' threads
 //! ```
 //!
 //! A write is therefore acknowledged after it is logged and applied (**E1**), and the position in a table's files is
 //! the point at which replay must start (**E2**).
 
+mod ack;
 mod arrival;
+mod completions;
 mod control;
 mod index_entries;
+mod observer;
+mod prepared;
 
+pub(crate) use ack::{Ack, Completion, ManyAck};
+pub use completions::run_completions;
 pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
+pub(crate) use prepared::PreparedEntries;
 
 use crate::dirty::{DirtyTables, note_dirty};
-use crate::health::Health;
-use crate::index_set::{Family, put_all};
+use crate::index_set::Family;
 use crate::memtable_filters::BUSY_WRITES;
 use crate::partition_sampler::PartitionSampler;
 use crate::rocks::{POSITION_KEY, position_value, write_options};
@@ -27,19 +33,14 @@ use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
 use crate::{error, operands};
-use index_entries::DerivedEntries;
-use quorate_commitlog::{Applied, CommitLog, LogError, LogPosition, Sink};
-use quorate_data::EncodedMutation;
-use quorate_data::key::{EntryKind, partition_prefix};
-use quorate_data::reconcile::newest_timestamp;
+use completions::Unanswered;
+use observer::Observer;
+use quorate_commitlog::{Applied, CommitLog, LogError, LogObserver, LogPosition, Sink};
 use quorate_engine::EngineError;
-use quorate_types::sync::lock;
-use rocksdb::{BoundColumnFamily, ErrorKind, WriteBatch, WriteOptions};
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::{AcqRel, Relaxed};
-use std::sync::{Arc, Mutex};
+use rocksdb::{ErrorKind, WriteBatch, WriteOptions};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
-use std::time::{Duration, Instant};
 
 /// Larger mutations take so long to sync that request threads leave them to the writer thread.
 const QUICK_BYTES_MAX: usize = 64 << 10;
@@ -62,177 +63,6 @@ pub(crate) struct Write {
     pub(crate) ack: Ack,
 }
 
-/// The entries of a mutation, and their partition prefix.
-pub(crate) struct PreparedEntries {
-    prefix: Vec<u8>,
-    mutation: EncodedMutation,
-    /// The index entries that were derived from the mutation.
-    derived: Option<Box<DerivedEntries>>,
-}
-
-impl PreparedEntries {
-    pub(crate) fn new(table: &Table, mutation: EncodedMutation) -> Self {
-        let prefix = partition_prefix(mutation.token(), &mutation.key);
-        Self {
-            derived: DerivedEntries::of(table, &prefix, &mutation),
-            prefix,
-            mutation,
-        }
-    }
-
-    pub(crate) fn note_in_journal(&self, table: &Table, position: LogPosition) {
-        table
-            .journal
-            .note(&self.prefix, position.ordinal(), &self.mutation);
-    }
-
-    fn derived_bytes(&self) -> usize {
-        self.derived.as_ref().map_or(0, |it| it.entries.bytes())
-    }
-
-    /// Adds the entries to a batch. A row or Paxos state that overwrites all its earlier versions is written as a put,
-    /// which saves readers the search for older versions. Everything else is written as a merge operand.
-    ///
-    /// Returns whether the table may hold newer data for one of the rows.
-    pub(crate) fn stage(
-        &self,
-        table: &Table,
-        family: &Arc<BoundColumnFamily<'_>>,
-        batch: &mut WriteBatch,
-        key: &mut Vec<u8>,
-        mut on_merge: impl FnMut(&[u8]),
-    ) -> bool {
-        let (row, paxos_state) = (EntryKind::Row.byte(), EntryKind::PaxosState.byte());
-        let mut entries = self.mutation.entries.iter();
-        // Row reads skip Paxos state, so it does not disable the rows-only optimization.
-        if entries.any(|entry| ![Some(&row), Some(&paxos_state)].contains(&entry.suffix.first())) {
-            table.mark_has_non_rows();
-        }
-        let (mut versions, mut skip_index) = (table.versions(), table.skip_index());
-        let mut may_lose = false;
-        for entry in &self.mutation.entries {
-            key.clear();
-            key.extend_from_slice(&self.prefix);
-            key.extend_from_slice(&entry.suffix);
-            skip_index.note_write(key);
-            if entry.suffix.first() == Some(&EntryKind::Header.byte())
-                && newest_timestamp(&entry.fragment)
-                    .is_ok_and(|deleted_at| deleted_at > versions.rows.newest())
-            {
-                skip_index.note_emptied(&self.prefix);
-            }
-            let arrival = versions.arrive(&self.prefix, key, entry);
-            may_lose |= arrival.may_lose;
-            if arrival.overwrites {
-                batch.put_cf(family, key.as_slice(), &entry.fragment);
-            } else {
-                batch.merge_cf(family, key.as_slice(), &entry.fragment);
-                on_merge(key);
-            }
-        }
-        // IX4: the indexes may have changed since the mutation was prepared.
-        if let Some(derived) = self.derived.as_ref().filter(|it| it.is_current(table)) {
-            put_all(&derived.entries, family, batch);
-        } else if let Some(derived) = DerivedEntries::of(table, &self.prefix, &self.mutation) {
-            put_all(&derived.entries, family, batch);
-        }
-        may_lose
-    }
-}
-
-/// The recipient of a write's acknowledgement.
-pub(crate) enum Ack {
-    One(Completion),
-    Many(Arc<ManyAck>),
-}
-
-type Callback = Box<dyn FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send>;
-
-/// A write's completion callback. It is called exactly once: with an error if it is dropped without a result.
-pub(crate) struct Completion {
-    callback: Option<Callback>,
-    /// The mutation, if it may have been superseded.
-    suspect: Option<Box<EncodedMutation>>,
-    health: Arc<Health>,
-}
-
-impl Completion {
-    pub(crate) fn new(
-        health: &Arc<Health>,
-        callback: impl FnOnce(Result<(), EngineError>) + Send + 'static,
-    ) -> Self {
-        Self::with_suspect(health, |result, _| callback(result))
-    }
-
-    /// Like [`Completion::new`], but the callback also receives the mutation if it may have been superseded.
-    pub(crate) fn with_suspect(
-        health: &Arc<Health>,
-        callback: impl FnOnce(Result<(), EngineError>, Option<Box<EncodedMutation>>) + Send + 'static,
-    ) -> Self {
-        Self {
-            callback: Some(Box::new(callback)),
-            suspect: None,
-            health: Arc::clone(health),
-        }
-    }
-
-    fn complete(mut self, result: Result<(), EngineError>) {
-        if let Some(callback) = self.callback.take() {
-            callback(result, self.suspect.take());
-        }
-    }
-}
-
-impl Drop for Completion {
-    fn drop(&mut self) {
-        if let Some(callback) = self.callback.take() {
-            callback(Err(self.health.dropped_write_error()), None);
-        }
-    }
-}
-
-/// One acknowledgement for several mutations: success if all are applied, otherwise the first error.
-pub(crate) struct ManyAck {
-    left: AtomicUsize,
-    answer: Mutex<ManyAnswer>,
-}
-
-struct ManyAnswer {
-    error: Option<EngineError>,
-    done: Option<Completion>,
-}
-
-impl ManyAck {
-    pub(crate) fn new(count: usize, done: Completion) -> Arc<Self> {
-        Arc::new(Self {
-            left: AtomicUsize::new(count),
-            answer: Mutex::new(ManyAnswer {
-                error: None,
-                done: Some(done),
-            }),
-        })
-    }
-}
-
-impl Ack {
-    pub(crate) fn answer(self, result: Result<(), EngineError>) {
-        match self {
-            Self::One(completion) => completion.complete(result),
-            Self::Many(many) => {
-                let mut answer = lock(&many.answer);
-                if let Err(error) = result {
-                    answer.error.get_or_insert(error);
-                }
-                if many.left.fetch_sub(1, AcqRel) == 1
-                    && let Some(completion) = answer.done.take()
-                {
-                    completion.complete(answer.error.take().map_or(Ok(()), Err));
-                }
-            }
-        }
-    }
-}
-
 /// Applies the commit log's batches to RocksDB.
 pub(crate) struct ApplySink {
     state: Arc<State>,
@@ -241,7 +71,7 @@ pub(crate) struct ApplySink {
     nonblocking_options: WriteOptions,
     batch: WriteBatch,
     key: Vec<u8>,
-    acks: Vec<Ack>,
+    unanswered: Unanswered,
     /// The number of merge operands written.
     merges: u64,
     sampler: PartitionSampler,
@@ -252,8 +82,7 @@ pub(crate) struct ApplySink {
     segment: u64,
     /// The position of the last staged record.
     last_staged: LogPosition,
-    /// The second of the last clock record.
-    logged_secs: u32,
+
     /// Notifies the trimmer that a new segment was started.
     on_new_segment: Box<dyn Fn() + Send>,
 }
@@ -279,7 +108,7 @@ impl ApplySink {
             nonblocking_options,
             batch: WriteBatch::default(),
             key: Vec::new(),
-            acks: Vec::new(),
+            unanswered: Unanswered::default(),
             merges: 0,
             sampler: PartitionSampler::new(),
             touched: Vec::new(),
@@ -287,8 +116,40 @@ impl ApplySink {
             watch: None,
             segment: 0,
             last_staged: LogPosition::START,
-            logged_secs: 0,
+
             on_new_segment: Box::new(on_new_segment),
+        }
+    }
+
+    /// Stages the mutations, and runs each control operation after committing those before it.
+    fn stage_all(
+        &mut self,
+        mut log: Option<&mut CommitLog>,
+        items: Vec<Item>,
+        positions: &[LogPosition],
+    ) {
+        let state = Arc::clone(&self.state);
+        // Finding a column family takes two locks and a hash, so consecutive writes to one table share the lookup.
+        let mut current = None;
+        for (item, position) in items.into_iter().zip(positions.iter().copied()) {
+            match item {
+                Item::Write(write) => {
+                    current.take_if(|(table, _)| !Arc::ptr_eq(table, &write.table));
+                    let (_, family) = current.get_or_insert_with(|| {
+                        (Arc::clone(&write.table), write.table.handle(&state.db))
+                    });
+                    self.stage(write, position, family.as_ref());
+                }
+                Item::Control(control) => {
+                    // The operation may replace the column family.
+                    current = None;
+                    self.commit(position, true);
+                    let log = log
+                        .as_deref_mut()
+                        .expect("L11: a control operation is not pipelined");
+                    control.run(&mut self.context(log, position));
+                }
+            }
         }
     }
 
@@ -325,9 +186,9 @@ impl ApplySink {
             watch.note_write(&write.entries.mutation, &write.entries.prefix);
         }
         if may_lose && let Ack::One(completion) = &mut write.ack {
-            completion.suspect = Some(Box::new(write.entries.mutation));
+            completion.suspect = Some(Box::new(write.entries.mutation.clone()));
         }
-        self.acks.push(write.ack);
+
         self.last_staged = position;
         match self
             .touched
@@ -336,11 +197,12 @@ impl ApplySink {
         {
             Some(touched) => touched.writes += 1,
             None => self.touched.push(StagedTable {
-                table: write.table,
+                table: Arc::clone(&write.table),
                 first: position,
                 writes: 1,
             }),
         }
+        self.unanswered.push(write);
     }
 
     /// Writes and acknowledges the staged mutations, all of which precede `end`. Returns `Applied::Later` if RocksDB
@@ -365,9 +227,7 @@ impl ApplySink {
         }
         self.batch.clear();
         self.touched.clear();
-        for ack in self.acks.drain(..) {
-            ack.answer(result.clone());
-        }
+        self.unanswered.answer(&result);
         operands::collapse_queued(&self.state, &self.nonblocking_options);
         Applied::Now
     }
@@ -438,7 +298,7 @@ pub(crate) fn publish_segments(state: &State, log: &CommitLog) {
 impl Sink for ApplySink {
     type Item = Item;
 
-    fn payload<'a>(&self, item: &'a Item) -> Option<&'a [u8]> {
+    fn payload(item: &Item) -> Option<&[u8]> {
         match item {
             Item::Write(write) => Some(write.entries.mutation.bytes()),
             Item::Control(_) => None,
@@ -473,8 +333,11 @@ impl Sink for ApplySink {
         }
     }
 
-    fn before_batch(&mut self, log: &mut CommitLog) {
-        self.state.log_hold.log_clock(log, &mut self.logged_secs);
+    fn observer(&self) -> Box<dyn LogObserver> {
+        Box::new(Observer {
+            state: Arc::clone(&self.state),
+            logged_secs: 0,
+        })
     }
 
     // W7 apply: one `WriteBatch`, then the acknowledgements.
@@ -499,26 +362,7 @@ impl Sink for ApplySink {
             }
             return Applied::Now;
         }
-        let state = Arc::clone(&self.state);
-        // Finding a column family takes two locks and a hash, so consecutive writes to one table share the lookup.
-        let mut current = None;
-        for (item, position) in items.into_iter().zip(positions.iter().copied()) {
-            match item {
-                Item::Write(write) => {
-                    current.take_if(|(table, _)| !Arc::ptr_eq(table, &write.table));
-                    let (_, family) = current.get_or_insert_with(|| {
-                        (Arc::clone(&write.table), write.table.handle(&state.db))
-                    });
-                    self.stage(write, position, family.as_ref());
-                }
-                Item::Control(control) => {
-                    // The operation may replace the column family.
-                    current = None;
-                    self.commit(position, true);
-                    control.run(&mut self.context(log, position));
-                }
-            }
-        }
+        self.stage_all(Some(log), items, positions);
         let applied = self.commit(log.end(), may_wait);
         if applied == Applied::Now {
             self.publish(log);
@@ -526,13 +370,10 @@ impl Sink for ApplySink {
         applied
     }
 
-    fn sync_begins(&self, now: Instant) {
-        *self.state.log.sync_began() = Some(now);
-    }
-
-    fn synced(&self, took: Duration) {
-        *self.state.log.sync_began() = None;
-        self.state.counts.syncs.record(took);
+    fn apply_pipelined(&mut self, items: Vec<Item>, positions: &[LogPosition], end: LogPosition) {
+        self.stage_all(None, items, positions);
+        self.commit(end, true);
+        self.state.log.batches.fetch_add(1, Relaxed);
     }
 
     fn resume_apply(&mut self, log: &mut CommitLog) {

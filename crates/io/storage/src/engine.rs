@@ -502,20 +502,19 @@ impl Engine for DiskEngine {
         &self,
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
-        self.read_for(ReadOrigin::Node, command)
+        let (state, readers) = (
+            Arc::clone(&self.inner.state),
+            Arc::clone(&self.inner.readers),
+        );
+        async move { read(&state, &readers, ReadOrigin::Node, command).await }
     }
 
     fn read_for(
         &self,
         origin: ReadOrigin,
         command: ReadCommand,
-    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
-        read(
-            Arc::clone(&self.inner.state),
-            Arc::clone(&self.inner.readers),
-            origin,
-            command,
-        )
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
+        read(&self.inner.state, &self.inner.readers, origin, command)
     }
 
     fn clear(

@@ -80,6 +80,7 @@ mod work_queue;
 mod write_stall;
 mod write_tracker;
 
+pub use apply::run_completions;
 pub use blob::BlobStore;
 pub use config::{
     CorruptionPolicy, EngineConfig, HintSettings, LogSettings, MemorySettings, SyncMode,

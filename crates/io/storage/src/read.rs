@@ -167,7 +167,7 @@ fn execute_indexed(
 
 fn asks_for_one_row(command: &ReadCommand) -> bool {
     let is_partition = matches!(command.target, ReadTarget::Partition(_));
-    is_partition && matches!(&command.slices[..], [slice] if slice.as_point().is_some())
+    is_partition && matches!(&command.slices[..], [slice] if slice.is_point())
 }
 
 pub(crate) fn refused(table: TableId, error: ReadError<ReadStop>) -> ReadStop {

@@ -30,6 +30,8 @@ pub(crate) struct Table {
     pub(crate) family: String,
     /// `None`: on disk, but not (yet) in the schema.
     schema: RwLock<Option<Arc<TableSchema>>>,
+    /// Whether `schema` is set, so that requests need not lock it.
+    is_known: AtomicBool,
     /// Held for writing while the column family is replaced by an empty one.
     gate: RwLock<()>,
     /// Set on the writer thread when the column family is dropped for good.
@@ -109,6 +111,7 @@ impl Table {
             id,
             family: family_name(id),
             may_hold_static_rows: AtomicBool::new(schema.as_deref().is_none_or(allows_static_rows)),
+            is_known: AtomicBool::new(schema.is_some()),
             schema: RwLock::new(schema),
             gate: RwLock::new(()),
             dropped: AtomicBool::new(false),
@@ -181,6 +184,7 @@ impl Table {
 
     /// Hides the table from requests, but keeps its data.
     pub(crate) fn remove_schema(&self) {
+        self.is_known.store(false, Release);
         *self.schema.write().ignore_poison() = None;
     }
 
@@ -302,10 +306,11 @@ impl Table {
         self.may_hold_static_rows
             .store(allows_static_rows(schema), Release);
         *self.schema.write().ignore_poison() = Some(Arc::clone(schema));
+        self.is_known.store(true, Release);
     }
 
     pub(crate) fn is_known(&self) -> bool {
-        self.schema.read().ignore_poison().is_some()
+        self.is_known.load(Acquire)
     }
 
     pub(crate) fn is_dropped(&self) -> bool {

@@ -4,6 +4,10 @@
 //! canonical: integers are minimal, items ascend, fields equal to the context are omitted, and no data is covered by a
 //! tombstone of the same fragment. Two fragments are therefore equal exactly when their bytes are.
 
+mod plain;
+
+pub(crate) use plain::{PLAIN_COLUMNS, plain_row};
+
 use super::reader::{ByteReader, DecodeError, put_sized, put_varint, unzigzag, zigzag};
 use super::{CellRef, CellStateRef, ColumnId, CorruptFragment, Expiring, Liveness, Tombstone};
 
@@ -291,14 +295,6 @@ impl<'a> Items<'a> {
         })
     }
 
-    /// Skips the items that [`Self::next_simple`] reads, which are live cells. Returns whether there were any.
-    #[inline]
-    pub(crate) fn skip_simple(&mut self) -> bool {
-        let before = self.input.offset();
-        while self.next_simple().is_some() {}
-        self.input.offset() > before
-    }
-
     #[expect(
         clippy::inline_always,
         reason = "out of line, a merge took 1.6 times as long"
@@ -481,7 +477,25 @@ impl<'o> FragmentWriter<'o> {
     }
 
     #[inline]
-    fn cell(&mut self, cell: &CellRef<'_>) {
+    pub(super) fn cell(&mut self, cell: &CellRef<'_>) {
+        if let CellRef {
+            column: ColumnId(column @ ..0x80),
+            path: None,
+            timestamp,
+            state: CellStateRef::Live(value),
+        } = *cell
+            && value.len() < 0x80
+            && self.context.timestamp == Some(timestamp)
+        {
+            self.out
+                .extend_from_slice(&[column as u8, KIND_LIVE, value.len() as u8]);
+            self.out.extend_from_slice(value);
+        } else {
+            self.any_cell(cell);
+        }
+    }
+
+    fn any_cell(&mut self, cell: &CellRef<'_>) {
         let path_flag = if cell.path.is_some() { HAS_PATH } else { 0 };
         match cell.state {
             CellStateRef::Live(_) => {

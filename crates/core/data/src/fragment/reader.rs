@@ -38,6 +38,18 @@ impl<'a> ByteReader<'a> {
         self.offset >= self.bytes.len()
     }
 
+    /// Returns the unread bytes.
+    #[inline]
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        self.bytes.get(self.offset..).unwrap_or_default()
+    }
+
+    /// Skips all but the last `left` bytes.
+    #[inline]
+    pub(crate) const fn leave(&mut self, left: usize) {
+        self.offset = self.bytes.len().saturating_sub(left);
+    }
+
     /// Fails unless all input has been consumed.
     pub(crate) const fn end(&self) -> Result<(), DecodeError> {
         if self.is_at_end() {

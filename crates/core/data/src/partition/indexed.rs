@@ -316,7 +316,7 @@ pub(super) fn read_by_lead<P: Pairs>(
     };
     let by_partition = test.source.is_of_partition();
     let is_partition = matches!(command.target, ReadTarget::Partition(_));
-    let are_points = || command.slices.iter().all(|one| one.as_point().is_some());
+    let are_points = || command.slices.iter().all(Slice::is_point);
     let is_by_term = lead.terms.iter().any(|terms| !terms.is_single_term);
     if is_partition && (by_partition || is_by_term || are_points()) {
         return Ok(false);

@@ -18,7 +18,7 @@ use crate::read::{NearestRows, ReadOutput};
 use crate::reconcile::{RowVerdict, SweepVerdict, normalize, sweep};
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
-    ReadCommand, Row, ScanCounts, Slice, Tombstone,
+    ReadCommand, Row, ScanCounts, Tombstone,
 };
 use bytes::Bytes;
 use quorate_types::{NowInSeconds, Token};
@@ -177,6 +177,7 @@ impl<'c> Scan<'c> {
     }
 
     /// Appends the surviving part of an entry to the buffer.
+    #[inline]
     fn keep(
         &mut self,
         suffix: &[u8],
@@ -438,8 +439,12 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         pairs: &P,
         scan: &mut Scan<'_>,
     ) -> Result<(), ReadError<P::Error>> {
-        let points = self.window.slices.iter().map(Slice::as_point);
-        let Some(points) = points.collect::<Option<Vec<Bytes>>>() else {
+        let points = self
+            .window
+            .slices
+            .iter()
+            .map(|slice| slice.point_key(self.prefix));
+        let Some(points) = points.collect::<Option<SmallVec<[_; 1]>>>() else {
             let mut cursor = pairs.cursor(self.prefix, Some(&after_partition(self.prefix)));
             match self.window.slices.first() {
                 Some(first) if pairs.holds_only_rows() && !scan.command.reversed => {
@@ -455,13 +460,12 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         if !self.open(pairs, scan, !points.is_empty())? {
             return Ok(());
         }
-        let mut points = points.iter();
-        while let Some(point) = if scan.command.reversed {
+        let mut points = points.into_iter();
+        while let Some(storage_key) = if scan.command.reversed {
             points.next_back()
         } else {
             points.next()
         } {
-            let storage_key = self.row_key(point);
             if self.look_up_row(pairs, scan, &storage_key)? {
                 let suffix = Bytes::from(storage_key).slice(self.prefix.len()..);
                 self.stop_after(suffix);
@@ -605,6 +609,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
     }
 
     /// Completes [`Self::take_row`] for a filtered read.
+    #[inline(never)]
     fn filter_row<E>(
         &mut self,
         scan: &mut Scan<'_>,
@@ -640,6 +645,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(has_read_enough || scan.has_enough_rows() || scan.has_enough_bytes())
     }
 
+    #[inline]
     fn take_row<E>(
         &mut self,
         scan: &mut Scan<'_>,
@@ -647,7 +653,10 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         fragment: &[u8],
     ) -> Result<RowOutcome, ReadError<E>> {
         let clustering = suffix.get(1..).unwrap_or_default();
-        let covering = self.deletion.max(self.ranges.covering(clustering));
+        let mut covering = self.deletion;
+        if !self.ranges.is_empty() {
+            covering = covering.max(self.ranges.covering(clustering));
+        }
         let (verdict, span) = scan
             .keep(suffix, fragment, covering)
             .map_err(|source| self.corrupt_fragment(suffix, source))?;
@@ -671,13 +680,16 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
     }
 
     /// Completes [`Self::take_row`] for an unfiltered read. Returns whether a limit is reached.
+    #[inline]
     fn count_row<E>(
         &mut self,
         scan: &mut Scan<'_>,
         verdict: RowVerdict,
         span: Option<Span>,
     ) -> Result<bool, ReadError<E>> {
-        self.spans.extend(span);
+        if let Some(span) = span {
+            self.spans.push(span);
+        }
         self.check_tombstones(scan)?;
         if verdict.live {
             scan.live_rows = scan.live_rows.saturating_add(1);
@@ -711,6 +723,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         [self.prefix, &[EntryKind::Row.byte()], clustering_or_bound].concat()
     }
 
+    #[cold]
     fn corrupt_fragment<E>(&self, suffix: &[u8], source: CorruptFragment) -> ReadError<E> {
         ReadError::CorruptFragment {
             key: Bytes::from(self.storage_key(suffix)),
@@ -718,6 +731,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         }
     }
 
+    #[cold]
     fn corrupt_key<E>(&self, suffix: &[u8], source: CorruptKey) -> ReadError<E> {
         ReadError::CorruptKey {
             key: Bytes::from(self.storage_key(suffix)),

@@ -1,7 +1,7 @@
 //! Decodes the live rows of a reply, for building query results.
 
 use crate::fragment::codec;
-use crate::fragment::codec::ItemRef;
+use crate::fragment::codec::{ItemRef, PLAIN_COLUMNS};
 use crate::{
     CellRef, CellStateRef, ColumnId, CorruptFragment, EntryKind, PartitionData, Row, spelling,
 };
@@ -67,6 +67,88 @@ fn live_part(fragment: &Bytes, now: NowInSeconds) -> Result<Option<Row>, Corrupt
         .first()
         .is_some_and(|cell| cell.column != spelling::COLUMN);
     Ok((has_data || row.liveness.is_some()).then_some(row))
+}
+
+/// The live values of one row of a reply, which are found by column without a search.
+#[derive(Debug)]
+pub struct ColumnValues<'a> {
+    /// For each column, an index into `plain`. It is left over from another row unless that element names the column.
+    indexes: [u8; PLAIN_COLUMNS],
+    plain: SmallVec<[(ColumnId, &'a [u8]); 16]>,
+    others: LiveCells<'a>,
+}
+
+impl Default for ColumnValues<'_> {
+    #[inline]
+    fn default() -> Self {
+        Self {
+            indexes: [0; PLAIN_COLUMNS],
+            plain: SmallVec::new(),
+            others: LiveCells::default(),
+        }
+    }
+}
+
+impl<'a> ColumnValues<'a> {
+    /// Replaces the contents with those of another row.
+    #[inline]
+    pub fn load(&mut self, fragment: &'a Bytes, now: NowInSeconds) -> Result<(), CorruptFragment> {
+        self.plain.clear();
+        self.others.cells.clear();
+        let marker = codec::plain_row(fragment, |column, value| self.add_plain(column, value));
+        self.others.has_liveness = marker.is_some_and(|marker| marker.is_live(now));
+        if self.others.has_liveness {
+            Ok(())
+        } else {
+            self.load_any(fragment, now)
+        }
+    }
+
+    fn load_any(&mut self, fragment: &'a Bytes, now: NowInSeconds) -> Result<(), CorruptFragment> {
+        let (head, mut items) = codec::open(fragment)?;
+        self.plain.clear();
+        self.others.fragment = Some(fragment);
+        self.others.has_liveness = head.is_live(now);
+        loop {
+            items.visit_plain(|column, value| self.add_plain(column, value));
+            match items.next()? {
+                Some(ItemRef::Cell(cell)) if cell.state.live_value(now).is_some() => {
+                    self.others.cells.push(cell);
+                }
+                Some(_) => {}
+                None => return Ok(()),
+            }
+        }
+    }
+
+    #[inline]
+    fn add_plain(&mut self, column: ColumnId, value: &'a [u8]) {
+        if let Some(index) = self.indexes.get_mut(usize::from(column.0)) {
+            *index = self.plain.len() as u8;
+        }
+        self.plain.push((column, value));
+    }
+
+    /// Returns whether the row has a live marker, or a value in a column for which `exists` holds.
+    #[inline]
+    pub fn is_visible(&self, exists: impl Fn(ColumnId) -> bool) -> bool {
+        self.others.has_liveness
+            || self.plain.iter().any(|(column, _)| exists(*column))
+            || self.others.cells.iter().any(|cell| exists(cell.column))
+    }
+
+    /// Returns the value of a column that has a plain cell. Other columns are in [`Self::others`].
+    #[inline]
+    pub fn plain(&self, column: ColumnId) -> Option<&'a [u8]> {
+        let index = *self.indexes.get(usize::from(column.0))?;
+        let (found, value) = self.plain.get(usize::from(index))?;
+        (*found == column).then_some(value)
+    }
+
+    /// Returns the remaining live cells, which include all elements of collections and all spellings.
+    pub const fn others(&self) -> &LiveCells<'a> {
+        &self.others
+    }
 }
 
 /// The live cells of one row of a reply, read in place. Unlike [`live_rows`], it needs no allocation for each row.

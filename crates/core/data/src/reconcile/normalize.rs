@@ -5,7 +5,7 @@
 //! tombstone and the range tombstones over the row.
 
 use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, InColumn, ItemRef, Items};
-use crate::fragment::{CellRef, CellStateRef, Expiring, codec};
+use crate::fragment::{CellRef, CellStateRef, Expiring, Liveness, codec};
 use crate::{CorruptFragment, Tombstone, spelling};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
@@ -25,7 +25,29 @@ pub struct RowVerdict {
 /// Appends to `out` the part of a row that survives the `covering` partition or range tombstone, without tombstones
 /// older than `purge_before_secs`. Expired cells are kept unchanged until they may be purged. On an error, `out` is
 /// unchanged.
+#[inline]
 pub fn normalize(
+    fragment: &[u8],
+    covering: Option<Tombstone>,
+    now: NowInSeconds,
+    purge_before_secs: u32,
+    out: &mut Vec<u8>,
+) -> Result<RowVerdict, CorruptFragment> {
+    if covering.is_none()
+        && codec::plain_row(fragment, |_, _| {}).is_some_and(|marker| marker.is_live(now))
+    {
+        out.extend_from_slice(fragment);
+        return Ok(RowVerdict {
+            live: true,
+            empty: false,
+            tombstones: 0,
+        });
+    }
+    normalize_any(fragment, covering, now, purge_before_secs, out)
+}
+
+#[inline(never)]
+fn normalize_any(
     fragment: &[u8],
     covering: Option<Tombstone>,
     now: NowInSeconds,
@@ -97,14 +119,21 @@ impl Expiring {
     }
 }
 
+impl Liveness {
+    /// Returns whether the marker has not expired at `now`.
+    #[inline]
+    pub(crate) fn is_live(self, now: NowInSeconds) -> bool {
+        !self
+            .expiring
+            .is_some_and(|expiring| expiring.has_expired(now))
+    }
+}
+
 impl Head {
     /// Returns whether the row has a liveness marker that has not expired at `now`.
     #[inline]
     pub(crate) fn is_live(&self, now: NowInSeconds) -> bool {
-        self.liveness.is_some_and(|liveness| {
-            let expiring = liveness.expiring;
-            !expiring.is_some_and(|expiring| expiring.has_expired(now))
-        })
+        self.liveness.is_some_and(|liveness| liveness.is_live(now))
     }
 }
 
@@ -164,7 +193,7 @@ impl PurgeRules {
         let (mut items, mut active) = (analysis.items.clone(), active);
         let mut column_deletions = 0;
         loop {
-            if covering.is_none() && items.skip_simple() {
+            if covering.is_none() && items.visit_plain(|_, _| {}).is_some() {
                 (verdict.live, verdict.empty) = (true, false);
             }
             let Some(item) = items.next()? else {

@@ -45,8 +45,9 @@ impl BitOr for ColumnSet {
     }
 }
 
-/// One version of a row.
-struct Version {
+/// The summary of one version of a row.
+#[derive(Debug, Clone, Copy)]
+pub struct Version {
     columns: ColumnSet,
     deletes_row: bool,
     /// The range of the version's timestamps.
@@ -55,7 +56,8 @@ struct Version {
 }
 
 impl Version {
-    fn of(fragment: &[u8]) -> Result<Self, CorruptFragment> {
+    /// Summarizes a fragment.
+    pub fn of(fragment: &[u8]) -> Result<Self, CorruptFragment> {
         let (head, mut items) = codec::open(fragment)?;
         let mut version = Self {
             columns: ColumnSet::NONE,
@@ -68,6 +70,12 @@ impl Version {
         }
         if let Some(deletion) = head.deletion {
             version.add(ColumnSet::OTHERS, deletion.deleted_at);
+        }
+        let mut plain = ColumnSet::NONE;
+        if let Some(timestamp) =
+            items.visit_plain(|column, _| plain = plain | ColumnSet::column(column.0))
+        {
+            version.add(plain, timestamp);
         }
         let mut replaced = None;
         while let Some(item) = items.next()? {
@@ -151,12 +159,13 @@ impl Versions {
     /// would leave it unchanged.
     #[must_use]
     pub fn note(&mut self, row: u32, fragment: &[u8]) -> bool {
-        self.record(row, fragment).overwrites
+        self.record(row, Version::of(fragment).ok()).overwrites
     }
 
     /// Like [`Versions::note`], but also returns the timestamps that show whether the write may be superseded.
-    pub fn record(&mut self, row: u32, fragment: &[u8]) -> NotedWrite {
-        let Ok(version) = Version::of(fragment) else {
+    /// `version` is `None` for a corrupt fragment.
+    pub fn record(&mut self, row: u32, version: Option<Version>) -> NotedWrite {
+        let Some(version) = version else {
             *self = Self::UNKNOWN;
             return NotedWrite::UNKNOWN;
         };

@@ -6,7 +6,8 @@
 
 use super::clock::Clock;
 use super::delay::GroupCommitDelay;
-use super::{Applied, Queue, Shared, Sink};
+use super::pipeline::{Logged, Pipeline};
+use super::{Applied, LogObserver, Queue, Shared, Sink};
 use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES};
 use crate::{CommitLog, LogError, LogPosition, SyncMode};
 use std::time::{Duration, Instant};
@@ -22,6 +23,11 @@ pub(super) const SYNC_SAMPLES: u32 = 8;
 pub(super) const STALLED_SYNC: Duration = Duration::from_millis(10);
 /// Size limit of an inline batch, by [`Sink::queued_bytes`].
 pub(super) const INLINE_BATCH_BYTES: usize = 512 << 10;
+/// The size of a batch, by [`Sink::queued_bytes`], that is worth waking the apply thread for.
+pub(super) const PIPELINED_BYTES_MIN: usize = 16 << 10;
+/// If this much is queued during one inline commit, other threads wait for the writer lock, and the log's thread takes
+/// over until the queue is empty.
+pub(super) const BACKLOG_BYTES: usize = 128 << 10;
 /// Time after which the last sync mark is written if no other write has carried it.
 pub(super) const SYNC_MARK_DELAY: Duration = Duration::from_secs(1);
 
@@ -30,7 +36,10 @@ pub(super) struct Batches<S: Sink> {
     mode: SyncMode,
     items_max: usize,
     log: CommitLog,
-    sink: S,
+    pipeline: Pipeline<S>,
+    observer: Box<dyn LogObserver>,
+    /// The active segment when the sink last had access to the log.
+    segment_seen: Option<u64>,
     clock: Clock,
     /// When everything appended was last known to be synced.
     last_sync: Instant,
@@ -48,7 +57,9 @@ impl<S: Sink> Batches<S> {
             mode: log.config().sync_mode,
             items_max: items_max.max(1),
             log,
-            sink,
+            observer: sink.observer(),
+            pipeline: Pipeline::new(sink),
+            segment_seen: None,
             last_sync: clock.now(),
             clock,
             syncs: SyncLatency::default(),
@@ -68,7 +79,8 @@ impl<S: Sink> Batches<S> {
             return None;
         }
         let (begun, count) = (self.clock.now(), items.len());
-        let payloads = items.iter().filter_map(|item| self.sink.payload(item));
+        let left_bytes = shared.lock().bytes;
+        let payloads = items.iter().filter_map(S::payload);
         let bytes: usize = payloads
             .map(|payload| payload.len() + RECORD_OVERHEAD as usize)
             .sum();
@@ -77,7 +89,9 @@ impl<S: Sink> Batches<S> {
         } else {
             self.deferred = items;
         }
-        let has_deferred = self.sink_has_deferred || !self.deferred.is_empty();
+        let has_deferred = self.sink_has_deferred
+            || !self.deferred.is_empty()
+            || shared.lock().bytes >= left_bytes + BACKLOG_BYTES;
         let is_slow = self.syncs.estimate > SLOW_SYNC;
         if has_deferred || is_slow {
             let mut queue = shared.lock();
@@ -96,12 +110,17 @@ impl<S: Sink> Batches<S> {
     pub(super) fn drain(&mut self, shared: &Shared<S>) {
         loop {
             if std::mem::take(&mut self.sink_has_deferred) {
-                self.sink.resume_apply(&mut self.log);
+                self.pipeline.sink().resume_apply(&mut self.log);
                 self.note_poison(shared);
             }
             let mut items = std::mem::take(&mut self.deferred);
             if items.is_empty() {
-                items = self.next_batch(shared, usize::MAX, |queue| {
+                // Two batches in the pipeline take no more memory than one large batch.
+                let room = shared
+                    .config
+                    .queue_bytes_max
+                    .saturating_sub(self.pipeline.lent_bytes());
+                items = self.next_batch(shared, room.max(1), |queue| {
                     queue.has_deferred = false;
                     true
                 });
@@ -176,7 +195,8 @@ impl<S: Sink> Batches<S> {
         if let Err(error) = done {
             self.note_poison(shared);
             let failed = Err(&error);
-            self.sink
+            self.pipeline
+                .sink()
                 .apply(&mut self.log, Vec::new(), &[], failed, true);
         }
     }
@@ -194,25 +214,53 @@ impl<S: Sink> Batches<S> {
             None => self.make_durable(must_sync),
         };
         self.note_poison(shared);
-        let outcome = outcome.as_ref().copied();
-        let applied = self
-            .sink
-            .apply(&mut self.log, items, &positions, outcome, may_wait);
+        if may_wait
+            && outcome.is_ok()
+            && refused.is_empty()
+            && let Some(bytes) = self.bytes_to_pipeline(&items, shared)
+        {
+            let end = self.log.end();
+            self.pipeline.apply(
+                Logged {
+                    items,
+                    positions,
+                    end,
+                },
+                bytes,
+            );
+            return Applied::Now;
+        }
+        let (outcome, sink) = (outcome.as_ref().copied(), self.pipeline.sink());
+        let applied = sink.apply(&mut self.log, items, &positions, outcome, may_wait);
         for (item, position, error) in refused {
             let refusal = Err(&error);
-            self.sink
-                .apply(&mut self.log, vec![item], &[position], refusal, may_wait);
+            sink.apply(&mut self.log, vec![item], &[position], refusal, may_wait);
         }
+        self.segment_seen = Some(self.log.end().segment);
         // The sink can use the log too, and may have poisoned it.
         self.note_poison(shared);
         applied
+    }
+
+    /// Returns the size of a logged batch, if the apply thread should get it. That requires a further batch in the
+    /// queue, so the sink is always back when [`Self::drain`] returns, and an inline commit never waits for it.
+    fn bytes_to_pipeline(&self, items: &[S::Item], shared: &Shared<S>) -> Option<usize> {
+        if self.segment_seen != Some(self.log.end().segment) || shared.lock().items.is_empty() {
+            return None;
+        }
+        let sizes = items
+            .iter()
+            .map(|item| S::payload(item).and(Some(S::queued_bytes(item))));
+        sizes
+            .sum::<Option<usize>>()
+            .filter(|bytes| *bytes >= PIPELINED_BYTES_MIN)
     }
 
     fn append(&mut self, items: Vec<S::Item>) -> Appended<S::Item> {
         if !self.log.has_unsynced() {
             self.last_sync = self.clock.now();
         }
-        self.sink.before_batch(&mut self.log);
+        self.observer.before_batch(&mut self.log);
         let mut appended = Appended {
             positions: Vec::with_capacity(items.len()),
             items: Vec::with_capacity(items.len()),
@@ -220,7 +268,7 @@ impl<S: Sink> Batches<S> {
             failure: None,
         };
         for item in items {
-            let position = match self.sink.payload(&item) {
+            let position = match S::payload(&item) {
                 Some(payload) if appended.failure.is_none() => self.log.append(payload),
                 Some(_) | None => Ok(self.log.end()),
             };
@@ -261,14 +309,14 @@ impl<S: Sink> Batches<S> {
         let begun = self.clock.now();
         let has_unsynced = self.log.has_unsynced();
         if has_unsynced {
-            self.sink.sync_begins(begun);
+            self.observer.sync_begins(begun);
         }
         self.log.sync_and_mark_later()?;
         self.last_sync = self.clock.now();
         let took = self.last_sync - begun;
         self.syncs.note(took);
         if has_unsynced {
-            self.sink.synced(took);
+            self.observer.synced(took);
         }
         Ok(())
     }

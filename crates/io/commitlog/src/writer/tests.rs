@@ -1,11 +1,13 @@
 //! Tests of the writer on a simulated disk whose syncs can be held, with a manual clock.
 
+mod pipeline;
+
 use super::batches::{
     QUICK_SYNC, SLOW_SYNC, STALLED_SYNC, SYNC_MARK_DELAY, SYNC_SAMPLES, SyncLatency,
 };
 use super::*;
 use crate::disk::simulated::SimulatedDisk;
-use crate::{LogConfig, ReplayRecord, SyncMode};
+use crate::{LogConfig, LogPosition, ReplayRecord, SyncMode};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -30,12 +32,14 @@ struct Answers {
     /// Whether the sink would block.
     is_stalled: Arc<AtomicBool>,
     kept: Vec<(String, LogPosition)>,
+    /// Locked by a test to hold up pipelined batches.
+    gate: Arc<Mutex<()>>,
 }
 
 impl Sink for Answers {
     type Item = Item;
 
-    fn payload<'a>(&self, item: &'a Item) -> Option<&'a [u8]> {
+    fn payload(item: &Item) -> Option<&[u8]> {
         match item {
             Item::Write(payload) => Some(payload),
             Item::Control(_) | Item::Panic => None,
@@ -44,6 +48,7 @@ impl Sink for Answers {
 
     fn queued_bytes(item: &Item) -> usize {
         match item {
+            Item::Write(payload) if payload.starts_with(b"large") => batches::PIPELINED_BYTES_MIN,
             Item::Write(payload) => payload.len(),
             Item::Control(_) | Item::Panic => 1,
         }
@@ -89,6 +94,19 @@ impl Sink for Answers {
         }
     }
 
+    fn apply_pipelined(&mut self, items: Vec<Item>, positions: &[LogPosition], end: LogPosition) {
+        let _open = lock(&self.gate);
+        for (item, position) in items.into_iter().zip(positions) {
+            let Item::Write(payload) = item else {
+                panic!("L11")
+            };
+            assert!(*position < end && payload != b"large panic");
+            self.sender
+                .send((String::from_utf8(payload).unwrap(), *position, Ok(())))
+                .unwrap();
+        }
+    }
+
     fn is_long(item: &Item) -> bool {
         matches!(item, Item::Control(_))
     }
@@ -109,6 +127,7 @@ struct Rig {
     writer: LogWriter<Answers>,
     is_stalled: Arc<AtomicBool>,
     answers: Receiver<Answer>,
+    gate: Arc<Mutex<()>>,
     /// Syncs that opening took.
     syncs_before: u64,
 }
@@ -129,7 +148,9 @@ fn rig_with_clock(sync_mode: SyncMode, config: WriterConfig, clock: Clock) -> Ri
     let (sender, answers) = channel();
     let syncs_before = disk.syncs();
     let is_stalled = Arc::new(AtomicBool::new(false));
+    let gate = Arc::default();
     let sink = Answers {
+        gate: Arc::clone(&gate),
         sender,
         is_stalled: Arc::clone(&is_stalled),
         kept: Vec::new(),
@@ -140,6 +161,7 @@ fn rig_with_clock(sync_mode: SyncMode, config: WriterConfig, clock: Clock) -> Ri
         writer,
         is_stalled,
         answers,
+        gate,
         syncs_before,
     }
 }

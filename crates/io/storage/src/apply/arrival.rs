@@ -3,7 +3,22 @@
 use crate::table::AllVersions;
 use quorate_data::Entry;
 use quorate_data::key::{EntryKind, ONLY_ROW_SUFFIX};
-use quorate_data::reconcile::{newest_timestamp, oldest_timestamp};
+use quorate_data::reconcile::{Version, newest_timestamp, oldest_timestamp};
+
+/// The properties of an entry that do not depend on the stored data.
+pub(super) struct ParsedEntry {
+    hash: u32,
+    version: Option<Version>,
+}
+
+impl ParsedEntry {
+    pub(super) fn new(storage_key: &[u8], entry: &Entry) -> Self {
+        Self {
+            hash: crc32fast::hash(storage_key),
+            version: Version::of(&entry.fragment).ok(),
+        }
+    }
+}
 
 /// The relation of an entry to the stored data.
 pub(super) struct Arrival {
@@ -14,12 +29,12 @@ pub(super) struct Arrival {
 }
 
 impl AllVersions {
-    /// Records an entry, given its partition prefix and its whole storage key.
+    /// Records an entry, given its partition prefix.
     #[inline]
-    pub(super) fn arrive(&mut self, prefix: &[u8], key: &[u8], entry: &Entry) -> Arrival {
+    pub(super) fn arrive(&mut self, prefix: &[u8], entry: &Entry, parsed: &ParsedEntry) -> Arrival {
         let kind = entry.suffix.first().copied();
         if kind == Some(EntryKind::Row.byte()) {
-            let noted = self.rows.record(crc32fast::hash(key), &entry.fragment);
+            let noted = self.rows.record(parsed.hash, parsed.version);
             Arrival {
                 overwrites: noted.overwrites,
                 may_lose: noted.oldest < noted.previous.max(self.newest_deletion),
@@ -28,7 +43,8 @@ impl AllVersions {
             Arrival {
                 overwrites: self
                     .paxos_states
-                    .note(crc32fast::hash(key), &entry.fragment),
+                    .record(parsed.hash, parsed.version)
+                    .overwrites,
                 may_lose: false,
             }
         } else {

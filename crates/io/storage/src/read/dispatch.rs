@@ -88,8 +88,8 @@ impl Readers {
 // R6 Read on this replica.
 /// Executes a read: inline if it is short and its data is in memory, otherwise on a read thread.
 pub(crate) async fn read(
-    state: Arc<State>,
-    readers: Arc<Readers>,
+    state: &Arc<State>,
+    readers: &Readers,
     origin: ReadOrigin,
     command: ReadCommand,
 ) -> Result<DataReply, EngineError> {
@@ -107,7 +107,7 @@ pub(crate) async fn read(
         } else {
             SLICE_STEPS
         });
-        match execute_within(&state, &table, &command, Tier::Cache, Some(&budget)) {
+        match execute_within(state, &table, &command, Tier::Cache, Some(&budget)) {
             Ok(reply) => {
                 if let Some(begun) = sampled {
                     counts.reads.record(begun.elapsed());
@@ -126,13 +126,13 @@ pub(crate) async fn read(
         counts.cache_misses.fetch_add(1, Relaxed);
     }
     let job = Arc::new(Job {
-        state: Arc::clone(&state),
+        state: Arc::clone(state),
         flow: Flow::of(origin, &command),
         table,
         command,
     });
     // Boxed, so that the future of a read that finishes inline stays small.
-    let reply = Box::pin(job.run(&readers, is_cache_miss)).await;
+    let reply = Box::pin(job.run(readers, is_cache_miss)).await;
     if let Some(begun) = sampled {
         counts.reads.record(begun.elapsed());
     }

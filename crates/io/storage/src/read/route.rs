@@ -1,7 +1,7 @@
 //! Classifies a read: the thread on which it is tried first, and the flow in which it waits for its turn.
 
 use super::fair_queue::FlowKey;
-use quorate_data::{ReadCommand, ReadTarget};
+use quorate_data::{ReadCommand, ReadTarget, Slice};
 use quorate_engine::ReadOrigin;
 use quorate_types::TableId;
 
@@ -84,11 +84,7 @@ impl FlowKey for Flow {
 fn asks_for_few_rows(command: &ReadCommand) -> bool {
     let rows = command.limits.rows.min(command.limits.rows_per_partition);
     rows as usize <= SMALL_ROWS_MAX
-        || command.slices.len() <= SMALL_ROWS_MAX
-            && command
-                .slices
-                .iter()
-                .all(|slice| slice.as_point().is_some())
+        || command.slices.len() <= SMALL_ROWS_MAX && command.slices.iter().all(Slice::is_point)
 }
 
 /// Returns whether this is a bulk read. Clients cannot issue such unlimited reads.

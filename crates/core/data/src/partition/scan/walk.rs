@@ -1,7 +1,7 @@
 //! Moves a cursor through the entries of one partition.
 
 use super::{PartitionScan, RowOutcome, Scan};
-use crate::key::{header_suffix, static_suffix};
+use crate::key::{header_suffix, is_row_suffix, static_suffix};
 use crate::partition::skipping::ShadowedRows;
 use crate::partition::{Pair, PairCursor, ReadError};
 use crate::skip_index::{Skip, Skippable};
@@ -109,22 +109,24 @@ impl PartitionScan<'_, '_> {
         mut slices: &[Slice],
         shadowed: &mut ShadowedRows,
     ) -> Result<bool, ReadError<C::Error>> {
+        let mut is_in_slice = false;
         while let Some((key, fragment)) = cursor.item().map_err(ReadError::Store)?
             && let Some(suffix) = key.strip_prefix(self.prefix)
         {
             while let [slice, rest @ ..] = slices
                 && !precedes(suffix, &slice.end)
             {
-                slices = rest;
+                (slices, is_in_slice) = (rest, false);
             }
             let Some(slice) = slices.first() else {
                 return Ok(false);
             };
-            if precedes(suffix, &slice.start) {
+            if !is_in_slice && precedes(suffix, &slice.start) {
                 shadowed.finish(cursor);
                 cursor.seek(&self.row_key(&slice.start.0));
                 continue;
             }
+            is_in_slice = true;
             if self.visit_row(cursor, scan, (key, fragment), shadowed)? {
                 return Ok(false);
             }
@@ -172,7 +174,9 @@ impl PartitionScan<'_, '_> {
         shadowed: &mut ShadowedRows,
     ) -> Result<bool, ReadError<C::Error>> {
         let suffix = key.get(self.prefix.len()..).unwrap_or_default();
-        self.kind_of(suffix)?;
+        if !is_row_suffix(suffix) {
+            self.kind_of(suffix)?;
+        }
         match self.take_row(scan, suffix, fragment)? {
             RowOutcome::Shadowed => shadowed.push(key),
             RowOutcome::Read => shadowed.finish(cursor),
