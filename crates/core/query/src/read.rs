@@ -169,7 +169,7 @@ impl SelectPlan {
         context: &mut Context<'_>,
         page_size: Option<u32>,
         paging_state: Option<&[u8]>,
-    ) -> Result<SelectExecution, RequestError> {
+    ) -> Result<Box<SelectExecution>, RequestError> {
         if page_size == Some(0) {
             return Err(RequestError::Protocol(
                 "The page size cannot be 0".to_owned(),

@@ -23,9 +23,9 @@ mod merge;
 mod product;
 mod relation;
 
-pub(crate) use bounds::{Prefix, clustering_prefixes};
+pub(crate) use bounds::{CLUSTERING_BYTES_MAX, Prefix, ROW_END, clustering_prefixes};
 pub(crate) use conditions::{Condition, ConditionTest};
-pub(crate) use keys::{Partitions, key_bytes, listed};
+pub(crate) use keys::{Partitions, check_key, key_bytes, listed};
 pub(crate) use product::KeyProduct;
 
 use crate::error::invalid;

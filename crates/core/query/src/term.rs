@@ -3,5 +3,5 @@
 pub(crate) mod binding;
 pub(crate) mod literal;
 
-pub(crate) use binding::{Bound, IdSource, bind_markers};
+pub(crate) use binding::{Bound, IdSource, bind_markers, convert};
 pub use binding::{BoundValue, Context, TimestampLimits};

@@ -18,6 +18,7 @@ mod load;
 mod prefetch;
 mod restamp;
 mod rows;
+mod template;
 mod update;
 
 pub use batch::{BatchPlan, Writes, batch, batch_reads};
@@ -46,6 +47,7 @@ use quorate_data::{ColumnId, Expiring, Mutation};
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use quorate_value::{CqlType, Meter};
 use std::sync::Arc;
+use template::Template;
 
 /// The longest time to live, 20 years.
 const TTL_SECS_MAX: i32 = 630_720_000;
@@ -71,6 +73,7 @@ pub struct ModifyPlan {
     condition: Option<Arc<If>>,
     /// Whether it neither writes nor tests anything but static columns.
     is_static_only: bool,
+    template: Option<Box<Template>>,
 }
 
 /// A plan without its marker list. The list is added last, because the statements of a batch share one.
@@ -91,6 +94,7 @@ impl PartialPlan {
         // Sort in cell order once, instead of at each execution.
         plan.statics.sort_by_key(|assigned| assigned.column);
         plan.regulars.sort_by_key(|assigned| assigned.column);
+        plan.template = Template::of(&plan);
         plan
     }
 }
@@ -119,6 +123,15 @@ impl ModifyPlan {
         &self.table
     }
 
+    /// Returns a plan that is always bound in the general way, for comparisons, or `None` if this one already is.
+    #[doc(hidden)]
+    pub fn without_template(&self) -> Option<Self> {
+        self.template.is_some().then(|| Self {
+            template: None,
+            ..self.clone()
+        })
+    }
+
     /// Returns whether this is a counter update. Its mutations hold deltas, which a counter leader must apply.
     fn is_increment(&self) -> bool {
         self.table.is_counter() && self.kind == StatementKind::Update
@@ -127,6 +140,14 @@ impl ModifyPlan {
     /// Returns the mutations, one per written partition. There are none if every value is unset or an IN list
     /// is empty. `found` must hold the replies to [`Self::reads`].
     pub fn bind(&self, context: &mut Context<'_>, found: &Found) -> Result<Writes, RequestError> {
+        if context.names.is_none()
+            && let Some(mutations) = template::bind(&[(self, context.values)], context)?
+        {
+            return Ok(Writes {
+                mutations,
+                ..Writes::default()
+            });
+        }
         let markers = bind_markers(&self.markers, context)?;
         let (mutations, warning) =
             self.bind_values(&markers, context, found, ListOrder::default())?;
@@ -214,9 +235,13 @@ impl ModifyPlan {
                 "The timestamp {timestamp} is far in the future: until that time, this write hides all other writes to the same columns"
             )
         });
+        let ttl = match &self.ttl {
+            None => None,
+            Some(term) => time_to_live(term, scope)?,
+        };
         let stamp = Stamp {
             timestamp: timestamp.micros(),
-            expiring: self.expiring(defaults.now, scope)?,
+            expiring: self.expiring(defaults.now, ttl)?,
             ..defaults
         };
         Ok((self.mutations(stamp, scope, found)?, warning))
@@ -245,12 +270,8 @@ impl ModifyPlan {
     fn expiring(
         &self,
         now: NowInSeconds,
-        scope: &mut Scope<'_>,
+        own: Option<i32>,
     ) -> Result<Option<Expiring>, RequestError> {
-        let own = match &self.ttl {
-            None => None,
-            Some(term) => time_to_live(term, scope)?,
-        };
         let (ttl, is_default) = match own {
             Some(ttl) => (ttl, false),
             None => (self.table.options.default_time_to_live, true),

@@ -222,10 +222,18 @@ impl<W: World> Executor<W> {
         let _guard = self.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let mut request = self.begin(&batch.options, summary)?;
-        let mut prepared = Vec::with_capacity(batch.statements.len());
+        let mut prepared: Vec<(Arc<CachedStatement>, _)> =
+            Vec::with_capacity(batch.statements.len());
         let mut computed: Vec<Reservation> = Vec::new();
         for (statement, values) in &mut batch.statements {
-            let cached = self.plan_of(statement, &request)?;
+            let cached = match (&*statement, prepared.last()) {
+                (Statement::Prepared(id), Some((last, _)))
+                    if last.is_kept && last.prepared.id == *id =>
+                {
+                    Arc::clone(last)
+                }
+                _ => self.plan_of(statement, &request)?,
+            };
             if summary.statement.is_none() {
                 self.planned(summary, &cached);
                 request.sample_weight = summary.sample_weight;

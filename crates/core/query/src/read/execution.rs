@@ -52,7 +52,7 @@ pub struct SelectExecution {
     nearest_rows: Option<Box<NearestCollector>>,
     values: RowValues,
     now: NowInSeconds,
-    fingerprint: u64,
+
     limits: RowLimits,
     max_staleness: Option<Duration>,
     /// The remaining rows or groups of the page; `u64::MAX` if the result is not paged.
@@ -172,10 +172,10 @@ impl SelectExecution {
         context: &mut Context<'_>,
         page_size: Option<u32>,
         paging_state: Option<&[u8]>,
-    ) -> Result<Self, RequestError> {
+    ) -> Result<Box<Self>, RequestError> {
         let (now, now_millis) = (context.now, context.now_millis);
         let (result_bytes_max, page_bytes_max) = (context.result_bytes_max, context.page_bytes_max);
-        let fingerprint = setup::fingerprint(&shape, &markers);
+
         let ids = setup::ids(&shape, context);
         let mut scope = Scope {
             markers: &markers,
@@ -221,6 +221,7 @@ impl SelectExecution {
             aggregate_states,
         } = match paging_state.filter(|state| !state.is_empty()) {
             Some(state) => {
+                let fingerprint = setup::fingerprint(&shape, &markers);
                 let state = resumption::decode(&shape, state, fingerprint)?;
                 limits.total = state.rows_left;
                 resumption::restore(&shape, &mut reader, state)?
@@ -248,7 +249,7 @@ impl SelectExecution {
         if let Some(aggregate_states) = aggregate_states {
             collector.resume(&aggregate_states)?;
         }
-        Ok(Self {
+        Ok(Box::new(Self {
             is_fully_pushed_down,
             sorted_page: page_rows.filter(|_| is_sorted),
             is_paged: page_rows.is_some(),
@@ -266,13 +267,12 @@ impl SelectExecution {
             nearest_rows,
             values: RowValues::default(),
             now,
-            fingerprint,
             limits,
             max_staleness,
             page_left,
             page_bytes_max,
             current,
-        })
+        }))
     }
 
     /// Returns the bound of USING MAX_STALENESS, which the caller must apply to the reads.
@@ -430,7 +430,7 @@ impl SelectExecution {
     }
 
     /// Returns the page: its rows and its paging state.
-    pub fn finish(mut self) -> Result<ResultSet, RequestError> {
+    pub fn finish(mut self: Box<Self>) -> Result<ResultSet, RequestError> {
         let (mut rows, mut next, mut carried) = (Vec::new(), None, None);
         let mut rows_left = self.limits.total;
         let encoded_rows = self.take_encoded_rows();
@@ -468,10 +468,10 @@ impl SelectExecution {
                 });
             }
         }
-        let fingerprint = self.fingerprint;
+
         let paging_state = next.filter(|_| rows_left > 0).map(|resume| {
             let state = PagingState {
-                fingerprint,
+                fingerprint: setup::fingerprint(&self.shape, &self.collector.markers),
                 index: resume.index,
                 rows_left,
                 taken: resume.taken,
@@ -648,16 +648,13 @@ impl SelectExecution {
         }
         current.is_accepted =
             accept_partition(&self.filters, &current.base, &self.collector.budget)?;
-        for entry in entries_of(data, EntryKind::Row) {
+        let mut entries = &data.entries[..];
+        if self.encodes_rows {
+            entries = self.encode_rows(entries)?;
+        }
+        for entry in entries.iter().filter(|entry| encoding::is_row(entry)) {
             if self.shape.load_visible(entry, self.now, &mut row)? {
-                if self.encodes_rows && !row.spellings().is_empty() {
-                    self.stop_encoding()?;
-                }
-                if self.encodes_rows {
-                    self.encode_row(entry, &row)?;
-                } else {
-                    self.row(entry, &row)?;
-                }
+                self.row(entry, &row)?;
             }
             let is_done = self.current.as_ref().is_none_or(|current| current.is_done);
             if is_done || self.state != State::Reading {
@@ -769,6 +766,7 @@ impl SelectExecution {
 
     /// Returns whether a row with this group prefix can be added, which requires that neither the page nor the
     /// partition is complete. Closes the open group if the row does not belong to it.
+    #[inline]
     fn can_add_row(&mut self, prefix: &[u8]) -> Result<bool, RequestError> {
         match self.shape.grouping {
             Grouping::Everything => return Ok(true),
@@ -799,6 +797,7 @@ impl SelectExecution {
     }
 
     /// Counts a row of the result against the limits.
+    #[inline]
     fn count_row(&mut self) {
         if self.page_left != u64::MAX {
             if let Some(message) = &mut self.message

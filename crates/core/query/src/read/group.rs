@@ -30,7 +30,7 @@ pub(super) struct Collector {
     shape: Arc<Shape>,
     /// Whether masks are applied for the requesting role.
     hides_masked: bool,
-    markers: Vec<Bound>,
+    pub(super) markers: Vec<Bound>,
     now_millis: i64,
     ids: DerivedIds,
     /// The UDF runner, present while UDFs may be called.
@@ -179,10 +179,9 @@ impl Collector {
 
     /// Like [`Self::emit`], for a query with a projection. No other kind of row may have been added.
     pub(super) fn emit_encoded(&mut self, row: &StoredRow<'_, '_>) -> Result<(), RequestError> {
-        self.shape.project(row, &mut self.encoded_rows, |length| {
-            self.bytes += VALUE_BYTES + length;
-            check_size(self.bytes, self.bytes_max)
-        })
+        self.bytes += self.shape.project(row, &mut self.encoded_rows)?
+            + VALUE_BYTES * self.shape.outputs.len();
+        check_size(self.bytes, self.bytes_max)
     }
 
     /// Like [`Self::emit`], for a sorted result. `index` and `suffix` identify the partition and the row.
@@ -419,7 +418,7 @@ impl Collector {
 
     /// Returns all rows and, for a sorted result, their sort keys. Aggregates without GROUP BY return one row
     /// even if there was no input.
-    pub(super) fn finish(mut self) -> Result<(Vec<OutputRow>, Vec<SortKey>), RequestError> {
+    pub(super) fn finish(&mut self) -> Result<(Vec<OutputRow>, Vec<SortKey>), RequestError> {
         if self.shape.grouping == Grouping::Everything {
             if self.open.is_none() {
                 self.open = Some(self.new_group(&[], RowValues::default())?);
@@ -430,7 +429,7 @@ impl Collector {
             self.sort_and_truncate()?;
         }
         let (mut rows, mut sort_keys) = (Vec::with_capacity(self.rows.len()), Vec::new());
-        for row in self.rows {
+        for row in std::mem::take(&mut self.rows) {
             rows.push(row.row);
             sort_keys.extend(row.sort_key.map(|sort_key| *sort_key));
         }

@@ -9,7 +9,7 @@ use crate::EncodedRows;
 use crate::expr::{Expr, RowValues};
 use quorate_cluster::{Column, ColumnKind};
 use quorate_data::ColumnId;
-use quorate_data::read::LiveCells;
+use quorate_data::read::ColumnValues;
 use quorate_types::{NowInSeconds, RequestError};
 use quorate_value::Scalar;
 use quorate_value::ordered::append_decoded;
@@ -38,7 +38,7 @@ pub(super) struct StoredRow<'a, 'r> {
     pub(super) key: &'a [u8],
     pub(super) shared: &'a RowValues,
     pub(super) clustering: &'a [u8],
-    pub(super) cells: &'a LiveCells<'r>,
+    pub(super) cells: &'a ColumnValues<'r>,
     pub(super) now: NowInSeconds,
 }
 
@@ -80,44 +80,57 @@ impl Shape {
         is_plain.then(|| sources.collect()).flatten()
     }
 
-    /// Appends a row to `rows`, and calls `on_value` with the length of each value.
+    /// Appends a row to `rows`, and returns the total length of its values.
+    #[inline]
     pub(super) fn project(
         &self,
         row: &StoredRow<'_, '_>,
         rows: &mut EncodedRows,
-        mut on_value: impl FnMut(usize) -> Result<(), RequestError>,
-    ) -> Result<(), RequestError> {
+    ) -> Result<usize, RequestError> {
         let out = &mut rows.bytes;
-        let (mut decoded, mut rest) = (0, row.clustering);
-        for source in self.projection.iter().flatten() {
-            let length = append_sized(out, |out| {
-                let value = match source {
-                    OutputSource::Key => Some(row.key),
-                    OutputSource::Shared(slot) => row.shared.value(*slot).map(|value| &value[..]),
-                    OutputSource::Cell(column) => row
-                        .cells
-                        .of_column(*column)
-                        .first()
-                        .and_then(|cell| cell.state.live_value(row.now)),
-                    OutputSource::Clustering(index) => {
-                        if *index < decoded {
-                            (decoded, rest) = (0, row.clustering);
-                        }
-                        let columns = self.table.clustering().get(decoded..=*index);
-                        decoded = index + 1;
-                        return append_last_column(columns.unwrap_or_default(), &mut rest, out);
+        let (mut decoded, mut rest, mut length) = (0, row.clustering, 0);
+        let others = row.cells.others();
+        for source in self.projection.as_deref().unwrap_or_default() {
+            let value = match source {
+                OutputSource::Key => Some(row.key),
+                OutputSource::Shared(slot) => row.shared.value(*slot).map(|value| &value[..]),
+                OutputSource::Cell(column) => row
+                    .cells
+                    .plain(*column)
+                    .or_else(|| others.of_column(*column).first()?.state.live_value(row.now)),
+                OutputSource::Clustering(index) => {
+                    if *index < decoded {
+                        (decoded, rest) = (0, row.clustering);
                     }
-                    OutputSource::Collection(column) => {
-                        return append_collection(column, row.cells, row.now, out);
+                    let columns = self.table.clustering().get(decoded..=*index);
+                    decoded = index + 1;
+                    length += append_sized(out, |out| {
+                        append_last_column(columns.unwrap_or_default(), &mut rest, out)
+                    })?;
+                    continue;
+                }
+                OutputSource::Collection(column) => {
+                    let whole = row.cells.plain(column.id);
+                    if whole.is_none() {
+                        length += append_sized(out, |out| {
+                            append_collection(column, others, row.now, out)
+                        })?;
+                        continue;
                     }
-                };
-                out.extend_from_slice(value.unwrap_or_default());
-                Ok(value.is_some())
-            })?;
-            on_value(length)?;
+                    whole
+                }
+            };
+            match value {
+                Some(value) => {
+                    length += value.len();
+                    out.extend_from_slice(&(value.len() as u32).to_be_bytes());
+                    out.extend_from_slice(value);
+                }
+                None => out.extend_from_slice(&(-1_i32).to_be_bytes()),
+            }
         }
         rows.count += 1;
-        Ok(())
+        Ok(length)
     }
 }
 

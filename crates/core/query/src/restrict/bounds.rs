@@ -20,9 +20,9 @@ use quorate_value::ordered::{may_lose_bytes, try_encode_component};
 use quorate_value::{CqlType, parts};
 
 /// The maximum size of a clustering key, and of each component.
-const CLUSTERING_BYTES_MAX: usize = 65_535;
+pub(crate) const CLUSTERING_BYTES_MAX: usize = 65_535;
 /// The byte that terminates the framed clustering of a row.
-const ROW_END: u8 = 0x38;
+pub(crate) const ROW_END: u8 = 0x38;
 
 /// A clustering prefix: its framed components and the total size of their values.
 #[derive(Debug, Clone)]
@@ -162,6 +162,13 @@ impl Where {
         table: &TableSchema,
         scope: &mut Scope<'_>,
     ) -> Result<Vec<Slice>, RequestError> {
+        if self.clustering.is_empty() {
+            return Ok(vec![if table.clustering().is_empty() {
+                Slice::only_row()
+            } else {
+                Slice::everything()
+            }]);
+        }
         let prefixes = clustering_prefixes(table, self, scope)?;
         let last = self.clustering.last().filter(|r| r.restriction.is_slice());
         let Some(last) = last else {

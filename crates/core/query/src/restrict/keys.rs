@@ -67,6 +67,11 @@ impl Partitions {
             return Ok(Vec::new());
         };
         let columns = table.partition_key();
+        if let ([column], [Restriction::Eq(value)], None) = (columns, &components[..], token) {
+            let key = value_of(column, value, scope)?;
+            check_key(&key)?;
+            return Ok(vec![key]);
+        }
         let mut tuples: Vec<Vec<Bytes>> = vec![Vec::with_capacity(columns.len())];
         let mut named = KeyProduct::ONE;
         for (column, component) in columns.iter().zip(components) {
@@ -207,11 +212,6 @@ fn compare_keys(columns: &[Column], a: &[Bytes], b: &[Bytes]) -> Ordering {
 
 /// Serializes a partition key and checks its size.
 pub(crate) fn key_bytes(components: &[Bytes]) -> Result<Bytes, RequestError> {
-    let too_long = |bytes: usize| {
-        invalid(format!(
-            "Key length of {bytes} is longer than maximum of {KEY_BYTES_MAX}"
-        ))
-    };
     if let Some(long) = components.iter().find(|c| c.len() > KEY_BYTES_MAX) {
         return Err(too_long(long.len()));
     }
@@ -221,13 +221,24 @@ pub(crate) fn key_bytes(components: &[Bytes]) -> Result<Bytes, RequestError> {
         let components: Vec<&[u8]> = components.iter().map(|c| &c[..]).collect();
         partition_key(&components).map_err(of_value)?
     };
-    if key.is_empty() {
-        return Err(invalid("Key may not be empty"));
-    }
-    if key.len() > KEY_BYTES_MAX {
-        return Err(too_long(key.len()));
-    }
+    check_key(&key)?;
     Ok(key)
+}
+
+/// Checks the size of a serialized partition key.
+#[inline]
+pub(crate) fn check_key(key: &[u8]) -> Result<(), RequestError> {
+    match key.len() {
+        0 => Err(invalid("Key may not be empty")),
+        1..=KEY_BYTES_MAX => Ok(()),
+        bytes => Err(too_long(bytes)),
+    }
+}
+
+fn too_long(bytes: usize) -> RequestError {
+    invalid(format!(
+        "Key length of {bytes} is longer than maximum of {KEY_BYTES_MAX}"
+    ))
 }
 
 /// The tokens that a `token(…)` restriction accepts.

@@ -42,7 +42,7 @@ pub enum BoundValue {
 impl BoundValue {
     /// Returns the size of the value's content.
     #[inline]
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Wire(bytes) => bytes.len(),
             Self::Text(text) => text.len(),
@@ -164,11 +164,11 @@ pub(crate) fn bind_markers(
         if context.values.len() != markers.len() {
             return Err(invalid("Invalid amount of bind variables"));
         }
-        return markers
-            .iter()
-            .zip(context.values)
-            .map(|(marker, value)| convert(value, &marker.name, &marker.cql_type, budget))
-            .collect();
+        let mut bound = Vec::with_capacity(markers.len());
+        for (marker, value) in markers.iter().zip(context.values) {
+            bound.push(convert(value, &marker.name, &marker.cql_type, budget)?);
+        }
+        return Ok(bound);
     };
     if names.len() != context.values.len() {
         return Err(invalid("Invalid amount of bind variables"));
@@ -190,7 +190,7 @@ pub(crate) fn bind_markers(
 }
 
 /// Converts a value for the marker `name`, or a part of such a value, to `cql_type`.
-fn convert(
+pub(crate) fn convert(
     value: &BoundValue,
     name: &str,
     cql_type: &CqlType,

@@ -2,7 +2,7 @@
 
 use super::assignment::using;
 use super::change::ListOrder;
-use super::{Found, ModifyPlan, PartialPlan};
+use super::{Found, ModifyPlan, PartialPlan, template};
 use crate::error::invalid;
 use crate::expr::{Expr, Scope};
 use crate::names::Names;
@@ -222,6 +222,16 @@ pub fn batch(
 ) -> Result<Writes, RequestError> {
     check_batch_kind(kind, statements.iter().map(|(plan, _)| plan.table()))?;
     let mut merged = Merged::default();
+    if let Some(mutations) = template::bind(statements, context)? {
+        for (plan, _) in statements {
+            merged.add_table(plan.table());
+        }
+        for mutation in mutations {
+            merged.count(&mutation)?;
+            merged.push(mutation);
+        }
+        return Ok(merged.finish(kind));
+    }
     for (plan, values) in statements {
         if values.len() != plan.markers.len() {
             return Err(invalid(format!(
@@ -297,10 +307,7 @@ impl Merged {
         context: &mut Context<'_>,
         found: &Found,
     ) -> Result<(), RequestError> {
-        let table = plan.table();
-        self.tables
-            .entry(table.id)
-            .or_insert_with(|| Arc::clone(table));
+        self.add_table(plan.table());
         let (mutations, warning) = plan.bind_values(markers, context, found, self.list_order)?;
         self.list_order = match self.list_order {
             ListOrder::Statement(index) if !plan.appends_to_list() => {
@@ -310,29 +317,44 @@ impl Merged {
         };
         self.warning = self.warning.take().or(warning);
         for mutation in mutations {
-            self.written_bytes += mutation.encoded_len();
-            if self.written_bytes > WRITTEN_BYTES_MAX {
-                return Err(invalid("Batch too large"));
-            }
-            let partition = (mutation.table, mutation.key.clone());
+            self.count(&mutation)?;
             if plan.is_increment() {
                 let increments =
                     Increments::of(&mutation).map_err(|error| invalid(error.to_string()))?;
                 self.increments
-                    .entry(partition)
+                    .entry((mutation.table, mutation.key))
                     .or_default()
                     .push(increments);
-                continue;
-            }
-            let known = self.positions.get(&partition).copied();
-            if let Some(known) = known.and_then(|position| self.mutations.get_mut(position)) {
-                known.push(mutation);
             } else {
-                self.positions.insert(partition, self.mutations.len());
-                self.mutations.push(vec![mutation]);
+                self.push(mutation);
             }
         }
         Ok(())
+    }
+
+    fn add_table(&mut self, table: &Arc<TableSchema>) {
+        self.tables
+            .entry(table.id)
+            .or_insert_with(|| Arc::clone(table));
+    }
+
+    fn count(&mut self, mutation: &Mutation) -> Result<(), RequestError> {
+        self.written_bytes += mutation.encoded_len();
+        if self.written_bytes > WRITTEN_BYTES_MAX {
+            return Err(invalid("Batch too large"));
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, mutation: Mutation) {
+        let partition = (mutation.table, mutation.key.clone());
+        let known = self.positions.get(&partition).copied();
+        if let Some(known) = known.and_then(|position| self.mutations.get_mut(position)) {
+            known.push(mutation);
+        } else {
+            self.positions.insert(partition, self.mutations.len());
+            self.mutations.push(vec![mutation]);
+        }
     }
 
     pub(super) fn finish(self, kind: BatchKind) -> Writes {

@@ -65,6 +65,7 @@ pub(crate) fn delete(
     }
     Ok(PartialPlan(ModifyPlan {
         condition,
+        template: None,
         is_static_only: clause.only_statics,
         table: Arc::clone(table),
         kind: StatementKind::Delete,

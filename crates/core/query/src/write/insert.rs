@@ -78,6 +78,7 @@ pub(crate) fn insert(
     let condition = condition(names, table, insert, &clause)?;
     Ok(PartialPlan(ModifyPlan {
         condition,
+        template: None,
         is_static_only: only_statics,
         table: Arc::clone(table),
         kind: StatementKind::Insert,
@@ -159,6 +160,7 @@ fn insert_json(
     let condition = condition(names, table, insert, &clause)?;
     Ok(PartialPlan(ModifyPlan {
         condition,
+        template: None,
         is_static_only: false,
         table: Arc::clone(table),
         kind: StatementKind::Insert,

@@ -73,9 +73,9 @@ pub(super) fn row_read(
 
 impl ModifyPlan {
     /// Returns whether the statement must read existing rows before it writes.
-    pub(super) fn needs_rows(&self) -> bool {
+    pub fn needs_rows(&self) -> bool {
         let mut assigned = self.statics.iter().chain(&self.regulars);
-        assigned.any(|assigned| assigned.change.needs_row())
+        self.template.is_none() && assigned.any(|assigned| assigned.change.needs_row())
     }
 
     /// Returns the reads that must precede binding, one per row. Most statements need none. The caller

@@ -83,6 +83,7 @@ pub(crate) fn update(
     }
     Ok(PartialPlan(ModifyPlan {
         condition,
+        template: None,
         is_static_only: clause.only_statics,
         table: Arc::clone(table),
         kind: StatementKind::Update,

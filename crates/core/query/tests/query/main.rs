@@ -30,6 +30,7 @@ mod rows;
 mod select;
 mod spellings;
 mod support;
+mod templates;
 mod user_functions;
 mod user_types;
 mod views;

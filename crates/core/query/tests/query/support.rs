@@ -361,6 +361,12 @@ impl TestDb {
                 let reads = self.in_context(values, |context| modify.reads(context))?;
                 let found = self.find(&reads);
                 let writes = self.in_context(values, |context| modify.bind(context, &found))?;
+                if let Some(general) = modify.without_template()
+                    && let Ok(expected) =
+                        self.in_context(values, |context| general.bind(context, &found))
+                {
+                    assert_eq!(writes, expected, "a template changes nothing");
+                }
                 self.write(&writes);
                 Ok(None)
             }

@@ -2,11 +2,11 @@
 
 use super::Executor;
 use crate::World;
-use crate::context::NodeContext;
+
 use quorate_request::{Reservation, Share, Statement};
 use quorate_types::RequestError;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The plans of shorter texts are too small to be worth accounting for.
 const COUNTED_TEXT_BYTES_MIN: usize = 1 << 10;
@@ -47,11 +47,11 @@ pub(super) fn hold_plans<'a>(
 }
 
 /// Counts a request as in progress until it is dropped.
-pub(super) struct RequestGuard<W: World>(Arc<NodeContext<W>>);
+pub(super) struct RequestGuard<'a>(&'a AtomicUsize);
 
-impl<W: World> Drop for RequestGuard<W> {
+impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
-        self.0.requests.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -73,11 +73,11 @@ impl<W: World> Executor<W> {
 
     /// Admits a request, or rejects it if the node is overloaded, because a growing queue makes every request
     /// late. Clients with little in progress get a higher limit.
-    pub(super) fn admit(&self, share: Option<&Share>) -> Result<RequestGuard<W>, RequestError> {
+    pub(super) fn admit(&self, share: Option<&Share>) -> Result<RequestGuard<'_>, RequestError> {
         let context = &self.context;
         self.check_serving()?;
         let in_flight = context.requests.in_flight.fetch_add(1, Ordering::Relaxed);
-        let counted = RequestGuard(context.clone());
+        let counted = RequestGuard(&context.requests.in_flight);
         let mut in_flight_max = context.config.requests_in_flight_max;
         if share.is_some_and(Share::is_within_free_allowance) {
             in_flight_max *= 2;

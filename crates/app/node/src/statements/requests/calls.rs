@@ -80,10 +80,10 @@ impl<W: World> Executor<W> {
     /// [`SelectExecution::feed`] of a selection that calls functions.
     pub(super) async fn feed_calling(
         &self,
-        mut execution: SelectExecution,
+        mut execution: Box<SelectExecution>,
         replies: Vec<quorate_data::DataReply>,
         deadline: Deadline,
-    ) -> Result<SelectExecution, RequestError> {
+    ) -> Result<Box<SelectExecution>, RequestError> {
         let feed = move |sandbox| {
             execution.lend(Some(sandbox));
             execution.feed(replies)?;
@@ -100,7 +100,7 @@ impl<W: World> Executor<W> {
     /// timeout, so that rows that were read in time are not discarded.
     pub(super) async fn finish_calling(
         &self,
-        mut execution: SelectExecution,
+        mut execution: Box<SelectExecution>,
     ) -> Result<ResultSet, RequestError> {
         let deadline = Deadline(
             self.context

@@ -24,8 +24,11 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
-        let found = self.find(request, reads).await?;
+        let mut found = Found::default();
+        if plan.needs_rows() {
+            let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
+            found = self.find(request, reads).await?;
+        }
         let bound = self.with_context(request, values, names, |context| {
             self.timestamp_counter_deletions(context, plan.table().is_counter());
             plan.bind(context, &found)

@@ -209,7 +209,7 @@ impl<W: World> Executor<W> {
         plan: &SelectPlan,
         values: &[BoundValue],
         names: Option<&[String]>,
-    ) -> Result<SelectExecution, RequestError> {
+    ) -> Result<Box<SelectExecution>, RequestError> {
         // A request without a page size gets the default one.
         let page_size = request
             .options
@@ -272,10 +272,10 @@ fn entry_count(replies: &[DataReply]) -> usize {
 async fn feed_large<W: World>(
     world: &W,
     origin: ReadOrigin,
-    mut execution: SelectExecution,
+    mut execution: Box<SelectExecution>,
     replies: Vec<DataReply>,
-) -> Result<SelectExecution, RequestError> {
-    let feed = move || -> Result<SelectExecution, RequestError> {
+) -> Result<Box<SelectExecution>, RequestError> {
+    let feed = move || -> Result<Box<SelectExecution>, RequestError> {
         execution.feed(replies)?;
         Ok(execution)
     };

@@ -1,16 +1,21 @@
 //! Adds rows to a page in encoded form, until one of them has to be evaluated or is too large to copy.
 
-use super::SelectExecution;
+use super::{SelectExecution, State};
 use crate::EncodedRows;
 use crate::read::projection::{ROW_BYTES_MAX, StoredRow};
-use quorate_data::read::LiveCells;
-use quorate_data::{Entry, PartitionData};
+use crate::read::rows::corrupt_fragment;
+use quorate_data::read::ColumnValues;
+use quorate_data::{Entry, EntryKind, PartitionData, Position};
 use quorate_types::RequestError;
 
 pub(super) fn has_small_rows(data: &PartitionData) -> bool {
     data.entries
         .iter()
         .all(|entry| entry.fragment.len() <= ROW_BYTES_MAX)
+}
+
+pub(super) fn is_row(entry: &Entry) -> bool {
+    entry.suffix.first() == Some(&EntryKind::Row.byte())
 }
 
 impl SelectExecution {
@@ -41,7 +46,7 @@ impl SelectExecution {
 
     /// Switches to evaluated rows within a partition.
     #[cold]
-    pub(super) fn stop_encoding(&mut self) -> Result<(), RequestError> {
+    fn stop_encoding(&mut self) -> Result<(), RequestError> {
         self.encodes_rows = false;
         if let Some(current) = &mut self.current
             && current.base.cells.is_empty()
@@ -58,26 +63,57 @@ impl SelectExecution {
         rows
     }
 
-    /// Adds a live row of the current partition, if the limits allow it.
-    pub(super) fn encode_row(
+    /// Adds live rows of the current partition while the limits allow it. Returns the entries that must be evaluated.
+    pub(super) fn encode_rows<'e>(
         &mut self,
-        entry: &Entry,
-        cells: &LiveCells<'_>,
-    ) -> Result<(), RequestError> {
-        if self.can_add_row(&[])?
-            && let Some(current) = &mut self.current
+        entries: &'e [Entry],
+    ) -> Result<&'e [Entry], RequestError> {
+        let (mut cells, mut last, mut left) = (ColumnValues::default(), None, &[][..]);
+        for (index, entry) in entries
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| is_row(entry))
         {
+            cells
+                .load(&entry.fragment, self.now)
+                .map_err(|error| corrupt_fragment(&error))?;
+            // Cells of dropped columns do not keep a row alive.
+            if !cells.is_visible(|column| self.shape.table.column_by_id(column).is_some()) {
+                continue;
+            }
+            let Some(current) = self.current.as_mut().filter(|current| !current.is_done) else {
+                break;
+            };
+            if !cells.others().spellings().is_empty() {
+                self.stop_encoding()?;
+                left = entries.split_at(index).1;
+                break;
+            }
+            if self.page_left == 0 {
+                self.state = State::PageFull;
+                break;
+            }
             current.rows_seen += 1;
-            self.resume = Some(current.resume_after(entry.suffix.clone()));
+            last = Some(entry);
             self.collector.emit_encoded(&StoredRow {
                 key: &current.key,
                 shared: &current.base,
                 clustering: entry.suffix.get(1..).unwrap_or_default(),
-                cells,
+                cells: &cells,
                 now: self.now,
             })?;
             self.count_row();
+            if self.state != State::Reading {
+                break;
+            }
         }
-        Ok(())
+        if let (Some(last), Some(current)) = (last, &self.current) {
+            self.resume = Some(current.resume_after(if current.is_done {
+                Position::END
+            } else {
+                last.suffix.clone()
+            }));
+        }
+        Ok(left)
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn ids(shape: &Shape, context: &mut Context<'_>) -> DerivedIds {
         .iter()
         .filter_map(|a| a.argument());
     let outputs = shape.outputs.iter().map(|output| &output.expr);
-    if outputs.chain(aggregates).all(Expr::is_pure) {
+    if shape.projection.is_some() || outputs.chain(aggregates).all(Expr::is_pure) {
         DerivedIds::new(Uuid::nil(), Uuid::nil())
     } else {
         DerivedIds::new((context.uuids)(), (context.time_uuids)())
