@@ -17,6 +17,7 @@ pub(crate) mod history;
 pub(crate) mod in_progress;
 pub(crate) mod jobs;
 pub(crate) mod lag;
+mod latencies;
 pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod losses;
@@ -39,16 +40,16 @@ use forks::Forks;
 use in_progress::Requests;
 use live_settings::LiveSettings;
 use quorate_cluster::{Keyspace, Metadata, TableSchema};
-use quorate_coordinator::LatencyTracker;
+
 use quorate_data::Mutation;
 use quorate_engine::{Engine, TableStats};
 use quorate_gossip::Gossip;
 use quorate_request::Memory;
-use quorate_types::sync::lock;
+
 use quorate_types::{Endpoint, Epoch, HostId, Monotonic, TokenRange};
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -108,7 +109,7 @@ pub(crate) struct NodeContext<W: World> {
     leader_memory: Arc<Memory>,
     overflow_memory: Arc<Memory>,
     critical_failure: jobs::CriticalFailure,
-    latencies: Mutex<LatencyTracker>,
+    pub(crate) latencies: latencies::Latencies,
     serving: AtomicBool,
     has_served: AtomicBool,
     admits_operators: AtomicBool,
@@ -153,7 +154,7 @@ impl<W: World> NodeContext<W> {
             forks,
             liveness: Liveness::default(),
             critical_failure: jobs::CriticalFailure::default(),
-            latencies: Mutex::new(LatencyTracker::new()),
+            latencies: latencies::Latencies::new(),
             requests: Requests::default(),
             metrics: Metrics::default(),
             serving: AtomicBool::new(false),
@@ -253,10 +254,6 @@ impl<W: World> NodeContext<W> {
 
     pub(crate) fn gossip(&self) -> MutexGuard<'_, Gossip> {
         self.cluster.gossip()
-    }
-
-    pub(crate) fn latencies(&self) -> MutexGuard<'_, LatencyTracker> {
-        lock(&self.latencies)
     }
 
     pub(crate) fn now(&self) -> Monotonic {

@@ -323,8 +323,11 @@ impl<W: World> LocalReplica<W> {
                     on_complete(applied, None);
                 });
         }
-        let metadata = self.context.current_metadata();
-        let table = metadata.table_by_id(mutation.table);
+        let has_no_counters = self
+            .context
+            .peek()
+            .table_by_id(mutation.table)
+            .is_some_and(|table| !table.is_counter());
         if mutation.table == batches_table_id()
             && self.is_batch_log_closed.load(Ordering::SeqCst)
             && !mutation.only_deletes()
@@ -333,7 +336,7 @@ impl<W: World> LocalReplica<W> {
             let message = "the batch log has a corrupt file and is being rebuilt";
             return on_complete(Err(EngineError::Io(message.to_owned())), None);
         }
-        if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
+        if has_no_counters || !may_delete(&mutation) {
             return self
                 .context
                 .world

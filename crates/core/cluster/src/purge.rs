@@ -6,7 +6,8 @@ use crate::{Metadata, TableSchema, is_system_keyspace};
 use quorate_types::NowInSeconds;
 
 impl Metadata {
-    fn can_purge_by_age(&self, table: &TableSchema) -> bool {
+    /// Returns whether the table's tombstones may be purged without a repair.
+    pub fn can_purge_by_age(&self, table: &TableSchema) -> bool {
         // A dropped keyspace does not count as having single replicas.
         self.movement.is_none() && self.has_single_replicas(&table.keyspace)
             || is_system_keyspace(&table.keyspace)

@@ -334,6 +334,17 @@ impl Read {
             })
     }
 
+    fn take_first_data(&mut self) -> DataReply {
+        let first = self
+            .contacts
+            .iter_mut()
+            .find_map(|contact| match &mut contact.reply {
+                Reply::Data(reply) => Some(std::mem::take(reply)),
+                Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => None,
+            });
+        first.unwrap_or_default()
+    }
+
     fn compare(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(false);
         self.received = tally.received();
@@ -344,7 +355,7 @@ impl Read {
             return;
         };
         if !self.lacks_candidates() && self.digests_agree(data) {
-            let rows = data.clone();
+            let rows = self.take_first_data();
             self.mark_replies_used();
             self.finish(Ok(rows), effects);
         } else {

@@ -79,7 +79,8 @@ impl StreamThrottle {
         }
         // At this rate, the longest window has enough samples.
         if !self.is_sampled || 4 * self.recent.1 >= WINDOW_SAMPLES_MIN {
-            self.last_read = Some(now);
+            // Samples of different threads arrive out of order.
+            self.last_read = self.last_read.max(Some(now));
         }
         self.reads += 1;
         for slow in [&mut self.above_p90, &mut self.above_p99] {

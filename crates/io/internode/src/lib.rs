@@ -37,6 +37,7 @@ mod server;
 mod shutdown;
 #[cfg(test)]
 mod tests;
+mod thread_cache;
 mod traffic;
 
 pub use backup_status::{BackupStatus, JobProgress};
@@ -55,4 +56,5 @@ pub use peers::{Peers, thread_number};
 pub use quorate_net::Certificate;
 pub use secret::Secret;
 pub use server::{Listener, ServeError, serve};
+pub use thread_cache::ThreadCache;
 pub use traffic::ConnectionTraffic;

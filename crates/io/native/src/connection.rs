@@ -22,7 +22,7 @@ use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
 use crate::outgoing::Outgoing;
-use crate::requests::{Answer, RequestContext};
+use crate::requests::{Answer, Caller, RequestContext};
 use crate::session::Session;
 use crate::shared::Shared;
 use crate::{convert, operation, payload, receipt};
@@ -227,6 +227,7 @@ struct Connection<F> {
     /// Whether the client asked for errors instead of backpressure (`THROW_ON_OVERLOAD`).
     throws_on_overload: bool,
     shedder: LoadShedder,
+    caller: Arc<Caller<F>>,
     opened_at: Instant,
     registered: Vec<EventKind>,
     incoming: Incoming,
@@ -237,6 +238,11 @@ impl<F: Frontend> Connection<F> {
     fn new(session: Arc<Session>, permit: ConnectionPermit, shared: Arc<Shared<F>>) -> Self {
         let share = shared.memory.share();
         Self {
+            caller: Arc::new(Caller {
+                frontend: shared.frontend.clone(),
+                session: Arc::clone(&session),
+                share: share.clone(),
+            }),
             shared,
             session,
             permit,
@@ -564,9 +570,7 @@ impl<F: Frontend> Connection<F> {
         };
         self.session.count_request();
         let work = RequestContext {
-            frontend: self.shared.frontend.clone(),
-            session: Arc::clone(&self.session),
-            share: self.pace.share().clone(),
+            caller: Arc::clone(&self.caller),
             version,
             tracing: frame.tracing,
             wants_receipt: frame.custom_payload.contains_key(receipt::KEY),

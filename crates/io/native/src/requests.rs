@@ -61,11 +61,16 @@ impl Answer {
     }
 }
 
-/// The context in which one request is executed.
-pub(crate) struct RequestContext<F> {
+/// The parts of a connection that its requests share, so that a request changes no node-wide reference count for them.
+pub(crate) struct Caller<F> {
     pub(crate) frontend: F,
     pub(crate) session: Arc<Session>,
     pub(crate) share: Share,
+}
+
+/// The context in which one request is executed.
+pub(crate) struct RequestContext<F> {
+    pub(crate) caller: Arc<Caller<F>>,
     pub(crate) version: Version,
     /// Whether the client wants the request traced.
     pub(crate) tracing: bool,
@@ -109,14 +114,14 @@ impl<F: Frontend> RequestContext<F> {
         match request {
             Request::Prepare { text, keyspace } => {
                 let options = Options {
-                    keyspace: keyspace.or_else(|| self.session.keyspace()),
-                    login: self.session.login(),
-                    share: Some(self.share.clone()),
+                    keyspace: keyspace.or_else(|| self.caller.session.keyspace()),
+                    login: self.caller.session.login(),
+                    share: Some(self.caller.share.clone()),
                     trace: self.tracing,
-                    client: Some(self.session.address.ip()),
+                    client: Some(self.caller.session.address.ip()),
                     ..Options::default()
                 };
-                let prepared = self.frontend.prepare(text, options).await?;
+                let prepared = self.caller.frontend.prepare(text, options).await?;
                 let response = Response::Prepared(prepared_of(&prepared, self.version));
                 let mut frame = ResponseFrame::new(stream, response);
                 frame.tracing_id = prepared.tracing_id;
@@ -124,13 +129,13 @@ impl<F: Frontend> RequestContext<F> {
             }
             Request::Batch(batch) => {
                 let batch = self.batch(batch)?;
-                let response = self.frontend.batch_reported(batch).await?;
+                let response = self.caller.frontend.batch_reported(batch).await?;
                 Ok(self.result(stream, response, false, None))
             }
             Request::AuthResponse(token) => {
-                let from = self.session.address.ip();
-                let login = log_in(&self.frontend, token.as_deref(), from).await?;
-                self.session.log_in(login);
+                let from = self.caller.session.address.ip();
+                let login = log_in(&self.caller.frontend, token.as_deref(), from).await?;
+                self.caller.session.log_in(login);
                 Ok(Answer::Frame(ResponseFrame::new(
                     stream,
                     Response::AuthSuccess(None),
@@ -154,7 +159,7 @@ impl<F: Frontend> RequestContext<F> {
         let skip_metadata = parameters.skip_metadata;
         let request = statement.and_then(|statement| self.execute_of(statement, parameters));
         async move {
-            let response = self.frontend.execute_reported(request?).await?;
+            let response = self.caller.frontend.execute_reported(request?).await?;
             Ok(self.result(stream, response, skip_metadata, known_metadata))
         }
     }
@@ -237,7 +242,7 @@ impl<F: Frontend> RequestContext<F> {
         Ok(Options {
             consistency: Some(consistency),
             serial_consistency,
-            keyspace: keyspace.or_else(|| self.session.keyspace()),
+            keyspace: keyspace.or_else(|| self.caller.session.keyspace()),
             timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
             now: now.transpose()?,
             caches_result_metadata: true,
@@ -249,9 +254,9 @@ impl<F: Frontend> RequestContext<F> {
             session_token: payload.and_then(|options| options.session_token.clone()),
             marker_digest: 0,
             traceparent: payload.and_then(|options| options.traceparent.map(Box::new)),
-            client: Some(self.session.address.ip()),
-            login: self.session.login(),
-            share: Some(self.share.clone()),
+            client: Some(self.caller.session.address.ip()),
+            login: self.caller.session.login(),
+            share: Some(self.caller.share.clone()),
             ..Options::default()
         })
     }
@@ -295,7 +300,7 @@ impl<F: Frontend> RequestContext<F> {
             }
             Outcome::Void => Response::Void,
             Outcome::SetKeyspace(keyspace) => {
-                self.session.use_keyspace(&keyspace);
+                self.caller.session.use_keyspace(&keyspace);
                 Response::SetKeyspace(keyspace)
             }
             Outcome::SchemaChange(change) => Response::SchemaChange(schema_change(&change)),

@@ -3,6 +3,7 @@
 //! Gossip needs seconds to detect a crash, but a refused connection shows it at once. An unreachable peer is therefore
 //! treated as down for a short time, and then tried again.
 
+use quorate_internode::ThreadCache;
 use quorate_types::sync::IgnorePoison;
 use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
@@ -19,6 +20,8 @@ pub(crate) const DOWN_NODE_TIMEOUT: Duration = Duration::from_mins(10);
 #[derive(Debug, Default)]
 pub struct Liveness {
     peers: RwLock<BTreeMap<HostId, PeerLiveness>>,
+    /// The time from which each peer takes requests, or `None` if it is down.
+    usable_from: ThreadCache<HostId, Option<Monotonic>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -57,9 +60,17 @@ impl Liveness {
 
     /// Returns whether requests should be sent to the peer.
     pub fn is_up(&self, host: HostId, now: Monotonic) -> bool {
-        self.read()
-            .get(&host)
-            .is_some_and(|entry| entry.up && entry.refused_until <= now)
+        let load = || {
+            Some(
+                self.read()
+                    .get(&host)
+                    .filter(|entry| entry.up)?
+                    .refused_until,
+            )
+        };
+        self.usable_from
+            .with(|known| *known.entry(host).or_insert_with(load))
+            .is_some_and(|from| from <= now)
     }
 
     /// Returns how long the peer has been down, or zero if it is up. For a peer that has not been up since
@@ -86,7 +97,9 @@ impl Liveness {
     }
 
     fn write(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<HostId, PeerLiveness>> {
-        self.peers.write().ignore_poison()
+        let peers = self.peers.write().ignore_poison();
+        self.usable_from.invalidate();
+        peers
     }
 }
 

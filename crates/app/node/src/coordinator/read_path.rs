@@ -7,6 +7,7 @@
 mod freshness;
 mod in_flight;
 mod nearest;
+mod part;
 mod receipt;
 
 pub(crate) use freshness::Freshness;
@@ -20,20 +21,22 @@ use crate::replica::LocalReplica;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
-use in_flight::{InFlightRead, LocalRead};
+
 use quorate_cluster::{
-    Keyspace, Metadata, ReadRepair, Replica, ReplicaSet, SpeculativeRetryPolicy, TableSchema,
+    Keyspace, Metadata, Replica, ReplicaSet, SpeculativeRetryPolicy, TableSchema,
 };
-use quorate_coordinator::read::{Read, ReadPlan, Requirement};
+use quorate_coordinator::read::{ReadPlan, Requirement};
 use quorate_coordinator::{ErrorBudget, Receipt, RingRead};
 use quorate_data::read::ReplicaFilter;
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_engine::{DiskAdmission, Engine, ReadOrigin};
+use quorate_internode::thread_number;
 use quorate_query::Filters;
 use quorate_request::Share;
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, TableId, Token, TokenRange,
 };
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -262,85 +265,6 @@ impl<W: World> Reader<W> {
         Ok((ring.finish(), summed))
     }
 
-    /// Plans a read of one replica set and sends it to the remote replicas.
-    ///
-    /// This is not part of [`Self::read_part`], so that its large local variables stay out of each request's future.
-    fn start_read(
-        self: &Arc<Self>,
-        request: &ReadRequest,
-        keyspace: &Keyspace,
-        replicas: &ReplicaSet,
-        command: ReadCommand,
-    ) -> Result<StartedRead<W>, RequestError> {
-        let (mut level, mut requirement) = (request.level, None);
-        if request.freshness.is_required() {
-            level = request.level_in_session(&command);
-            requirement = Some(self.requirement(request, replicas, command.target.tokens())?);
-        }
-        // R3 Plan: data from one replica, digests from the others.
-        let is_up = self.context.liveness_for(command.table);
-        let mut uses_fenced = false;
-        let mut plan = match self.plan_read(
-            request,
-            level,
-            keyspace,
-            replicas,
-            is_up,
-            requirement.as_ref(),
-        ) {
-            Ok(plan) => plan,
-            Err(unavailable) => {
-                uses_fenced = true;
-                self.plan_fenced_read(request, keyspace, replicas)
-                    .ok_or(unavailable)?
-            }
-        };
-        if let Some(requirement) = &requirement {
-            plan.widen(requirement);
-        }
-        let is_range = matches!(command.target, ReadTarget::Range(_));
-        let repair = request.table.options.read_repair == ReadRepair::Blocking;
-        let planned_after = self.context.now().since(request.started);
-        let (mut machine, effects) = if is_range && command.choice.is_none() {
-            Read::range(plan, command, repair)
-        } else {
-            Read::compared(plan, command, repair)
-        };
-        if let Some(requirement) = requirement {
-            machine.require(requirement);
-        }
-        let speculation_delay = if machine.has_spare() && !is_range {
-            self.speculate_after(&request.table)
-        } else {
-            None
-        };
-        let (running, local) = InFlightRead::begin(self, request, machine, effects, uses_fenced);
-        Ok(StartedRead {
-            running,
-            local,
-            speculation_delay,
-            planned_after,
-        })
-    }
-
-    async fn read_part(
-        self: &Arc<Self>,
-        request: &ReadRequest,
-        keyspace: &Keyspace,
-        replicas: &ReplicaSet,
-        command: ReadCommand,
-    ) -> Result<ReadAnswer, ReadAttemptError> {
-        let StartedRead {
-            running,
-            local,
-            speculation_delay,
-            planned_after,
-        } = self.start_read(request, keyspace, replicas, command)?;
-        // R4 Track the replies, and retry speculatively.
-        let answer = running.answered(local, speculation_delay).await;
-        running.conclude(request, replicas, planned_after, answer)
-    }
-
     /// Orders the replicas and chooses those that `level` needs.
     fn plan_read(
         &self,
@@ -352,7 +276,7 @@ impl<W: World> Reader<W> {
         requirement: Option<&Requirement>,
     ) -> Result<ReadPlan, RequestError> {
         let (identity, read_last) = (self.context.identity(), self.context.health.read_last());
-        let latencies = self.context.latencies();
+        let latencies = LazyCell::new(|| self.context.latencies.of(thread_number()));
         let distance = |replica: &Replica| {
             let host = replica.host_id;
             // A replica that is full, stalled, draining or waiting for hints may lack recent writes.
@@ -362,7 +286,7 @@ impl<W: World> Reader<W> {
                 is_avoided |= self.context.engine().disk_admission() < DiskAdmission::Everything;
                 (false, 0)
             } else {
-                let cost = latencies.cost(request.started, host).min(1 << 56) + 1;
+                let cost = latencies.tracker.cost(request.started, host).min(1 << 56) + 1;
                 let factor = if replica.rack == identity.rack { 1 } else { 2 };
                 (replica.datacenter != identity.datacenter, cost * factor)
             };
@@ -425,7 +349,7 @@ impl<W: World> Reader<W> {
 
     /// Returns the delay before a speculative retry, or `None` if there is to be none.
     fn speculate_after(&self, table: &TableSchema) -> Option<Duration> {
-        let percentile = |share: f64| self.context.latencies().percentile(share);
+        let percentile = |share: f64| self.context.latencies.percentile(thread_number(), share);
         match table.options.speculative_retry.policy() {
             SpeculativeRetryPolicy::Never => None,
             SpeculativeRetryPolicy::Always => Some(Duration::ZERO),
@@ -472,16 +396,6 @@ impl From<RequestError> for ReadAttemptError {
     fn from(error: RequestError) -> Self {
         Self::Failed(error)
     }
-}
-
-/// A read whose requests to remote replicas have been sent.
-struct StartedRead<W: World> {
-    running: Arc<InFlightRead<W>>,
-    /// The read of the local replica, if the plan includes it.
-    local: Option<LocalRead>,
-    speculation_delay: Option<Duration>,
-    /// The time from the start of the request until the plan was made.
-    planned_after: Duration,
 }
 
 #[cfg(test)]

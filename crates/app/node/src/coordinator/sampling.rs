@@ -3,9 +3,9 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::metrics::SampleTicket;
-use quorate_coordinator::read::Read;
+use quorate_coordinator::BlockFor;
 use quorate_coordinator::write::Write;
-use quorate_data::{EncodedMutation, ReadTarget};
+use quorate_data::{EncodedMutation, ReadCommand, ReadTarget};
 use quorate_predict::{NEVER, Sample};
 use quorate_types::{ConsistencyLevel, HostId, Monotonic, ProtocolBug, Token};
 use std::time::Duration;
@@ -56,9 +56,15 @@ pub(super) fn record_write<W: World>(
 
 /// Records a successful read of one partition, if it is selected.
 #[inline]
-pub(super) fn record_read<W: World>(context: &NodeContext<W>, started: Monotonic, read: &Read) {
-    let (sampler, table) = (context.metrics.sampler(), read.command().table);
-    if let ReadTarget::Partition(key) = &read.command().target
+pub(super) fn record_read<W: World>(
+    context: &NodeContext<W>,
+    started: Monotonic,
+    command: &ReadCommand,
+    block_for: &BlockFor,
+    replies: impl Iterator<Item = (HostId, Option<Duration>)>,
+) {
+    let (sampler, table) = (context.metrics.sampler(), command.table);
+    if let ReadTarget::Partition(key) = &command.target
         && let Some(weight) = sampler.reads.select(table, started)
     {
         let ticket = SampleTicket {
@@ -67,12 +73,7 @@ pub(super) fn record_read<W: World>(context: &NodeContext<W>, started: Monotonic
             started,
             weight,
         };
-        let sample = sample(
-            context.me(),
-            ticket,
-            read.block_for().level(),
-            read.reply_times(),
-        );
+        let sample = sample(context.me(), ticket, block_for.level(), replies);
         sampler.store().add_read(table, started, sample);
     }
 }

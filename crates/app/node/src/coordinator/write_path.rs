@@ -139,7 +139,7 @@ impl<W: World> Writer<W> {
             return written.await;
         }
         let planned = self.plan_writes(request, mutations)?;
-        self.write_all(request, planned).await
+        Box::pin(self.write_all(request, planned)).await
     }
 
     /// Sends planned mutations concurrently. Returns their combined receipt.

@@ -263,7 +263,7 @@ impl<W: World> PeerHandler<W> {
 
     /// Throttles streaming and repair, so that client requests take priority.
     async fn wait_for_clients(&self, bytes: usize) {
-        let wait = self.context.latencies().pace(self.context.now(), bytes);
+        let wait = self.context.latencies.pace(self.context.now(), bytes);
         if !wait.is_zero() {
             self.context.world.sleep(wait).await;
         }

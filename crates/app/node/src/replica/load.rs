@@ -2,6 +2,7 @@
 
 use super::LocalReplica;
 use crate::World;
+use quorate_internode::thread_number;
 use quorate_types::Monotonic;
 use std::sync::atomic::Ordering;
 
@@ -23,7 +24,9 @@ impl<W: World> LocalReplica<W> {
     pub(super) fn end_load_sample(&self, begun: Option<Monotonic>) {
         if let Some(begun) = begun {
             let now = self.context.now();
-            self.context.latencies().record_local(now, now.since(begun));
+            self.context
+                .latencies
+                .record_local(thread_number(), now, now.since(begun));
         }
     }
 }

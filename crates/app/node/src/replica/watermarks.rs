@@ -129,11 +129,7 @@ impl<W: World> LocalReplica<W> {
     /// which could otherwise resurrect deleted data. For a replicated table, see [`replicated_grace_secs`].
     pub(crate) fn grace_secs(&self, table: &TableSchema) -> u32 {
         let grace_secs = table.options.gc_grace_secs();
-        let is_alone = self
-            .context
-            .peek()
-            .purge_by_age(table, self.context.clock.now_in_seconds());
-        if is_alone.is_some() {
+        if self.context.peek().can_purge_by_age(table) {
             return grace_secs;
         }
         let config = &self.context.config;

@@ -42,7 +42,7 @@ impl CachedStatement {
 /// The statements that clients have prepared on this node.
 #[derive(Debug)]
 pub(crate) struct PreparedStatements {
-    kept: HashMap<StatementId, CacheEntry>,
+    kept: HashMap<StatementId, CacheEntry, foldhash::fast::RandomState>,
     count_max: usize,
     /// The current size in bytes.
     bytes: AtomicUsize,
@@ -66,7 +66,7 @@ const EVICTED_SHARE: usize = 16;
 impl PreparedStatements {
     pub(crate) fn new(count_max: usize, bytes_max: usize) -> Self {
         Self {
-            kept: HashMap::new(),
+            kept: HashMap::default(),
             count_max,
             bytes: AtomicUsize::new(0),
             bytes_max,

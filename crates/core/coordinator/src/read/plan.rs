@@ -1,6 +1,6 @@
 //! Chooses the replicas that a read contacts.
 
-use crate::{BlockFor, Replicas};
+use crate::{BlockFor, Coverage, Replicas};
 use quorate_cluster::{Access, Replica, ReplicaSet, ReplicationStrategy};
 use quorate_types::{ConsistencyLevel, HostId, RequestError};
 use smallvec::SmallVec;
@@ -20,6 +20,12 @@ pub struct ReadPlan {
 }
 
 impl ReadPlan {
+    /// Returns the coverage of a read that `host` answers, if no other replica is contacted.
+    pub fn coverage_if_only(&self, host: HostId) -> Option<Coverage> {
+        matches!(&self.contacts[..], [only] if only.host_id == host)
+            .then(|| Coverage::of(1, 1 + self.spare.len() + self.down.len()))
+    }
+
     /// Plans a read (step R3). `distance` orders the replicas: smaller is asked first.
     ///
     /// # Errors

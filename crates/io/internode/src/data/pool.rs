@@ -9,6 +9,7 @@ use super::queue_limit::QueueLimit;
 use crate::config::{PeersConfig, TransportOptions};
 use crate::message::Destination;
 use crate::outages::Outages;
+use crate::thread_cache::ThreadCache;
 use crate::traffic::ConnectionTraffic;
 use quorate_types::HostId;
 use quorate_types::sync::lock;
@@ -48,7 +49,11 @@ pub(crate) struct Pool {
     outages: Arc<Outages>,
     optional_slots: Arc<Semaphore>,
     state: Arc<Mutex<State>>,
+    chosen: Arc<Chosen>,
 }
+
+/// The connection of each thread's own lane to each peer, once it is established.
+type Chosen = ThreadCache<(HostId, usize), PeerConnection>;
 
 #[derive(Debug, Default)]
 struct State {
@@ -94,6 +99,7 @@ impl Pool {
             options,
             outages,
             state: Arc::default(),
+            chosen: Arc::default(),
         }
     }
 
@@ -114,6 +120,32 @@ impl Pool {
         thread: usize,
         is_bulk: bool,
     ) -> PeerConnection {
+        if is_bulk {
+            return self.look_up(host, to, thread, true).0;
+        }
+        self.chosen.with(|chosen| {
+            if let Some(known) = chosen
+                .get(&(host, thread))
+                .filter(|known| known.takes_calls_to(to))
+            {
+                return known.clone();
+            }
+            let (connection, is_own) = self.look_up(host, to, thread, false);
+            if is_own {
+                chosen.insert((host, thread), connection.clone());
+            }
+            connection
+        })
+    }
+
+    /// Returns a connection, and whether it is known to be the one of the call's own lane.
+    fn look_up(
+        &self,
+        host: HostId,
+        to: &Destination,
+        thread: usize,
+        is_bulk: bool,
+    ) -> (PeerConnection, bool) {
         let mut state = lock(&self.state);
         let lanes = state.request_lanes;
         if let Some(peer) = state.peers.get_mut(&host) {
@@ -127,17 +159,17 @@ impl Pool {
                 && own.connection.takes_calls_to(to)
             {
                 own.was_used = true;
-                return own.connection.clone();
+                return (own.connection.clone(), true);
             }
             if peer.required.takes_calls_to(to) {
-                if lane != Lane::Requests(peer.thread % lanes) && !peer.optional.contains_key(&lane)
-                {
+                let is_own = lane == Lane::Requests(peer.thread % lanes);
+                if !is_own && !peer.optional.contains_key(&lane) {
                     self.open_optional(peer, (host, lane), to);
                 }
-                return peer.required.clone();
+                return (peer.required.clone(), is_own);
             }
         }
-        self.open_required(&mut state, host, to, thread)
+        (self.open_required(&mut state, host, to, thread), false)
     }
 
     fn open(
@@ -193,6 +225,7 @@ impl Pool {
         };
         state.peers.insert(host, connections);
         state.request_lanes = request_lanes(self.options.workers, state.peers.len());
+        self.chosen.invalidate();
         required
     }
 
@@ -208,7 +241,12 @@ impl Pool {
         };
         let connection = self.open(to, Role::Optional, &peer.queued_bytes);
         let state = Arc::downgrade(&self.state);
-        tokio::spawn(retire_when_unused(state, (host, lane), connection.clone()));
+        tokio::spawn(retire_when_unused(
+            state,
+            Arc::clone(&self.chosen),
+            (host, lane),
+            connection.clone(),
+        ));
         peer.optional.insert(
             lane,
             Optional {
@@ -223,6 +261,7 @@ impl Pool {
 /// Frees the lane of an optional connection once no call has used it for a whole interval.
 async fn retire_when_unused(
     state: Weak<Mutex<State>>,
+    chosen: Arc<Chosen>,
     (host, lane): (HostId, Lane),
     connection: PeerConnection,
 ) {
@@ -237,6 +276,8 @@ async fn retire_when_unused(
         let Some(own) = own.filter(|own| own.connection.is_same(&connection)) else {
             break;
         };
+        // The next call must look the connection up, which marks it as used.
+        chosen.invalidate();
         if !std::mem::take(&mut own.was_used) {
             peer.optional.remove(&lane);
             break;

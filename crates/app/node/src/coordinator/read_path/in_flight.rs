@@ -13,17 +13,17 @@ use quorate_coordinator::read::{Effect, Input, Read};
 use quorate_coordinator::{Answer, DigestVerdict, Guarantees};
 use quorate_data::{DataReply, Mutation, ReadCommand, ReplyTrailer};
 use quorate_engine::ReadOrigin;
-use quorate_internode::{PeerReply, PeerRequest, RequestOwner};
+use quorate_internode::{PeerReply, PeerRequest, RequestOwner, thread_number};
 use quorate_lag::ReplicaLag;
 use quorate_types::session::Tag;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, FailureReason, HostId, Monotonic, ProtocolBug};
 use smallvec::SmallVec;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// A read in progress. The caller that waits for it owns it, and the replica connections advance it through
@@ -130,16 +130,15 @@ impl<W: World> InFlightRead<W> {
     /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.
     pub(super) async fn answered(
         self: &Arc<Self>,
-        local: Option<LocalRead>,
+        mut local: Pin<&mut Option<impl Future<Output = Input>>>,
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
         let slow = timeout.map(|timeout| self.reader.context.world.sleep(timeout));
-        let local = local.map(|local| local.execute(&self.reader, self.origin));
-        let mut local = pin!(OptionFuture::from(local).fuse());
+
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         let mut is_first_wait = true;
         poll_fn(|context| {
-            if let Poll::Ready(Some(input)) = local.as_mut().poll(context) {
+            if let Some(input) = poll_local(local.as_mut(), context) {
                 if self.freshness.is_required() {
                     self.on_planned_local_read(input);
                 } else {
@@ -301,7 +300,7 @@ impl<W: World> InFlightRead<W> {
     }
 
     #[inline]
-    fn on_input(self: &Arc<Self>, input: Input) {
+    pub(super) fn on_input(self: &Arc<Self>, input: Input) {
         self.on_reply(input, None);
     }
 
@@ -379,7 +378,13 @@ impl<W: World> InFlightRead<W> {
                         let machine = &progress.machine;
                         let metrics = &self.reader.context.metrics;
                         metrics.read(machine.coverage(), machine.verdict());
-                        sampling::record_read(&self.reader.context, self.started, machine);
+                        sampling::record_read(
+                            &self.reader.context,
+                            self.started,
+                            machine.command(),
+                            machine.block_for(),
+                            machine.reply_times(),
+                        );
                     }
                     if let Some(host) = progress.speculated {
                         self.reader
@@ -431,19 +436,25 @@ impl<W: World> InFlightRead<W> {
         let (asked, running) = (self.reader.context.now(), Arc::downgrade(self));
         let owner: RequestOwner = running.clone();
         let reader = self.reader.clone();
-        reader.context.latencies().sent(asked, host);
+        let thread = thread_number();
+        reader
+            .context
+            .latencies
+            .of(thread)
+            .tracker
+            .sent(asked, host);
         let on_reply = move |answered: Result<PeerReply, PeerFailure>, trailer: ReplyTrailer| {
             let (now, running) = (reader.context.now(), running.upgrade());
-            let took = now.since(asked);
+            let (took, latencies) = (now.since(asked), &reader.context.latencies);
             match &answered {
-                Ok(_) if running.is_some() => reader.context.latencies().record(now, host, took),
+                Ok(_) if running.is_some() => latencies.record(thread, now, host, took),
                 // A quick failure must not make the replica look fast.
                 Err(failure) if failure.reason != FailureReason::Timeout => {
-                    reader.context.latencies().record_unused(now, host, None);
+                    latencies.of(thread).tracker.record_unused(now, host, None);
                 }
-                _ => reader
-                    .context
-                    .latencies()
+                _ => latencies
+                    .of(thread)
+                    .tracker
                     .record_unused(now, host, Some(took)),
             }
             if answered.is_ok() {
@@ -517,9 +528,29 @@ pub(super) struct LocalRead {
     is_digest: bool,
 }
 
+/// Polls a local read, if there is one, and removes it when it has ended.
+#[inline]
+pub(super) fn poll_local(
+    mut local: Pin<&mut Option<impl Future<Output = Input>>>,
+    context: &mut Context<'_>,
+) -> Option<Input> {
+    let Poll::Ready(input) = local.as_mut().as_pin_mut()?.poll(context) else {
+        return None;
+    };
+    local.set(None);
+    Some(input)
+}
+
 impl LocalRead {
+    pub(super) const fn of_rows(command: ReadCommand) -> Self {
+        Self {
+            command,
+            is_digest: false,
+        }
+    }
+
     /// Not an `async fn`, whose future would hold another copy of the command.
-    fn execute<W: World>(
+    pub(super) fn execute<W: World>(
         self,
         reader: &Reader<W>,
         origin: ReadOrigin,

@@ -159,13 +159,13 @@ impl<W: World> Rounds<W> {
         let (me, is_up, latencies) = (
             lwt.context.me(),
             lwt.context.liveness_for(table.id),
-            lwt.context.latencies(),
+            lwt.context.latencies.of(quorate_internode::thread_number()),
         );
         let proximity = |one: &Replica| Proximity {
             is_impaired: lwt.context.health.is_impaired(one.host_id)
                 || lwt.context.silence.contains(one.host_id),
             is_remote: one.datacenter != lwt.context.identity().datacenter,
-            latency_micros: latencies.mean_micros(one.host_id) as u64,
+            latency_micros: latencies.tracker.mean_micros(one.host_id) as u64,
         };
         let others = self
             .state

@@ -206,7 +206,7 @@ impl<'j, W: World> RangeUpload<'j, W> {
 
     async fn pace(&self, bytes: usize) {
         let context = self.worker.context();
-        let pause = context.latencies().pace(context.now(), bytes);
+        let pause = context.latencies.pace(context.now(), bytes);
         if !pause.is_zero() {
             context.world.sleep(pause).await;
         }

@@ -1,0 +1,185 @@
+//! Reads from one replica set: plans the read, and runs it.
+//!
+//! If the plan names only this node, and its replica answers at once, the state machine would have nothing to decide,
+//! and is not started.
+
+use super::in_flight::{InFlightRead, LocalRead, poll_local};
+use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader};
+use crate::World;
+use crate::coordinator::sampling;
+use quorate_cluster::{Keyspace, ReadRepair, ReplicaSet};
+use quorate_coordinator::read::{Input, Read, ReadPlan, Requirement};
+use quorate_coordinator::{Coverage, DigestVerdict};
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_types::RequestError;
+use std::iter::once;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+struct PlannedRead {
+    plan: ReadPlan,
+    requirement: Option<Box<Requirement>>,
+    uses_fenced: bool,
+    /// The time from the start of the request until the plan was made.
+    planned_after: Duration,
+}
+
+impl<W: World> Reader<W> {
+    pub(super) async fn read_part(
+        self: &Arc<Self>,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        command: ReadCommand,
+    ) -> Result<ReadAnswer, ReadAttemptError> {
+        let mut local = pin!(None);
+        // The block keeps its large variables out of each request's future.
+        let (running, speculation_delay, planned_after) = {
+            let planned = self.plan_part(request, keyspace, replicas, &command)?;
+            let (coverage, mut early) = (self.coverage_if_local(request, &planned, &command), None);
+            if let Some(coverage) = coverage {
+                local.set(Some(
+                    LocalRead::of_rows(command.clone()).execute(self, request.origin),
+                ));
+                // An unfinished read is polled again below, with the task's waker.
+                early = poll_local(local.as_mut(), &mut Context::from_waker(Waker::noop()));
+                if let Some(Input::Data(_, reply)) = &mut early
+                    && self.conclude_local(request, &planned.plan, &command, coverage, reply)
+                {
+                    return Ok((std::mem::take(reply), None));
+                }
+            }
+            let planned_after = planned.planned_after;
+            let (running, wanted, speculation_delay) = self.start_read(request, planned, command);
+            if let Some(input) = early {
+                running.on_input(input);
+            } else if let (Some(wanted), None) = (wanted, coverage) {
+                local.set(Some(wanted.execute(self, request.origin)));
+            }
+            (running, speculation_delay, planned_after)
+        };
+        // R4 Track the replies, and retry speculatively.
+        let answer = running.answered(local, speculation_delay).await;
+        running.conclude(request, replicas, planned_after, answer)
+    }
+
+    // R3 Plan: data from one replica, digests from the others.
+    #[inline]
+    fn plan_part(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        command: &ReadCommand,
+    ) -> Result<PlannedRead, RequestError> {
+        let (mut level, mut requirement) = (request.level, None);
+        if request.freshness.is_required() {
+            level = request.level_in_session(command);
+            requirement = Some(Box::new(self.requirement(
+                request,
+                replicas,
+                command.target.tokens(),
+            )?));
+        }
+        let is_up = self.context.liveness_for(command.table);
+        let mut uses_fenced = false;
+        let mut plan = match self.plan_read(
+            request,
+            level,
+            keyspace,
+            replicas,
+            is_up,
+            requirement.as_deref(),
+        ) {
+            Ok(plan) => plan,
+            Err(unavailable) => {
+                uses_fenced = true;
+                self.plan_fenced_read(request, keyspace, replicas)
+                    .ok_or(unavailable)?
+            }
+        };
+        if let Some(requirement) = &requirement {
+            plan.widen(requirement);
+        }
+        Ok(PlannedRead {
+            plan,
+            requirement,
+            uses_fenced,
+            planned_after: self.context.now().since(request.started),
+        })
+    }
+
+    /// Returns the coverage of a plain partition read that needs only this node's rows.
+    fn coverage_if_local(
+        &self,
+        request: &ReadRequest,
+        planned: &PlannedRead,
+        command: &ReadCommand,
+    ) -> Option<Coverage> {
+        let is_plain = matches!(command.target, ReadTarget::Partition(_))
+            && command.choice.is_none()
+            && planned.requirement.is_none()
+            && !request.wants_receipt;
+        planned
+            .plan
+            .coverage_if_only(self.context.me())
+            .filter(|_| is_plain)
+    }
+
+    /// Counts a read that this node has answered alone. Returns `false`, and does nothing, if the read was so slow that
+    /// the state machine must report its times.
+    fn conclude_local(
+        &self,
+        request: &ReadRequest,
+        plan: &ReadPlan,
+        command: &ReadCommand,
+        coverage: Coverage,
+        reply: &DataReply,
+    ) -> bool {
+        let context = &self.context;
+        let took = context.now().since(request.started);
+        if request.recorder.is_delayed(took) {
+            return false;
+        }
+        request.recorder.add_scanned(reply.scanned_or_estimate());
+        context.metrics.read(coverage, DigestVerdict::SingleReplica);
+        sampling::record_read(
+            context,
+            request.started,
+            command,
+            &plan.block_for,
+            once((context.me(), Some(took))),
+        );
+        true
+    }
+
+    /// Starts the state machine and asks the remote replicas. Also returns the local read, if the plan includes one,
+    /// and the delay before a speculative retry.
+    fn start_read(
+        self: &Arc<Self>,
+        request: &ReadRequest,
+        planned: PlannedRead,
+        command: ReadCommand,
+    ) -> (Arc<InFlightRead<W>>, Option<LocalRead>, Option<Duration>) {
+        let is_range = matches!(command.target, ReadTarget::Range(_));
+        let repair = request.table.options.read_repair == ReadRepair::Blocking;
+        let (mut machine, effects) = if is_range && command.choice.is_none() {
+            Read::range(planned.plan, command, repair)
+        } else {
+            Read::compared(planned.plan, command, repair)
+        };
+        if let Some(requirement) = planned.requirement {
+            machine.require(*requirement);
+        }
+        let speculation_delay = if machine.has_spare() && !is_range {
+            self.speculate_after(&request.table)
+        } else {
+            None
+        };
+        let (running, local) =
+            InFlightRead::begin(self, request, machine, effects, planned.uses_fenced);
+        (running, local, speculation_delay)
+    }
+}
