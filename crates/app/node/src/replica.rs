@@ -46,8 +46,11 @@ type Suspect = Option<Box<EncodedMutation>>;
 
 /// A listener for the changes of local data that invalidate the counter values that this node has cached.
 pub(crate) trait CounterListener<W: World>: Send + Sync {
-    /// Called after a mutation that may delete counters has been applied.
-    fn rows_deleted(&self);
+    /// Called before a mutation that may delete counters is submitted.
+    fn begin_deletion(&self);
+
+    /// Called after that mutation has been applied or has failed.
+    fn end_deletion(&self);
 
     /// Called after the old data of newly gained ranges has been deleted.
     fn ranges_cleared(&self, world: &W);
@@ -343,10 +346,11 @@ impl<W: World> LocalReplica<W> {
                 .apply_with_callback(mutation, on_complete);
         }
         let replica = self.clone();
+        self.counter_listener.begin_deletion();
         self.context
             .world
             .apply_with_callback(mutation, move |applied, _| {
-                replica.counter_listener.rows_deleted();
+                replica.counter_listener.end_deletion();
                 on_complete(applied, None);
             });
     }

@@ -108,11 +108,6 @@ impl LatencyTracker {
     /// Records the latency of a replica's response to a read.
     pub fn record(&mut self, now: Monotonic, replica: HostId, took: Duration) {
         self.record_unused(now, replica, Some(took));
-        self.record_remote(now, took);
-    }
-
-    /// Like [`Self::record`], for a read that another tracker has attributed to its replica.
-    pub fn record_remote(&mut self, now: Monotonic, took: Duration) {
         if self.remote.record(now, took) {
             self.cached = None;
             // This also removes the nodes that have left the cluster.

@@ -89,8 +89,12 @@ enum Records {
 }
 
 impl<W: World> CounterListener<W> for Counters {
-    fn rows_deleted(&self) {
-        self.deleted();
+    fn begin_deletion(&self) {
+        self.known.begin_deletion();
+    }
+
+    fn end_deletion(&self) {
+        self.known.end_deletion();
     }
 
     fn ranges_cleared(&self, world: &W) {
@@ -210,11 +214,6 @@ impl Counters {
             // The earlier value may come from a wall clock that is ahead, and would keep every shard suspect.
             self.suspect_before.store(now, Ordering::Release);
         }
-        self.known.invalidate();
-    }
-
-    /// Invalidates the shard cache after a mutation that may delete counters.
-    pub(crate) fn deleted(&self) {
         self.known.invalidate();
     }
 

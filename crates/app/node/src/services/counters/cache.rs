@@ -24,6 +24,8 @@ const KEY_BYTES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct ShardCache {
     deletions: AtomicU64,
+    /// The deletions that may be visible, although their completions have not run yet.
+    pending_deletions: AtomicU64,
     generations: Mutex<Generations>,
 }
 
@@ -59,6 +61,9 @@ impl Era {
 impl ShardCache {
     /// Returns the current era for a shard id and a table that was last truncated at this epoch.
     pub(super) fn era(&self, leader: [u8; 16], truncated: Epoch) -> Era {
+        if self.pending_deletions.load(Ordering::SeqCst) > 0 {
+            self.invalidate();
+        }
         Era {
             leader,
             deletions: self.deletions.load(Ordering::Acquire),
@@ -69,6 +74,16 @@ impl ShardCache {
     /// Invalidates all entries, because counters may have been deleted.
     pub(super) fn invalidate(&self) {
         self.deletions.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Suspends the cache until [`Self::end_deletion`] (**KS1**).
+    pub(super) fn begin_deletion(&self) {
+        self.pending_deletions.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn end_deletion(&self) {
+        self.invalidate();
+        self.pending_deletions.fetch_sub(1, Ordering::SeqCst);
     }
 
     /// Returns the shards of these counters in order, if all are cached.

@@ -490,7 +490,7 @@ fn coordinator_that_declines_an_increment_lets_another_replica_lead() {
             .id;
         for coordinator in 1..=3 {
             let node = cluster.node(coordinator);
-            node.counter_service().counters().deleted();
+            node.counter_service().counters().known.invalidate();
             node.engine().set_faults(Faults {
                 corrupt_tokens: vec![Token::of_key(&1_i32.to_be_bytes())],
                 corrupt_tables: vec![table],
@@ -503,5 +503,36 @@ fn coordinator_that_declines_an_increment_lets_another_replica_lead() {
             node.engine().set_faults(Faults::default());
         }
         assert_eq!(value(cluster).await, Some(3));
+    });
+}
+
+#[test]
+fn no_shard_is_cached_between_a_deletion_and_its_completion() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        let node = cluster.node(1);
+        let service = node.counter_service();
+        let table = service.context.tables("ks", "n").remove(0);
+        let era = || service.counters.known.era([0; 16], table.truncated);
+        let mut mutation = Mutation::new(table.id, table.epoch, "k".into());
+        let deletion = Some(quorate_data::Tombstone {
+            deleted_at: 1,
+            local_deletion_secs: 1,
+        });
+        mutation.insert(
+            quorate_data::key::header_suffix(),
+            &quorate_data::Row {
+                deletion,
+                ..Default::default()
+            },
+        );
+        let before = era();
+        // The deletion is visible at once, and its completion runs on another task.
+        let completed = service.replica.apply_here(mutation.into());
+        let during = era();
+        assert_ne!(during, before, "KS1");
+        completed.await.unwrap();
+        assert_ne!(era(), during, "KS1");
+        assert_eq!(era(), era());
     });
 }
