@@ -40,12 +40,10 @@ use forks::Forks;
 use in_progress::Requests;
 use live_settings::LiveSettings;
 use quorate_cluster::{Keyspace, Metadata, TableSchema};
-
 use quorate_data::Mutation;
 use quorate_engine::{Engine, TableStats};
 use quorate_gossip::Gossip;
 use quorate_request::Memory;
-
 use quorate_types::{Endpoint, Epoch, HostId, Monotonic, TokenRange};
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -82,7 +82,6 @@ pub(crate) struct ApplySink {
     segment: u64,
     /// The position of the last staged record.
     last_staged: LogPosition,
-
     /// Notifies the trimmer that a new segment was started.
     on_new_segment: Box<dyn Fn() + Send>,
 }
@@ -116,7 +115,6 @@ impl ApplySink {
             watch: None,
             segment: 0,
             last_staged: LogPosition::START,
-
             on_new_segment: Box::new(on_new_segment),
         }
     }
@@ -188,7 +186,6 @@ impl ApplySink {
         if may_lose && let Ack::One(completion) = &mut write.ack {
             completion.suspect = Some(Box::new(write.entries.mutation.clone()));
         }
-
         self.last_staged = position;
         match self
             .touched
@@ -371,9 +368,11 @@ impl Sink for ApplySink {
     }
 
     fn apply_pipelined(&mut self, items: Vec<Item>, positions: &[LogPosition], end: LogPosition) {
+        self.state.log.is_pipelining.store(true, Relaxed);
         self.stage_all(None, items, positions);
         self.commit(end, true);
         self.state.log.batches.fetch_add(1, Relaxed);
+        self.state.log.is_pipelining.store(false, Relaxed);
     }
 
     fn resume_apply(&mut self, log: &mut CommitLog) {

@@ -451,7 +451,7 @@ impl Engine for DiskEngine {
     fn batches_if_waiting(&self) -> Option<u64> {
         let batches = self.inner.state.log.batches.load(Relaxed);
         let (waiting, _) = self.inner.writer.queued();
-        (waiting > 0).then_some(batches)
+        (waiting > 0 || self.inner.state.log.is_pipelining.load(Relaxed)).then_some(batches)
     }
 
     fn current_sync_duration(&self) -> Duration {

@@ -23,7 +23,7 @@ use rocksdb::{DB, FlushOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant};
 
@@ -67,6 +67,8 @@ pub(crate) struct LogState {
     pub(crate) acknowledged: AtomicU64,
     /// Commit batches completed since the start.
     pub(crate) batches: AtomicU64,
+    /// Whether the apply thread has a batch. The next batch then waits outside the queue.
+    pub(crate) is_pipelining: AtomicBool,
 
     sync_began: Mutex<Option<Instant>>,
 }

@@ -30,7 +30,8 @@ pub(crate) struct Shard {
 struct Sample {
     at: Monotonic,
     took: Duration,
-    is_local: bool,
+    /// `None` for a sample of the local replica.
+    replica: Option<HostId>,
 }
 
 impl Latencies {
@@ -61,7 +62,7 @@ impl Latencies {
             Sample {
                 at,
                 took,
-                is_local: false,
+                replica: Some(replica),
             },
         );
     }
@@ -73,7 +74,7 @@ impl Latencies {
             Sample {
                 at,
                 took,
-                is_local: true,
+                replica: None,
             },
         );
     }
@@ -85,6 +86,16 @@ impl Latencies {
             .tracker
             .percentile(percentile)
             .or_else(|| self.report(&mut shard).percentile(percentile))
+    }
+
+    /// Returns a replica's mean latency in a thread's reads, or in all reads if the thread has sent it none.
+    pub(crate) fn mean_micros(&self, thread: usize, replica: HostId) -> f64 {
+        let own = self.of(thread).tracker.mean_micros(replica);
+        if own > 0.0 {
+            own
+        } else {
+            lock(&self.node).mean_micros(replica)
+        }
     }
 
     /// See [`LatencyTracker::pace`].
@@ -105,11 +116,10 @@ impl Latencies {
     /// Passes a shard's samples to the node's tracker, and returns that tracker.
     fn report(&self, shard: &mut Shard) -> MutexGuard<'_, LatencyTracker> {
         let mut node = lock(&self.node);
-        for Sample { at, took, is_local } in shard.unreported.drain(..) {
-            if is_local {
-                node.record_local(at, took);
-            } else {
-                node.record_remote(at, took);
+        for Sample { at, took, replica } in shard.unreported.drain(..) {
+            match replica {
+                Some(replica) => node.record(at, replica, took),
+                None => node.record_local(at, took),
             }
         }
         node
@@ -139,5 +149,6 @@ mod tests {
             latencies.record(1, Monotonic(0), REPLICA, TOOK);
         }
         assert_eq!(latencies.percentile(2, 99.0), Some(TOOK));
+        assert!(latencies.mean_micros(2, REPLICA) > 0.0);
     }
 }

@@ -112,6 +112,8 @@ pub trait World: Clone + Send + Sync + 'static {
 
     /// Applies a mutation to the local engine. `on_complete` is called as in [`World::call_then`].
     /// Its second argument is the mutation, if the engine may hold newer data for it.
+    ///
+    /// The write is visible before its callback runs. Only the callbacks of Paxos state run in the order of the writes.
     fn apply_with_callback(
         &self,
         mutation: EncodedMutation,

@@ -21,7 +21,6 @@ use crate::replica::LocalReplica;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
-
 use quorate_cluster::{
     Keyspace, Metadata, Replica, ReplicaSet, SpeculativeRetryPolicy, TableSchema,
 };

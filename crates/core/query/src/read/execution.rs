@@ -52,7 +52,6 @@ pub struct SelectExecution {
     nearest_rows: Option<Box<NearestCollector>>,
     values: RowValues,
     now: NowInSeconds,
-
     limits: RowLimits,
     max_staleness: Option<Duration>,
     /// The remaining rows or groups of the page; `u64::MAX` if the result is not paged.
@@ -175,7 +174,6 @@ impl SelectExecution {
     ) -> Result<Box<Self>, RequestError> {
         let (now, now_millis) = (context.now, context.now_millis);
         let (result_bytes_max, page_bytes_max) = (context.result_bytes_max, context.page_bytes_max);
-
         let ids = setup::ids(&shape, context);
         let mut scope = Scope {
             markers: &markers,
@@ -468,7 +466,6 @@ impl SelectExecution {
                 });
             }
         }
-
         let paging_state = next.filter(|_| rows_left > 0).map(|resume| {
             let state = PagingState {
                 fingerprint: setup::fingerprint(&self.shape, &self.collector.markers),

@@ -25,8 +25,8 @@ pub(super) const STALLED_SYNC: Duration = Duration::from_millis(10);
 pub(super) const INLINE_BATCH_BYTES: usize = 512 << 10;
 /// The size of a batch, by [`Sink::queued_bytes`], that is worth waking the apply thread for.
 pub(super) const PIPELINED_BYTES_MIN: usize = 16 << 10;
-/// If this much is queued during one inline commit, other threads wait for the writer lock, and the log's thread takes
-/// over until the queue is empty.
+/// If this much is queued during one inline commit, commits limit the throughput. The log's thread then
+/// commits until the queue is empty.
 pub(super) const BACKLOG_BYTES: usize = 128 << 10;
 /// Time after which the last sync mark is written if no other write has carried it.
 pub(super) const SYNC_MARK_DELAY: Duration = Duration::from_secs(1);

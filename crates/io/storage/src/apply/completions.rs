@@ -51,8 +51,9 @@ impl Unanswered {
 
     pub(super) fn push(&mut self, write: Write) {
         let inbox = match &write.ack {
-            Ack::One(completion) => completion.inbox,
-            Ack::Many(_) => None,
+            // The acceptor must learn the outcomes in Paxos state before a later batch overwrites it.
+            Ack::One(completion) if !write.entries.mutation.has_paxos_state() => completion.inbox,
+            _ => None,
         };
         if let Some((_, writes)) = self.0.iter_mut().rfind(|(known, _)| *known == inbox) {
             writes.push(write);

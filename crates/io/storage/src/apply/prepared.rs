@@ -25,10 +25,8 @@ pub(crate) struct PreparedEntries {
 impl PreparedEntries {
     pub(crate) fn new(table: &Table, mutation: EncodedMutation) -> Self {
         let mut prefix = partition_prefix(mutation.token(), &mutation.key);
-        let (length, mut parsed) = (
-            prefix.len(),
-            SmallVec::with_capacity(mutation.entries.len()),
-        );
+        let length = prefix.len();
+        let mut parsed = SmallVec::with_capacity(mutation.entries.len());
         for entry in &mutation.entries {
             prefix.extend_from_slice(&entry.suffix);
             parsed.push(ParsedEntry::new(&prefix, entry));

@@ -134,7 +134,6 @@ impl<W: World> InFlightRead<W> {
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
         let slow = timeout.map(|timeout| self.reader.context.world.sleep(timeout));
-
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         let mut is_first_wait = true;
         poll_fn(|context| {

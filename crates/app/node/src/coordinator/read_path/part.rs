@@ -38,7 +38,8 @@ impl<W: World> Reader<W> {
         // The block keeps its large variables out of each request's future.
         let (running, speculation_delay, planned_after) = {
             let planned = self.plan_part(request, keyspace, replicas, &command)?;
-            let (coverage, mut early) = (self.coverage_if_local(request, &planned, &command), None);
+            let coverage = self.coverage_if_local(request, &planned, &command);
+            let mut early = None;
             if let Some(coverage) = coverage {
                 local.set(Some(
                     LocalRead::of_rows(command.clone()).execute(self, request.origin),
@@ -122,10 +123,10 @@ impl<W: World> Reader<W> {
             && command.choice.is_none()
             && planned.requirement.is_none()
             && !request.wants_receipt;
-        planned
-            .plan
-            .coverage_if_only(self.context.me())
-            .filter(|_| is_plain)
+        if !is_plain {
+            return None;
+        }
+        planned.plan.coverage_if_only(self.context.me())
     }
 
     /// Counts a read that this node has answered alone. Returns `false`, and does nothing, if the read was so slow that

@@ -156,21 +156,18 @@ impl<W: World> Rounds<W> {
         let table = metadata.table_by_id(self.instance.table);
         let table =
             table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let (me, is_up, latencies) = (
-            lwt.context.me(),
-            lwt.context.liveness_for(table.id),
-            lwt.context.latencies.of(quorate_internode::thread_number()),
-        );
+        let me = lwt.context.me();
+        let is_up = lwt.context.liveness_for(table.id);
+        let thread = quorate_internode::thread_number();
         let proximity = |one: &Replica| Proximity {
             is_impaired: lwt.context.health.is_impaired(one.host_id)
                 || lwt.context.silence.contains(one.host_id),
             is_remote: one.datacenter != lwt.context.identity().datacenter,
-            latency_micros: latencies.tracker.mean_micros(one.host_id) as u64,
+            latency_micros: lwt.context.latencies.mean_micros(thread, one.host_id) as u64,
         };
         let others = self
             .state
             .contact_order(&voters, |host| host != me && is_up(host), proximity);
-        drop(latencies);
         Ok(RoundContext {
             table: Arc::clone(table),
             metadata,

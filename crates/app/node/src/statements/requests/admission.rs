@@ -2,7 +2,6 @@
 
 use super::Executor;
 use crate::World;
-
 use quorate_request::{Reservation, Share, Statement};
 use quorate_types::RequestError;
 

@@ -1,6 +1,6 @@
 //! Decodes the most common cells and rows, which need few checks.
 //!
-//! A *plain cell* has the fragment's base timestamp, no path, a column number below 128 and a value below 16 KiB. A
+//! A *plain cell* is a value below 16 KiB, with the fragment's base timestamp, no path and a column number below 128. A
 //! *plain row* has a liveness marker and only plain cells with the marker's TTL, as one INSERT writes it.
 
 use super::{

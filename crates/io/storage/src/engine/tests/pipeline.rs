@@ -77,6 +77,8 @@ fn a_write_is_completed_by_its_own_thread_until_that_stops() {
         assert!(first.try_recv().is_err());
         poll();
         assert_eq!(first.try_recv().unwrap(), "worker");
+        let paxos = submit(&engine, accepted(1, true));
+        assert_eq!(paxos.recv_timeout(HANG_LIMIT).unwrap(), "commit-log");
         let second = applied(2);
         drop(completions);
         assert_eq!(second.try_recv().unwrap(), "worker");
