@@ -1,4 +1,4 @@
-//! Runs nodes under Valgrind's callgrind to count their instructions and allocations.
+//! Runs nodes under Valgrind's callgrind to count their instructions, allocations and atomic operations.
 
 use anyhow::{Context, ensure};
 use std::collections::HashSet;
@@ -6,12 +6,70 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-/// The totals of all nodes.
+/// The duration of the idle measurement, whose rate is subtracted as background work.
+const IDLE: Duration = Duration::from_secs(5);
+
+/// The work of all nodes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
-    pub(crate) instructions: u64,
-    pub(crate) allocations: u64,
+    pub(crate) instructions: f64,
+    pub(crate) allocations: f64,
+    /// The atomic read-modify-write operations of the first node alone, which is the coordinator.
+    pub(crate) atomics: f64,
+}
+
+impl Counts {
+    pub(crate) fn zip(self, other: Self, combine: impl Fn(f64, f64) -> f64) -> Self {
+        Self {
+            instructions: combine(self.instructions, other.instructions),
+            allocations: combine(self.allocations, other.allocations),
+            atomics: combine(self.atomics, other.atomics),
+        }
+    }
+}
+
+/// Measures the work that requests add to that of idle nodes.
+pub(crate) struct Meter<'a> {
+    folder: &'a Path,
+    processes: Vec<u32>,
+    idle: Counts,
+}
+
+impl<'a> Meter<'a> {
+    pub(crate) fn new(folder: &'a Path, processes: Vec<u32>) -> anyhow::Result<Self> {
+        let counting = Counting::begin(folder, &processes)?;
+        std::thread::sleep(IDLE);
+        let idle = counting.end("idle")?;
+        Ok(Self {
+            folder,
+            processes,
+            idle,
+        })
+    }
+
+    /// Returns the least cost per request in some rounds of `count` requests, which `send` sends.
+    pub(crate) fn least(
+        &self,
+        name: &str,
+        rounds: u32,
+        count: usize,
+        mut send: impl FnMut(usize) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Counts> {
+        let mut least = None;
+        for _ in 0..rounds {
+            send(count / 4)?;
+            let counting = Counting::begin(self.folder, &self.processes)?;
+            let begun = Instant::now();
+            send(count)?;
+            let idle_times = begun.elapsed().as_secs_f64() / IDLE.as_secs_f64();
+            let each = |all, idle| (all - idle * idle_times) / count as f64;
+            let cost = counting.end(name)?.zip(self.idle, each);
+            least = Some(cost.zip(least.unwrap_or(cost), f64::min));
+        }
+        least.context("no round was measured")
+    }
 }
 
 /// Returns the command prefix that starts a node under callgrind, with instrumentation off. Profiles
@@ -26,20 +84,21 @@ pub(crate) fn launcher(folder: &Path) -> Vec<String> {
         "valgrind".to_owned(),
         "--tool=callgrind".to_owned(),
         "--instr-atstart=no".to_owned(),
+        "--collect-bus=yes".to_owned(),
         "--fair-sched=yes".to_owned(),
         format!("--callgrind-out-file={profile}"),
     ]
 }
 
 /// An active measurement of these processes, which lasts until [`Counting::end`].
-pub(crate) struct Counting<'a> {
+struct Counting<'a> {
     folder: &'a Path,
-    processes: Vec<u32>,
+    processes: &'a [u32],
 }
 
 impl<'a> Counting<'a> {
-    pub(crate) fn begin(folder: &'a Path, processes: Vec<u32>) -> anyhow::Result<Self> {
-        for process in &processes {
+    fn begin(folder: &'a Path, processes: &'a [u32]) -> anyhow::Result<Self> {
+        for process in processes {
             send_command(*process, "instrumentation on")?;
         }
         Ok(Self { folder, processes })
@@ -47,8 +106,8 @@ impl<'a> Counting<'a> {
 
     /// Stops counting and returns the totals. The profiles are saved under `name` for
     /// `callgrind_annotate`.
-    pub(crate) fn end(self, name: &str) -> anyhow::Result<Counts> {
-        for process in &self.processes {
+    fn end(self, name: &str) -> anyhow::Result<Counts> {
+        for process in self.processes {
             send_command(*process, "instrumentation off")?;
         }
         let mut sum = Counts::default();
@@ -60,6 +119,9 @@ impl<'a> Counting<'a> {
             let counted = read(&kept)?;
             sum.instructions += counted.instructions;
             sum.allocations += counted.allocations;
+            if number == 0 {
+                sum.atomics = counted.atomics;
+            }
         }
         Ok(sum)
     }
@@ -92,7 +154,7 @@ fn newest(folder: &Path, process: u32) -> anyhow::Result<PathBuf> {
     Ok(newest.context("callgrind wrote no profile")?.1)
 }
 
-/// Reads a profile's instruction total and its number of calls to allocation functions.
+/// Reads a profile's totals and its number of calls to allocation functions.
 fn read(path: &Path) -> anyhow::Result<Counts> {
     let mut counted = Counts::default();
     let mut allocators = HashSet::new();
@@ -108,12 +170,14 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
             calls_allocator = line.starts_with('c') && allocators.contains(id);
         } else if let Some(calls) = line.strip_prefix("calls=").filter(|_| calls_allocator) {
             let count = calls.split(' ').next().unwrap_or_default();
-            counted.allocations += count.parse::<u64>()?;
+            counted.allocations += count.parse::<f64>()?;
         } else if let Some(sum) = line.strip_prefix("totals:") {
-            counted.instructions = sum.trim().parse()?;
+            let mut sums = sum.split_whitespace().map(str::parse);
+            counted.instructions = sums.next().unwrap_or(Ok(0.0))?;
+            counted.atomics = sums.next().unwrap_or(Ok(0.0))?;
         }
     }
-    ensure!(counted.instructions > 0, "{} has no sum", path.display());
+    ensure!(counted.instructions > 0.0, "{} has no sum", path.display());
     Ok(counted)
 }
 

@@ -1,15 +1,17 @@
-//! Checks the cost of a request to a three-node cluster against a budget of instructions, allocations
+//! Checks the cost of a request against a budget of instructions, allocations, atomic operations
 //! and context switches. Unlike timings, instruction counts rise by only a few percent on a busy
-//! machine. The budgets are in this file, and the measurements are in `docs/performance.md`.
+//! machine. The budgets are in this file and `one_node.rs`, and
+//! the measurements are in `docs/performance.md`.
 //!
 //! Run it with `make budget`, which requires Valgrind. The profiles are kept in `budget/` in the build
 //! directory.
 
 mod callgrind;
+mod one_node;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use callgrind::Counting;
+use callgrind::{Counts, Meter};
 use quorate_benches::native::{Connection, Statement, up_to};
 use quorate_benches::nodes::{Cluster, Stop};
 use quorate_benches::{Run, Table, switches};
@@ -17,7 +19,7 @@ use quorate_frame::WireValue;
 use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The allowed cost of one request at QUORUM, summed over all three nodes.
 struct Budget {
@@ -26,6 +28,8 @@ struct Budget {
     instructions: f64,
     /// Allocations, measured with 32 requests in flight.
     allocations: f64,
+    /// Atomic operations on the coordinator alone.
+    atomics: f64,
     /// Context switches, measured at 1,500 requests per second. Other processes add to them, so this
     /// budget has some slack.
     switches: f64,
@@ -37,18 +41,21 @@ const BUDGETS: [Budget; KINDS] = [
         request: "write",
         instructions: 64_000.0,
         allocations: 42.0,
+        atomics: 300.0,
         switches: 5.5,
     },
     Budget {
         request: "read",
         instructions: 65_000.0,
         allocations: 72.0,
+        atomics: 300.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
         instructions: 332_000.0,
         allocations: 464.0,
+        atomics: 3000.0,
         switches: 7.0,
     },
 ];
@@ -60,8 +67,6 @@ const VALUE_BYTES: usize = 100;
 const IN_FLIGHT: usize = 32;
 /// The number of requests measured under callgrind in each round.
 const COUNTED: usize = 4_000;
-/// The duration of the idle measurement, whose rate is subtracted as background work.
-const IDLE: Duration = Duration::from_secs(5);
 const PER_SECOND: f64 = 1_500.0;
 const PACED: Duration = Duration::from_secs(4);
 /// Node settings. Each node has one worker thread, regardless of the number of cores.
@@ -82,12 +87,43 @@ const SETTINGS: [&str; 6] = [
 const ROUNDS: u32 = 3;
 
 fn main() -> anyhow::Result<()> {
-    let Some(_run) = Run::begin("budget") else {
+    let Some(run) = Run::begin("budget") else {
         return Ok(());
     };
     let runtime = tokio::runtime::Runtime::new()?;
-    let counted = count(&runtime).context("under callgrind")?;
-    let paced = pace(&runtime)?;
+    let (folder, mut verdict) = (profiles()?, Verdict::default());
+    if run.wants("one node") {
+        one_node::measure(&runtime, &folder, &mut verdict)?;
+    }
+    if run.wants("three nodes") {
+        three_nodes(&runtime, &folder, &mut verdict)?;
+    }
+    let over = verdict.over;
+    ensure!(over.is_empty(), "over the budget: {}", over.join(", "));
+    Ok(())
+}
+
+/// Collects the measurements that exceed their budgets.
+#[derive(Default)]
+struct Verdict {
+    over: Vec<String>,
+}
+
+impl Verdict {
+    fn check(&mut self, request: &str, what: &str, measured: f64, budget: f64) {
+        if measured > budget * TOLERANCE {
+            self.over.push(format!("{request} {what}"));
+        }
+    }
+}
+
+fn three_nodes(
+    runtime: &tokio::runtime::Runtime,
+    folder: &Path,
+    verdict: &mut Verdict,
+) -> anyhow::Result<()> {
+    let counted = count(runtime, folder).context("under callgrind")?;
+    let paced = pace(runtime)?;
     let mut table = Table::new(
         "What a request costs three nodes, and may cost",
         &[
@@ -96,14 +132,19 @@ fn main() -> anyhow::Result<()> {
             "budget",
             "allocations",
             "budget",
+            "atomic operations",
+            "budget",
             "context switches",
             "budget",
             "CPU µs (for information)",
         ],
     );
-    let mut over = Vec::new();
     for (budget, (counted, paced)) in BUDGETS.iter().zip(counted.into_iter().zip(paced)) {
-        let [instructions, allocations] = counted;
+        let Counts {
+            instructions,
+            allocations,
+            atomics,
+        } = counted;
         let [switches, cpu_micros] = paced;
         table.row([
             budget.request.to_owned(),
@@ -111,6 +152,8 @@ fn main() -> anyhow::Result<()> {
             format!("{:.1}", budget.instructions / 1e3),
             format!("{allocations:.1}"),
             format!("{:.1}", budget.allocations),
+            format!("{atomics:.0}"),
+            format!("{:.0}", budget.atomics),
             format!("{switches:.2}"),
             format!("{:.2}", budget.switches),
             format!("{cpu_micros:.0}"),
@@ -118,15 +161,13 @@ fn main() -> anyhow::Result<()> {
         for (what, measured, limit) in [
             ("instructions", instructions, budget.instructions),
             ("allocations", allocations, budget.allocations),
+            ("atomic operations", atomics, budget.atomics),
             ("context switches", switches, budget.switches),
         ] {
-            if measured > limit * TOLERANCE {
-                over.push(format!("{} {what}", budget.request));
-            }
+            verdict.check(budget.request, what, measured, limit);
         }
     }
     table.print();
-    ensure!(over.is_empty(), "over the budget: {}", over.join(", "));
     Ok(())
 }
 
@@ -205,55 +246,51 @@ fn values(request: &str, key: u64) -> Vec<WireValue> {
     }
 }
 
-/// Starts three nodes, with their data in `/dev/shm` if it exists. Otherwise the disk's fsync latency
+/// Returns `/dev/shm` if it exists, as the place for the nodes' data. A disk's fsync latency
 /// would affect the size of group commits and the number of waits.
-fn start() -> anyhow::Result<Cluster> {
-    let (memory, temporary) = (Path::new("/dev/shm"), std::env::temp_dir());
-    let parent = if memory.is_dir() { memory } else { &temporary };
-    Cluster::start_with(&[], parent, 3, &SETTINGS)
+fn memory_directory() -> PathBuf {
+    let memory = PathBuf::from("/dev/shm");
+    if memory.is_dir() {
+        memory
+    } else {
+        std::env::temp_dir()
+    }
 }
 
-/// Measures the instructions and allocations per request of each kind.
-fn count(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]> {
-    let folder = profiles()?;
+fn start() -> anyhow::Result<Cluster> {
+    Cluster::start_with(&[], &memory_directory(), 3, &SETTINGS)
+}
+
+/// Measures the work per request of each kind.
+fn count(runtime: &tokio::runtime::Runtime, folder: &Path) -> anyhow::Result<[Counts; KINDS]> {
     // Form the cluster without callgrind. With this many tokens, metadata log rounds would time out
     // under it.
     let mut cluster = start()?;
     runtime.block_on(cluster.wait_until_ready())?;
     cluster.stop(Stop::Kill)?;
-    cluster.launch_with(callgrind::launcher(&folder));
+    cluster.launch_with(callgrind::launcher(folder));
     runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
     runtime.block_on(cluster.wait_until_ready())?;
-    let counted = count_in(&folder, &cluster);
+    let counted = count_in(folder, &cluster);
     if counted.is_err() {
         cluster.print_logs();
     }
     counted
 }
 
-fn count_in(folder: &Path, cluster: &Cluster) -> anyhow::Result<[[f64; 2]; KINDS]> {
+fn count_in(folder: &Path, cluster: &Cluster) -> anyhow::Result<[Counts; KINDS]> {
     let mut requests = Requests::prepare(cluster)?;
-    let counting = Counting::begin(folder, cluster.pids())?;
-    std::thread::sleep(IDLE);
-    let idle = counting.end("idle")?;
+    let meter = Meter::new(folder, cluster.pids())?;
     let statements = requests.statements.clone();
-    let mut least = [[f64::MAX; 2]; KINDS];
+    let mut least = [None; KINDS];
     for _ in 0..ROUNDS {
         for (statement, least) in statements.iter().zip(&mut least) {
-            requests.drive(statement, COUNTED / 4)?;
-            let counting = Counting::begin(folder, cluster.pids())?;
-            let begun = Instant::now();
-            requests.drive(statement, COUNTED)?;
-            let idle_times = begun.elapsed().as_secs_f64() / IDLE.as_secs_f64();
-            let counted = counting.end(statement.0)?;
-            let each =
-                |all: u64, idle: u64| (all as f64 - idle as f64 * idle_times) / COUNTED as f64;
-            let [instructions, allocations] = least;
-            *instructions = instructions.min(each(counted.instructions, idle.instructions));
-            *allocations = allocations.min(each(counted.allocations, idle.allocations));
+            let send = |count| requests.drive(statement, count);
+            let cost = meter.least(statement.0, 1, COUNTED, send)?;
+            *least = Some(cost.zip(least.unwrap_or(cost), f64::min));
         }
     }
-    Ok(least)
+    Ok(least.map(Option::unwrap_or_default))
 }
 
 /// Creates an empty directory for profiles in the build directory.

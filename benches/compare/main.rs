@@ -21,7 +21,7 @@ use quorate_benches::cassandra::Cassandra;
 use quorate_benches::native::{Connection, OpenLoopResult, until};
 use quorate_benches::nodes::Cluster;
 use quorate_benches::slow_disk::SlowDisk;
-use quorate_benches::{Run, Table, cpu};
+use quorate_benches::{Run, Table, cpu, warm_up};
 use quorate_types::ConsistencyLevel;
 use std::iter::once;
 use std::path::Path;
@@ -34,8 +34,6 @@ use workloads::{Client, WORKLOADS};
 /// The measurement time for each kind of request in each round. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 4;
 const ROUNDS: usize = 3;
-/// The warm-up time for each kind of request, which Cassandra's JIT compiler needs.
-const WARM_UP: Duration = Duration::from_secs(5);
 /// The rate of small reads, per second, during concurrent writes.
 const SMALL_READS: f64 = 1_000.0;
 /// The number of intervals in the queue benchmark. The p99 latency is reported for each.
@@ -107,11 +105,6 @@ fn main() -> anyhow::Result<()> {
 fn side_by_side(pair: ServerPair, run: &Run, time: Duration) -> anyhow::Result<()> {
     let ServerPair { mut servers, .. } = pair;
     let charts = charts::folder()?;
-    for workload in WORKLOADS.iter().filter(|workload| workload.is_wanted(run)) {
-        for server in &mut servers {
-            server.measure(workload, WARM_UP)?;
-        }
-    }
     if run.wants("requests") {
         requests(&mut servers, run, time, &charts)?;
     }
@@ -198,6 +191,13 @@ impl Server {
         })
     }
 
+    fn warm_up(&mut self, workload: &workloads::Workload) -> anyhow::Result<()> {
+        warm_up::until_steady(self.name, |period| {
+            self.measure(workload, period).map(|[cpu, ..]| cpu)
+        })
+        .map(drop)
+    }
+
     fn measure(
         &mut self,
         workload: &workloads::Workload,
@@ -261,6 +261,9 @@ fn requests(
     for workload in &WORKLOADS {
         if !workload.is_wanted(run) {
             continue;
+        }
+        for server in servers.iter_mut() {
+            server.warm_up(workload)?;
         }
         let mut rounds = vec![Vec::new(); servers.len()];
         for _ in 0..ROUNDS {
@@ -371,7 +374,7 @@ fn on_a_slow_disk(pair: ServerPair, disk: &SlowDisk, time: Duration) -> anyhow::
         );
         // These are the point writes and point reads.
         for workload in WORKLOADS.iter().take(2) {
-            server.measure(workload, WARM_UP)?;
+            server.warm_up(workload)?;
         }
     }
     for slower in SLOW.map(Duration::from_millis) {

@@ -7,14 +7,12 @@ use anyhow::{Context, ensure};
 use quorate_benches::cassandra::Cassandra;
 use quorate_benches::latte::{Job, Latte, LatteResult, Length};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::{Run, Table, cpu, micros, per_second};
+use quorate_benches::{Run, Table, cpu, micros, per_second, warm_up};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// The length of a round. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 8;
-/// The length of Quorate's warm-up, in rounds. It only has to fill the block cache.
-const QUORATE_WARM_UP: u32 = 2;
 /// The cycle numbers reserved for each run of latte. The scripts derive keys from them, so each run
 /// inserts new keys and reads a new random sequence.
 const CYCLES_PER_RUN: u64 = 1_000_000_000;
@@ -33,7 +31,7 @@ struct Target {
 /// Prints the results of a suite. If a workload fails, the others run before the error is returned.
 pub(crate) fn measure(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Result<()> {
     let time = run.seconds(SECONDS)?;
-    let targets = start(suite, runtime)?;
+    let targets = start(suite, run, runtime)?;
     load(suite, &targets)?;
     let mut table = Table::new(
         &format!("{}: medians of alternating rounds", suite.title),
@@ -46,6 +44,7 @@ pub(crate) fn measure(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Re
             "requests/s",
             "p99 ms",
             "rows returned",
+            "CPU µs, first 30 s",
         ],
     );
     let (mut cycle, mut failed) = (0, Vec::new());
@@ -59,7 +58,7 @@ pub(crate) fn measure(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Re
             Vec::new()
         });
         let mut cassandra_cpu: Option<f64> = None;
-        for (target, [cpu, rate, p99, rows]) in targets.iter().zip(results) {
+        for (target, ([cpu, rate, p99, rows], cold)) in targets.iter().zip(results) {
             table.row([
                 workload.name.to_owned(),
                 workload.in_flight.to_string(),
@@ -69,6 +68,7 @@ pub(crate) fn measure(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Re
                 per_second(rate as u64, Duration::from_secs(1)),
                 format!("{p99:.2}"),
                 format!("{rows:.1}"),
+                format!("{cold:.1}"),
             ]);
             if target.is_cassandra() {
                 cassandra_cpu = Some(cpu);
@@ -81,7 +81,7 @@ pub(crate) fn measure(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Re
 }
 
 /// Starts the servers and creates the tables. Cassandra is the first target, if it can run.
-fn start(suite: &Suite, runtime: &Runtime) -> anyhow::Result<Vec<Target>> {
+fn start(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Result<Vec<Target>> {
     let mut targets = Vec::new();
     match Cassandra::start_tuned(suite.nodes) {
         Ok(nodes) => targets.push(Target::new(
@@ -91,7 +91,13 @@ fn start(suite: &Suite, runtime: &Runtime) -> anyhow::Result<Vec<Target>> {
         )?),
         Err(error) => eprintln!("    without Cassandra: {error:#}"),
     }
-    for (name, settings) in suite.variants {
+    // Variants after the first would lengthen the run by half, so they must be asked for.
+    let variants = if run.names("small cache") {
+        suite.variants.len()
+    } else {
+        1
+    };
+    for (name, settings) in suite.variants.iter().take(variants) {
         let cluster = Cluster::start(suite.nodes, settings)?;
         runtime.block_on(cluster.wait_until_ready())?;
         targets.push(Target::new(suite, name, Deployment::Quorate(cluster))?);
@@ -135,14 +141,15 @@ fn load(suite: &Suite, targets: &[Target]) -> anyhow::Result<()> {
 }
 
 /// Warms up and measures a workload. Returns each target's medians of CPU microseconds per request,
-/// requests per second, p99 latency in milliseconds, and rows per response.
+/// requests per second, p99 latency in milliseconds, and rows per response, and its CPU
+/// microseconds per request at the start of the warm-up.
 fn rounds(
     suite: &Suite,
     workload: &Workload,
     targets: &[Target],
     time: Duration,
     cycle: &mut u64,
-) -> anyhow::Result<Vec<[f64; 4]>> {
+) -> anyhow::Result<Vec<([f64; 4], f64)>> {
     let mut next_job = |time| {
         *cycle += CYCLES_PER_RUN;
         Job {
@@ -156,13 +163,12 @@ fn rounds(
             )
         }
     };
+    let mut cold = Vec::new();
     for target in targets {
-        let rounds = if target.is_cassandra() {
-            suite.cassandra_warm_up
-        } else {
-            QUORATE_WARM_UP
-        };
-        target.run_cold(next_job(time * rounds))?;
+        cold.push(warm_up::until_steady(target.name, |period| {
+            let result = target.run_cold(next_job(period))?;
+            Ok(micros(result.server_cpu, result.operations))
+        })?);
     }
     let mut results = vec![Vec::new(); targets.len()];
     for _ in 0..ROUNDS {
@@ -178,7 +184,11 @@ fn rounds(
             ]);
         }
     }
-    Ok(results.iter().map(|stats| medians(stats)).collect())
+    Ok(results
+        .iter()
+        .map(|stats| medians(stats))
+        .zip(cold)
+        .collect())
 }
 
 impl Target {
@@ -217,8 +227,8 @@ impl Target {
     }
 
     /// Runs a load or a warm-up. Cassandra can time out until its code is compiled, so it gets retries.
-    fn run_cold(&self, job: Job) -> anyhow::Result<()> {
+    fn run_cold(&self, job: Job) -> anyhow::Result<LatteResult> {
         let retries = if self.is_cassandra() { COLD_RETRIES } else { 0 };
-        self.run(Job { retries, ..job }).map(drop)
+        self.run(Job { retries, ..job })
     }
 }

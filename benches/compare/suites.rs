@@ -10,8 +10,6 @@ pub(crate) struct Suite {
     pub(crate) level: &'static str,
     /// The name and settings of each Quorate cluster.
     pub(crate) variants: &'static [(&'static str, &'static [&'static str])],
-    /// The length of Cassandra's warm-up for each workload, in rounds.
-    pub(crate) cassandra_warm_up: u32,
     pub(crate) datasets: Vec<Dataset>,
     pub(crate) workloads: Vec<Workload>,
 }
@@ -60,7 +58,6 @@ pub(crate) fn application(orders: u64) -> Suite {
             ("Quorate", &[]),
             ("Quorate, 256 MiB cache", &["block_cache_bytes=268435456"]),
         ],
-        cassandra_warm_up: 4,
         datasets: vec![
             Dataset {
                 table: "orders",
@@ -96,8 +93,6 @@ pub(crate) fn replicated(rows: u64) -> Suite {
         nodes: 3,
         level: "QUORUM",
         variants: &[("Quorate", &[])],
-        // Three JIT compilers share the machine.
-        cassandra_warm_up: 12,
         datasets: vec![Dataset {
             table: "kv",
             function: "write",

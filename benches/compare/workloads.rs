@@ -139,6 +139,8 @@ impl Client {
         for table in TABLES {
             connection.query(table)?;
         }
+        connection.query("DELETE FROM compare.points WHERE k = -1")?;
+        connection.query("DELETE FROM compare.series WHERE p = -1")?;
         let mut client = Self::new(connection, 0)?;
         connection.drive(128, up_to(usize::try_from(POINTS)?), || {
             let row = vec![number(client.counted()), client.blob(300)];

@@ -6,6 +6,7 @@
 //!
 //! Start with [`Run`], then [`cpu`].
 
+pub mod application;
 pub mod bulk;
 pub mod cassandra;
 pub mod cpu;
@@ -18,6 +19,7 @@ pub mod samples;
 pub mod slow_disk;
 pub mod switches;
 pub mod vectors;
+pub mod warm_up;
 
 pub use report::{Run, Table, micros, per_second};
 

@@ -1,0 +1,58 @@
+//! The budgets of an application's requests on one node, in tables that have had a deletion.
+
+use crate::callgrind::{self, Meter};
+use crate::{COUNTED, ROUNDS, SETTINGS, Verdict, memory_directory};
+use quorate_benches::Table;
+use quorate_benches::application::{Application, Kind};
+use quorate_benches::native::Connection;
+use quorate_benches::nodes::Cluster;
+use quorate_types::ConsistencyLevel;
+use std::path::Path;
+
+const ROWS: u64 = 10_000;
+
+/// Each request's name, kind, number in a round, and allowed instructions. Reads come first, so that they find all
+/// rows in one SST file.
+const BUDGETS: [(&str, Kind, usize, f64); 4] = [
+    ("point read", Kind::Read, COUNTED, 49_000.0),
+    ("slice", Kind::Slice, COUNTED / 10, 345_000.0),
+    ("insert", Kind::Insert, COUNTED, 32_000.0),
+    ("batch", Kind::Batch, COUNTED / 20, 645_000.0),
+];
+
+pub(crate) fn measure(
+    runtime: &tokio::runtime::Runtime,
+    folder: &Path,
+    verdict: &mut Verdict,
+) -> anyhow::Result<()> {
+    let launcher = callgrind::launcher(folder);
+    let cluster = Cluster::start_with(&launcher, &memory_directory(), 1, &SETTINGS)?;
+    runtime.block_on(cluster.wait_until_ready())?;
+    let connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::One)?;
+    let mut application = Application::create(connection, 1, ROWS)?;
+    cluster.flush()?;
+    let meter = Meter::new(folder, cluster.pids())?;
+    let mut table = Table::new(
+        "What a request costs one node, and may cost",
+        &[
+            "request",
+            "instructions, k",
+            "budget",
+            "allocations",
+            "atomic operations",
+        ],
+    );
+    for (name, kind, count, budget) in BUDGETS {
+        let cost = meter.least(name, ROUNDS, count, |count| application.drive(kind, count))?;
+        table.row([
+            name.to_owned(),
+            format!("{:.1}", cost.instructions / 1e3),
+            format!("{:.1}", budget / 1e3),
+            format!("{:.1}", cost.allocations),
+            format!("{:.0}", cost.atomics),
+        ]);
+        verdict.check(name, "instructions", cost.instructions, budget);
+    }
+    table.print();
+    Ok(())
+}
