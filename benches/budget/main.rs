@@ -39,23 +39,23 @@ const KINDS: usize = 3;
 const BUDGETS: [Budget; KINDS] = [
     Budget {
         request: "write",
-        instructions: 64_000.0,
-        allocations: 42.0,
-        atomics: 300.0,
+        instructions: 63_000.0,
+        allocations: 31.0,
+        atomics: 225.0,
         switches: 5.5,
     },
     Budget {
         request: "read",
-        instructions: 65_000.0,
-        allocations: 72.0,
-        atomics: 300.0,
+        instructions: 61_000.0,
+        allocations: 55.0,
+        atomics: 235.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
         instructions: 332_000.0,
-        allocations: 464.0,
-        atomics: 3000.0,
+        allocations: 445.0,
+        atomics: 700.0,
         switches: 7.0,
     },
 ];
