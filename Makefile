@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-release check build install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-release check build optimized install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 # Cargo would run this script too, but would hide its progress.
@@ -44,12 +44,15 @@ install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 	@$(IN_ENV) bash -c 'install -D "$$CARGO_TARGET_DIR/dist/quorate" "$(PREFIX)/bin/quorate"'
 	@echo "installed $(PREFIX)/bin/quorate"
 
-package: build ## a Debian package of it, and a tarball; prints where
+optimized: ## the release binary with profile-guided optimization, unless PGO=0; prints where
+	@$(IN_ENV) scripts/pgo.sh scripts/release.sh
+
+package: optimized ## a Debian package of it, and a tarball; prints where
 	@$(IN_ENV) scripts/package.sh
 
-image: rocksdb ## a container image with the static binary alone, as an OCI layout; prints where
+image: ## a container image with the static binary alone, as an OCI layout; prints where
 	@scripts/setup.sh image
-	@$(RELEASE_STEP) scripts/static.sh
+	@$(IN_ENV) scripts/pgo.sh scripts/static.sh
 	@$(IN_ENV) bash -c 'scripts/image.sh "$$CARGO_TARGET_DIR/dist/static/quorate" "$$CARGO_TARGET_DIR/dist/image"'
 
 kubernetes: image ## the Helm chart in a real cluster of one machine, and under simulated failures (root, Go)
@@ -91,10 +94,9 @@ budget: rocksdb ## what a request costs in instructions, allocations and context
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
-compare: rocksdb ## Quorate and Cassandra under the same requests (about 90 minutes; Cassandra needs Java 17 and Maven)
+compare: optimized ## Quorate and Cassandra under the same requests (several hours; Cassandra needs Java 17 and Maven)
 	@scripts/setup.sh latte
-	@$(RELEASE_STEP) cargo build --release -p quorate
-	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
+	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/quorate exec \
 		cargo bench --profile dev --config profile.dev.package.quorate-benches.opt-level=2 \
 		--workspace --bench compare -- $(SECTIONS)'
 

@@ -10,10 +10,12 @@ ARG BASE=scratch
 FROM rust:1.95-bookworm AS compiler
 # The text that `quorate --version` shows as the commit.
 ARG QUORATE_COMMIT=unknown
+# 1 enables profile-guided optimization, which makes the build take more than twice as long.
+ARG PGO=0
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/cache \
-    export QUORATE_CACHE=/cache && make rocksdb && scripts/env.sh scripts/static.sh && \
+    export QUORATE_CACHE=/cache && scripts/env.sh scripts/pgo.sh scripts/static.sh && \
     cp /cache/target/dist/static/quorate /quorate
 
 FROM scratch AS compiled

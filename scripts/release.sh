@@ -6,6 +6,7 @@
 # Fails when the program needs more of a machine than glibc.
 set -euo pipefail
 folder=$CARGO_TARGET_DIR/dist
+program=$CARGO_TARGET_DIR/${CARGO_BUILD_TARGET:-.}/release/quorate
 
 cargo build --release -p quorate
 
@@ -14,8 +15,8 @@ partial=$folder.partial
 rm -rf "$partial"
 mkdir -p "$partial" "$folder"
 cd "$partial"
-objcopy --only-keep-debug "$CARGO_TARGET_DIR/release/quorate" quorate.debug
-objcopy --strip-all --add-gnu-debuglink=quorate.debug "$CARGO_TARGET_DIR/release/quorate" quorate
+objcopy --only-keep-debug "$program" quorate.debug
+objcopy --strip-all --add-gnu-debuglink=quorate.debug "$program" quorate
 
 needed=$(readelf --dynamic --wide quorate | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p')
 if foreign=$(grep -vE '^(libc|libm|ld-linux[a-z0-9_-]*)\.so\.[0-9]+$' <<<"$needed"); then

@@ -7,6 +7,7 @@
 #   dev          development builds, which download RocksDB
 #   test         make test
 #   budget       make budget
+#   pgo          profile-guided optimization
 #   image        make image
 #   kubernetes   make kubernetes
 #   containers   the tests of the Dockerfile and the Compose file
@@ -123,6 +124,13 @@ check() { # job
         budget)
             check build
             need_program vgdb valgrind "counts instructions"
+            ;;
+        pgo)
+            if [[ ! -x $(rustc --print target-libdir)/../bin/llvm-profdata ]]; then
+                llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+                type -P "llvm-profdata-$llvm" >/dev/null || rustup component add llvm-tools 2>/dev/null ||
+                    need "llvm-$llvm" "merges profiles"
+            fi
             ;;
         image)
             check build

@@ -7,5 +7,5 @@ set -euo pipefail
 folder=$CARGO_TARGET_DIR/dist/static
 
 cargo rustc --release -p quorate --bin quorate -- -C target-feature=+crt-static
-install -D "$CARGO_TARGET_DIR/release/quorate" "$folder/quorate.full"
+install -D "$CARGO_TARGET_DIR/${CARGO_BUILD_TARGET:-.}/release/quorate" "$folder/quorate.full"
 install --strip "$folder/quorate.full" "$folder/quorate"

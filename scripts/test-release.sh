@@ -26,7 +26,7 @@ fresh_seeds() {
 
 # Makes test nodes run the binary that is shipped.
 use_release_binary() {
-    make build || return
+    make optimized || return
     QUORATE_BIN=$(scripts/env.sh printenv CARGO_TARGET_DIR)/dist/quorate
     export QUORATE_BIN
 }

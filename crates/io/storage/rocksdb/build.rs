@@ -13,6 +13,7 @@ const WRITE_OPTIONS_FILE: &str = "_ZN7rocksdb6DBImpl16WriteOptionsFileERKNS_12Wr
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=.");
     println!("cargo::rerun-if-env-changed=QUORATE_ROCKSDB");
+    println!("cargo::rerun-if-env-changed=QUORATE_ROCKSDB_PGO");
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let mut cxx = cc::Build::new();
     cxx.cpp(true).std("c++20").define("NDEBUG", "1");
@@ -24,6 +25,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             .env("CXX", compiler.path()))
     };
     let library = PathBuf::from(ask("library.sh", &env::var("PROFILE")?)?);
+    if env::var_os("QUORATE_ROCKSDB_PGO").is_some() {
+        // A new profile replaces the library.
+        println!("cargo::rerun-if-changed={}", library.display());
+    }
     let headers = library.join("include");
     let extensions = Path::new(&ask("build.sh", "--source")?).join("c-api-extensions");
 

@@ -31,6 +31,7 @@
 #
 # Environment: CXX (c++), CXXFLAGS (appended), QUORATE_CACHE,
 # QUORATE_ROCKSDB_JOBS (one per processor, at most one per 2 GiB of free memory),
+# QUORATE_ROCKSDB_PGO (generate:FOLDER or use:FOLDER, for the profiles of scripts/pgo.sh),
 # QUORATE_ROCKSDB_MANIFEST (a Cargo.toml to take the crate versions from; ours).
 set -euo pipefail
 
@@ -167,6 +168,20 @@ read_recipe() {
         x86_64-*) flags+=(-march=x86-64 -msse4.2) ;;
         aarch64-*) flags+=(-march=armv8-a+crc+crypto) ;;
     esac
+    # Other compilers than GCC have other formats, and build without a profile.
+    if [[ -n ${QUORATE_ROCKSDB_PGO:-} && $("$cxx" -dM -E -x c++ /dev/null) != *__clang__* ]]; then
+        local profiles=${QUORATE_ROCKSDB_PGO#*:}
+        # Makes the names of the profiles independent of the folder of the build.
+        flags+=(-dumpdir "$profiles/")
+        if [[ $QUORATE_ROCKSDB_PGO == generate:* ]]; then
+            flags+=(-fprofile-generate)
+        else
+            # Threads race on the counters. Code that was not run is optimized as usual.
+            flags+=(-fprofile-use -fprofile-correction -fprofile-partial-training)
+            # The library is removed together with its profiles.
+            cache=$profiles
+        fi
+    fi
     # shellcheck disable=SC2206 # several flags in one variable
     flags+=(${CXXFLAGS:-})
 }
