@@ -33,13 +33,10 @@ instrumented=$CARGO_TARGET_DIR/$target/release/quorate
 profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
 [[ -x $profdata ]] || profdata=llvm-profdata-$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 
-(
-    export QUORATE_ROCKSDB_PGO=generate:$folder/rocksdb
-    export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate=$folder/raw -Clink-arg=-lgcov"
-    # With instrumentation, rustc keeps unused code, which refers to the parts of RocksDB that are not compiled.
+# With instrumentation, rustc keeps unused code, which refers to the parts of RocksDB that are not compiled.
+QUORATE_ROCKSDB_PGO=generate:$folder/rocksdb RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate=$folder/raw -Clink-arg=-lgcov" \
     build 'Compiling the instrumented build' \
-        cargo rustc --release --target "$target" -p quorate --bin quorate -- -Clink-arg=-Wl,--gc-sections
-)
+    cargo rustc --release --target "$target" -p quorate --bin quorate -- -Clink-arg=-Wl,--gc-sections
 
 inputs=$(cat "$instrumented" benches/training.rs benches/src/application.rs | sha256sum)
 if [[ ! -f $profile || $(cat "$folder/inputs" 2>/dev/null) != "$inputs" ]]; then
