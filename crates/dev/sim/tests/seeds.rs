@@ -192,6 +192,11 @@ fn a_corrupt_table_is_not_rebuilt_after_its_truncation() {
     check_seeds(&[19_931]);
 }
 
+#[test]
+fn an_lwt_leaves_nothing_on_a_leader_that_has_lost_its_range() {
+    check_seeds(&[17_359]);
+}
+
 /// A lost replica can interrupt a view build for the rest of a run. No read can then repair the view.
 #[test]
 fn replicas_of_an_unbuilt_view_may_differ() {

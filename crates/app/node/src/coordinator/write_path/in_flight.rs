@@ -253,7 +253,9 @@ impl<W: World> InFlightWrite<W> {
                     .replica
                     .apply_client_write_then(own, self.wants_receipt, on_complete);
             }
-            (WriteKind::Decided(_), Some(own)) if !writer.lacks_view_entries(&own) => {
+            (WriteKind::Decided(_), Some(own))
+                if !writer.lacks_view_entries(&own) && !writer.replica.has_moved_away(&own) =>
+            {
                 let running = Arc::clone(self);
                 writer
                     .replica
