@@ -3,6 +3,7 @@
 use super::Identity;
 use arc_swap::{ArcSwap, Guard};
 use quorate_cluster::{Metadata, Node as ClusterNode, NodeState};
+use quorate_data::Mutation;
 use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
 use quorate_internode::Destination;
 use quorate_types::sync::lock;
@@ -150,6 +151,13 @@ impl ClusterView {
         let metadata = self.current_metadata();
         let node = metadata.nodes.get(&host);
         node.is_none_or(|node| node.state == NodeState::Left)
+    }
+
+    /// Returns whether a mutation's partition has moved to other nodes. Its range may already have been deleted here,
+    /// so a write whose plan is not checked would stay behind.
+    pub(crate) fn has_moved_away(&self, mutation: &Mutation) -> bool {
+        let replicas = self.peek().replicas_in(mutation.table, mutation.token());
+        replicas.is_some_and(|set| set.all().all(|one| one.host_id != self.me()))
     }
 
     /// Returns a number that a node has gossiped about itself.

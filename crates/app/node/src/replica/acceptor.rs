@@ -322,7 +322,7 @@ impl Acceptor {
         covered.map_err(failed)?;
         let mut mutation = Mutation::new(instance.table, epoch, instance.key.clone());
         write_promise(&mut mutation, instance.datacenter.as_ref(), ballot);
-        if replica.has_moved_away(&mutation) {
+        if replica.context.cluster.has_moved_away(&mutation) {
             return Err(Refusal::Stale(replica.context.me()));
         }
         apply(replica, mutation.into()).await

@@ -3,7 +3,6 @@
 use super::LocalReplica;
 use crate::World;
 use quorate_cluster::Access;
-use quorate_data::Mutation;
 use quorate_types::{Epoch, TableId, TokenRange};
 
 /// The metadata under which a plan was admitted. It is checked again after the request has been executed.
@@ -33,16 +32,6 @@ impl<W: World> LocalReplica<W> {
             layout: metadata.layout.changed,
             known: metadata.epoch,
         })
-    }
-
-    /// Returns whether a mutation's partition has moved to other nodes. Its range may already have been deleted here,
-    /// so a write that skips [`Self::admit_planned`] would stay behind.
-    pub(crate) fn has_moved_away(&self, mutation: &Mutation) -> bool {
-        let replicas = self
-            .context
-            .peek()
-            .replicas_in(mutation.table, mutation.token());
-        replicas.is_some_and(|set| set.all().all(|one| one.host_id != self.context.me()))
     }
 
     /// Returns whether an admitted request would still be admitted.

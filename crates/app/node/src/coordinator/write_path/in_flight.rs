@@ -254,7 +254,8 @@ impl<W: World> InFlightWrite<W> {
                     .apply_client_write_then(own, self.wants_receipt, on_complete);
             }
             (WriteKind::Decided(_), Some(own))
-                if !writer.lacks_view_entries(&own) && !writer.replica.has_moved_away(&own) =>
+                if !writer.lacks_view_entries(&own)
+                    && !writer.context.cluster.has_moved_away(&own) =>
             {
                 let running = Arc::clone(self);
                 writer

@@ -141,7 +141,7 @@ impl<W: World> Rounds<W> {
         let sent = lacking.into_iter().map(async |(host, mutation)| {
             for piece in lwt.context.split_mutation(mutation) {
                 let failed = if host == lwt.context.me() {
-                    if lwt.replica.has_moved_away(&piece) {
+                    if lwt.context.cluster.has_moved_away(&piece) {
                         return Some(host);
                     }
                     let applied = lwt.replica.apply_here(piece.into()).await;
