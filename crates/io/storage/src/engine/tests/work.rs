@@ -403,13 +403,16 @@ fn repair_scans_for_paxos_state_only_if_the_table_has_some() {
 
 #[test]
 fn a_scan_fills_the_cache_only_while_it_has_room() {
-    let (engine, _dir) = start();
+    let (engine, dir) = start();
     // Rising timestamps avoid merge operands, whose rows the maintenance thread would read into the cache.
     apply_all(
         &engine,
         (0..2_000).map(|c| insert(1, KEY, c, &[7; 1_000], c.into())),
     );
-    block_on(engine.flush(None)).unwrap();
+    // After these writes, background threads measure the partition and read its log position, which uses the cache too.
+    block_on(engine.close()).unwrap();
+    drop(engine);
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let scan = |tombstones| {
         let (mut command, before) = (partition(false), engine.cache_bytes());
         (command.target, command.limits.tombstones) =
@@ -418,6 +421,11 @@ fn a_scan_fills_the_cache_only_while_it_has_room() {
         engine.cache_bytes().abs_diff(before)
     };
     assert_eq!(scan(u32::MAX), 0, "repair does not use the cache");
+    // RocksDB charges the cache for a scan's current block. That needs free space and a slot in the hash table.
+    for c in 1_700..2_000 {
+        assert!(value(&engine, 1, KEY, c).is_some());
+    }
+    scan(u32::MAX);
     engine.set_memory_pressure(engine.cache_bytes() * 5 / 4, false);
     assert_eq!(scan(1_000), 0);
     engine.set_memory_pressure(64 << 20, false);
