@@ -95,8 +95,8 @@ pub fn split_key(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), CorruptKey
 }
 
 /// Like [`split_key`], for scans. Many partition keys share one allocation.
-#[derive(Debug, Default)]
-pub(crate) struct KeySplitter {
+#[derive(Debug, Clone, Default)]
+pub struct KeySplitter {
     key: Vec<u8>,
     arena: BytesMut,
 }
@@ -113,12 +113,9 @@ impl KeySplitter {
         Ok((token, self.shared_key(), suffix))
     }
 
-    /// Like [`Self::split`], but keeps the partition key until the next call.
+    /// Returns the token and the entry suffix, and keeps the partition key until the next call.
     #[inline]
-    pub(crate) fn decode<'k>(
-        &mut self,
-        storage_key: &'k [u8],
-    ) -> Result<(Token, &'k [u8]), CorruptKey> {
+    pub fn decode<'k>(&mut self, storage_key: &'k [u8]) -> Result<(Token, &'k [u8]), CorruptKey> {
         split_key_into(storage_key, &mut self.key)
     }
 
@@ -193,6 +190,7 @@ impl EntryKind {
     }
 
     /// The kind that a suffix starts with.
+    #[inline]
     pub fn of_suffix(suffix: &[u8]) -> Option<Self> {
         let byte = *suffix.first()?;
         Self::EVERY.into_iter().find(|kind| kind.byte() == byte)

@@ -419,6 +419,7 @@ impl Engine for DiskEngine {
         answered(answer)
     }
 
+    #[inline]
     fn disk_admission(&self) -> DiskAdmission {
         let health = &self.inner.state.health;
         if health.disk_full.load(Relaxed) {

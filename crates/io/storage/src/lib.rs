@@ -50,6 +50,7 @@ mod log_hold;
 mod maintenance;
 mod measurement;
 mod memtable_filters;
+mod non_row_tokens;
 mod open;
 mod operands;
 pub mod ownership;

@@ -26,7 +26,7 @@ use crate::table::{Table, table_of_family};
 use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
 use crate::work_queue::Backlog;
-use crate::{EngineConfig, error, index, rocks_log, snapshot};
+use crate::{EngineConfig, error, index, non_row_tokens, rocks_log, snapshot};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{
     CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
@@ -271,6 +271,7 @@ fn open_rocksdb(
             table.assume_any_contents();
         }
     }
+    non_row_tokens::load_all(&state);
     for (id, schema) in schemas {
         if state.stored_table(id).is_none() {
             let table = Table::new(id, Some(Arc::clone(schema)));

@@ -101,12 +101,14 @@ fn read_table(
     let optimistic = match &command.target {
         ReadTarget::Entries(_, suffixes) if suffixes.len() == 1 => Some(read(Isolation::OnlyRows)),
         ReadTarget::Partition(_) if command.slices.len() != 1 => None,
-        ReadTarget::Partition(_) if table.holds_only_rows() => {
-            table.read_only_rows(|| read(Isolation::OnlyRows))
-        }
-        // A long read would often have to be repeated.
-        ReadTarget::Partition(_) if budget.is_some() => {
-            table.read_with_stable_non_rows(|| read(Isolation::StableNonRows))
+        ReadTarget::Partition(key) => {
+            match table.read_only_rows_of(key, || read(Isolation::OnlyRows)) {
+                // A long read would often have to be repeated.
+                None if budget.is_some() => {
+                    table.read_with_stable_non_rows(|| read(Isolation::StableNonRows))
+                }
+                reply => reply,
+            }
         }
         // The lookup of an absent header would read a filter block at every level.
         ReadTarget::Points(..) => table.read_only_rows(|| read(Isolation::SnapshotOfRows)),

@@ -12,7 +12,9 @@
 //! ```
 
 use crate::error::is_disk_full;
+use crate::garbage_property::SummaryCollector;
 use crate::health::Health;
+use crate::non_row_tokens::PartCollector;
 use crate::operands::note_merge;
 use crate::table::{AllVersions, Table, table_of_family};
 use crate::{EngineConfig, Space, token_list};
@@ -30,9 +32,11 @@ use rocksdb::{
     DataBlockIndexType, ErrorKind, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
     SstFileManager, WriteBufferManager, WriteOptions,
 };
+use rust_librocksdb_sys::sst::{self, Collector};
 use std::cell::Cell;
+use std::ffi::CStr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use uuid::Uuid;
 
 /// The key that stores the log position up to which a column family has been applied. It is shorter than a token, so it
@@ -167,7 +171,7 @@ impl Shared {
 
     /// The options that a column family shares with the files that are built for it.
     fn table_options(&self, schema: Option<&TableSchema>) -> Options {
-        let mut options = crate::garbage_property::options();
+        let mut options = collecting_options();
         options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size(self.memtable_bytes);
@@ -223,6 +227,21 @@ impl Shared {
         }
         blocks
     }
+}
+
+/// Returns the default options with the collectors of Quorate's file properties.
+fn collecting_options() -> Options {
+    static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
+        sst::register::<SummaryCollector>();
+        sst::register::<PartCollector>();
+        let names = [SummaryCollector::NAME, PartCollector::NAME].map(CStr::to_string_lossy);
+        let setting = format!("table_properties_collectors={}", names.join(":"));
+        Options::default().get_options_from_string(setting).unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to enable garbage statistics; tombstone GC will rewrite whole tables");
+            Options::default()
+        })
+    });
+    OPTIONS.clone()
 }
 
 /// Chooses the size of one memtable, which is at most `limit`. The size is random, because replicas receive the same
@@ -420,7 +439,7 @@ pub(crate) fn load_contents_summary(
     // Without a position nothing was ever flushed.
     if let Some(stored) = db.get_pinned_cf(family, POSITION_KEY)? {
         if stored.get(12) != Some(&1) {
-            table.mark_has_non_rows();
+            table.assume_non_rows();
         }
         let versions = |from| {
             let stored = stored.get(from..).and_then(<[u8]>::first_chunk);

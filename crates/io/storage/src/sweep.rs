@@ -21,7 +21,7 @@
 //!   purged once the caller revokes the policy.
 
 mod chunk;
-mod files;
+pub(crate) mod files;
 mod reclaim;
 mod scan;
 mod survey;

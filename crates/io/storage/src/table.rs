@@ -7,13 +7,14 @@ use crate::garbage_cache::GarbageCache;
 use crate::index_set::{CleanupQueue, Indexes};
 use crate::journal::TableJournal;
 use crate::large_partitions::LargePartitions;
+use crate::non_row_tokens::NonRowTokens;
 use crate::write_stall::QueueShare;
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;
 use quorate_data::skip_index::SkipIndex;
 use quorate_types::sync::{IgnorePoison, lock};
-use quorate_types::{Epoch, TableId, TokenRange};
+use quorate_types::{Epoch, TableId, Token, TokenRange};
 use rocksdb::{BoundColumnFamily, DB};
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -41,6 +42,7 @@ pub(crate) struct Table {
     contents: AtomicU64,
     /// Odd from before an entry other than a row is added until it is visible. Written only in commit batches.
     non_row_sequence: AtomicU64,
+    pub(crate) non_row_tokens: NonRowTokens,
     /// False if the schema shows that the table has never had a static column.
     may_hold_static_rows: AtomicBool,
     /// The epoch of the last truncation. Written only in commit batches.
@@ -117,6 +119,7 @@ impl Table {
             dropped: AtomicBool::new(false),
             contents: AtomicU64::new(0),
             non_row_sequence: AtomicU64::new(0),
+            non_row_tokens: NonRowTokens::default(),
             truncated: AtomicU64::new(Epoch::NONE.0),
             versions: Mutex::new(AllVersions::NONE),
             skip_index: Mutex::default(),
@@ -179,6 +182,12 @@ impl Table {
         let rest = u64::from(replaced.is_err());
         let next = |contents| Some((contents | 1) + 1 + rest);
         let _ = self.contents.fetch_update(AcqRel, Acquire, next);
+        // A read that misses a token because of this must see the new generation.
+        if replaced.is_ok() {
+            self.non_row_tokens.clear();
+        } else {
+            self.non_row_tokens.insert_everything();
+        }
         replaced
     }
 
@@ -239,13 +248,14 @@ impl Table {
 
     /// Turns off the optimizations that depend on the stored summary of the table's contents.
     pub(crate) fn assume_any_contents(&self) {
-        self.mark_has_non_rows();
+        self.assume_non_rows();
         *self.versions() = AllVersions::new(Versions::UNKNOWN, Versions::UNKNOWN);
     }
 
     /// Extends the rows-only flag and the version summaries to cover the contents of `other`.
     pub(crate) fn include_summary(&self, other: &Self) {
         if !other.holds_only_rows() {
+            self.non_row_tokens.include(&other.non_row_tokens);
             self.mark_has_non_rows();
         }
         let (mut ours, theirs) = (self.versions(), other.versions());
@@ -259,7 +269,18 @@ impl Table {
 
     /// Records that the table receives an entry other than a row: a partition or range tombstone, or a static row. Must
     /// be called before that entry becomes visible.
-    pub(crate) fn mark_has_non_rows(&self) {
+    pub(crate) fn note_non_row(&self, token: Token) {
+        self.non_row_tokens.insert(token);
+        self.mark_has_non_rows();
+    }
+
+    /// Like [`Self::note_non_row`], for unknown tokens.
+    pub(crate) fn assume_non_rows(&self) {
+        self.non_row_tokens.insert_everything();
+        self.mark_has_non_rows();
+    }
+
+    fn mark_has_non_rows(&self) {
         self.non_row_sequence.fetch_or(1, AcqRel);
         if self.contents.load(Relaxed).is_multiple_of(2) {
             self.contents.fetch_or(1, AcqRel);
@@ -280,6 +301,20 @@ impl Table {
         let reply = read();
         // A concurrent tombstone may cover the data that was read, and may itself have been truncated since.
         (self.contents.load(Acquire) == before).then_some(reply)
+    }
+
+    /// Like [`Self::read_only_rows`], for a read of one partition. Other partitions may hold any entries.
+    pub(crate) fn read_only_rows_of<R>(&self, key: &[u8], read: impl FnOnce() -> R) -> Option<R> {
+        if self.holds_only_rows() {
+            return self.read_only_rows(read);
+        }
+        let (token, generation) = (Token::of_key(key), self.generation());
+        if self.non_row_tokens.may_contain(token) {
+            return None;
+        }
+        let reply = read();
+        (!self.non_row_tokens.may_contain(token) && self.generation() == generation)
+            .then_some(reply)
     }
 
     /// Runs a read of one slice without a snapshot. Returns `None` if the table received an entry other than a row

@@ -28,7 +28,9 @@ impl WriteTracker {
         let token = key.first_chunk::<TOKEN_BYTES>();
         let part = token.and_then(|token| parts.get(part_of(u64::from_be_bytes(*token))));
         if let Some(part) = part {
-            part.store(self.last.fetch_add(1, Relaxed) + 1, Relaxed);
+            let number = self.last() + 1;
+            self.last.store(number, Relaxed);
+            part.store(number, Relaxed);
         }
     }
 

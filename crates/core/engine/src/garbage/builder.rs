@@ -3,7 +3,7 @@
 use super::histogram::Bin;
 use super::samples::Sampler;
 use super::{GarbageSummary, Samples, extend_span};
-use quorate_data::key::{is_hidden, split_key};
+use quorate_data::key::{KeySplitter, is_hidden};
 use quorate_data::paxos_state::is_purgeable;
 use quorate_data::{CellStateRef, EntryKind, FragmentView, spelling};
 use quorate_types::{Token, TokenRange};
@@ -18,6 +18,7 @@ pub struct SummaryBuilder {
     sampler: Sampler,
     /// The prefix of the current partition.
     prefix: Vec<u8>,
+    splitter: KeySplitter,
 }
 
 impl SummaryBuilder {
@@ -67,7 +68,7 @@ impl SummaryBuilder {
             return None;
         }
         if self.prefix.is_empty() || !key.starts_with(&self.prefix) {
-            let (_, _, suffix) = split_key(key).ok()?;
+            let (_, suffix) = self.splitter.decode(key).ok()?;
             key.strip_suffix(suffix)?.clone_into(&mut self.prefix);
         }
         Some((

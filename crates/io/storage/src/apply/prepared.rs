@@ -66,7 +66,7 @@ impl PreparedEntries {
         let mut entries = self.mutation.entries.iter();
         // Row reads skip Paxos state, so it does not disable the rows-only optimization.
         if entries.any(|entry| ![Some(&row), Some(&paxos_state)].contains(&entry.suffix.first())) {
-            table.mark_has_non_rows();
+            table.note_non_row(self.mutation.token());
         }
         let (mut versions, mut skip_index) = (table.versions(), table.skip_index());
         let mut may_lose = false;

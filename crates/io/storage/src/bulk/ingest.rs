@@ -142,7 +142,7 @@ impl<'a> NewFile<'a> {
                     Some(EntryKind::Row) => _ = versions.rows.note(0, fragment),
                     Some(EntryKind::PaxosState) => _ = versions.paxos_states.note(0, fragment),
                     _ => {
-                        self.summary.mark_has_non_rows();
+                        self.summary.note_non_row(partition.token());
                         self.last_non_rows.insert(key.clone(), fragment.clone());
                     }
                 }

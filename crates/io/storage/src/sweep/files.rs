@@ -11,9 +11,9 @@ use std::path::PathBuf;
 
 /// An SST file. A compaction may delete it at any time.
 #[derive(PartialEq, Eq)]
-pub(super) struct File {
+pub(crate) struct File {
     /// Later files have higher numbers.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     pub(super) level: i32,
     pub(super) bytes: u64,
     /// `None` if the file has only index entries and the log position.
@@ -21,7 +21,7 @@ pub(super) struct File {
 }
 
 impl File {
-    pub(super) fn path(&self, state: &State) -> PathBuf {
+    pub(crate) fn path(&self, state: &State) -> PathBuf {
         state
             .config
             .rocksdb_directory()
@@ -29,7 +29,7 @@ impl File {
     }
 }
 
-pub(super) fn list(state: &State, table: &Table) -> Result<Vec<File>, EngineError> {
+pub(crate) fn list(state: &State, table: &Table) -> Result<Vec<File>, EngineError> {
     let family = table
         .handle(&state.db)
         .ok_or(EngineError::UnknownTable(table.id))?;

@@ -188,27 +188,68 @@ fn read_threads_start_on_demand_and_end_when_idle() {
     }
 }
 
+/// Returns the number of lookups in a point read, and whether it finds the row.
+fn lookups(engine: &DiskEngine, key: &[u8]) -> (usize, bool) {
+    // Fills the block cache, so that the next read stays on this thread.
+    value(engine, 1, key, 1);
+    let count = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&count);
+    BEFORE_LOOKUP.set(Some(Box::new(move |_: &[u8], has_snapshot: bool| {
+        assert!(!has_snapshot);
+        counted.set(counted.get() + 1);
+    })));
+    let is_found = value(engine, 1, key, 1).is_some();
+    BEFORE_LOOKUP.set(None);
+    (count.get(), is_found)
+}
+
 #[test]
-fn a_deletion_adds_one_lookup_and_no_snapshot_to_a_point_read() {
-    let dir = temp_dir();
-    let (engine, _) = open(dir.path(), &[schema_with(1, 0, false)]);
-    apply(&engine, insert(1, b"k", 1, b"v", 1));
-    let lookups = || {
-        let count = Rc::new(Cell::new(0));
-        let counted = Rc::clone(&count);
-        BEFORE_LOOKUP.set(Some(Box::new(move |_: &[u8], has_snapshot: bool| {
-            assert!(!has_snapshot);
-            counted.set(counted.get() + 1);
-        })));
-        assert!(value(&engine, 1, b"k", 1).is_some());
-        BEFORE_LOOKUP.set(None);
-        count.get()
+fn a_deletion_adds_a_lookup_only_in_its_own_partition() {
+    let (dir, schemas) = (temp_dir(), [schema_with(1, 0, false)]);
+    let check = |engine: &DiskEngine| {
+        assert_eq!(lookups(engine, b"kept"), (1, true));
+        assert_eq!(lookups(engine, b"flushed"), (2, false));
+        assert_eq!(lookups(engine, b"logged"), (2, false));
     };
-    assert_eq!(lookups(), 1);
-    apply(&engine, partition_deletion(b"other", 2).into());
-    assert_eq!(lookups(), 2);
+    let (engine, _) = open(dir.path(), &schemas);
+    apply(&engine, partition_deletion(b"flushed", 2).into());
+    block_on(engine.flush(None)).unwrap();
+    apply(&engine, partition_deletion(b"logged", 2).into());
+    for key in ["kept", "flushed", "logged"] {
+        apply(&engine, insert(1, key.as_bytes(), 1, b"v", 1));
+    }
+    check(&engine);
+    drop(engine);
+    let (engine, _) = open(dir.path(), &schemas);
+    check(&engine);
     block_on(engine.set_tables(vec![schema(1, 0)])).unwrap();
-    assert_eq!(lookups(), 3, "the table now has a static column");
+    assert_eq!(
+        lookups(&engine, b"logged").0,
+        3,
+        "the table now has a static column"
+    );
+    assert_eq!(lookups(&engine, b"kept").0, 1);
+}
+
+#[test]
+fn deletions_that_their_file_does_not_list_hold_after_a_restart() {
+    let (dir, schemas) = (temp_dir(), [schema_with(1, 0, false)]);
+    let (engine, _) = open(dir.path(), &schemas);
+    let keys = || (0..8_400_u32).map(u32::to_be_bytes);
+    let writes: Vec<_> = keys()
+        .map(|key| engine.apply(partition_deletion(&key, 2).into()))
+        .collect();
+    for write in writes {
+        block_on(write).unwrap();
+    }
+    block_on(engine.flush(None)).unwrap();
+    drop(engine);
+    let (engine, _) = open(dir.path(), &schemas);
+    assert_eq!(lookups(&engine, b"never deleted").0, 2);
+    for key in keys().step_by(100) {
+        apply(&engine, insert(1, &key, 1, b"v", 1));
+        assert_eq!(value(&engine, 1, &key, 1), None);
+    }
 }
 
 #[test]

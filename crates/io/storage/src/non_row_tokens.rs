@@ -1,0 +1,175 @@
+//! Tracks the tokens at which a table may hold an entry other than a row: a partition or range tombstone, or a static
+//! row. A read at any other token needs no lookup for those entries.
+//!
+//! The ring is divided into 2²⁰ parts, with one bit for each. Every SST file lists its marked parts in a property, from
+//! which a start rebuilds the set (see `docs/formats/storage-key.md`).
+
+use crate::state::State;
+use crate::sweep::files;
+use crate::table::Table;
+use quorate_data::key::{EntryKind, KeySplitter};
+use quorate_types::Token;
+use rust_librocksdb_sys::sst::{self, Collector};
+use std::collections::BTreeSet;
+use std::ffi::CStr;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+const PART_BITS: u32 = 20;
+const PAGE_WORDS: usize = 256;
+const PAGES: usize = (1 << PART_BITS) / 64 / PAGE_WORDS;
+/// The first byte of a property that lists all marked parts of its file.
+const COMPLETE: u8 = 1;
+/// RocksDB keeps the properties of open files in memory.
+const FILE_PARTS_MAX: usize = 8_192;
+/// The number of files whose property one start reads. It bounds the delay on a node with terabytes.
+const LOADED_FILES_MAX: usize = 1_024;
+
+type Page = Box<[AtomicU64; PAGE_WORDS]>;
+
+/// A set of tokens with false positives. It grows from nothing to 128 KiB.
+#[derive(Debug, Default)]
+pub(crate) struct NonRowTokens {
+    is_everything: AtomicBool,
+    pages: OnceLock<Box<[OnceLock<Page>; PAGES]>>,
+}
+
+impl NonRowTokens {
+    pub(crate) fn may_contain(&self, token: Token) -> bool {
+        let part = part_of(token);
+        self.is_everything.load(Acquire)
+            || self
+                .word(part / 64)
+                .is_some_and(|word| word.load(Acquire) >> (part % 64) & 1 == 1)
+    }
+
+    pub(crate) fn insert(&self, token: Token) {
+        self.insert_part(part_of(token));
+    }
+
+    pub(crate) fn insert_everything(&self) {
+        self.is_everything.store(true, Release);
+    }
+
+    pub(crate) fn include(&self, other: &Self) {
+        self.is_everything
+            .fetch_or(other.is_everything.load(Acquire), AcqRel);
+        for (index, word) in other.words() {
+            self.set_bits(index, word.load(Acquire));
+        }
+    }
+
+    pub(crate) fn clear(&self) {
+        self.is_everything.store(false, Release);
+        for (_, word) in self.words() {
+            word.store(0, Release);
+        }
+    }
+
+    fn insert_part(&self, part: usize) {
+        self.set_bits(part / 64, 1 << (part % 64));
+    }
+
+    fn set_bits(&self, index: usize, bits: u64) {
+        let pages = self
+            .pages
+            .get_or_init(|| Box::new([const { OnceLock::new() }; PAGES]));
+        if let Some(page) = pages.get(index / PAGE_WORDS) {
+            page.get_or_init(|| Box::new([const { AtomicU64::new(0) }; PAGE_WORDS]));
+        }
+        if let Some(word) = self.word(index) {
+            word.fetch_or(bits, AcqRel);
+        }
+    }
+
+    fn word(&self, index: usize) -> Option<&AtomicU64> {
+        self.pages
+            .get()?
+            .get(index / PAGE_WORDS)?
+            .get()?
+            .get(index % PAGE_WORDS)
+    }
+
+    /// Returns the allocated words, with their indexes.
+    fn words(&self) -> impl Iterator<Item = (usize, &AtomicU64)> {
+        let count = self.pages.get().map_or(0, |_| PAGES * PAGE_WORDS);
+        (0..count).filter_map(|index| Some((index, self.word(index)?)))
+    }
+}
+
+fn part_of(token: Token) -> usize {
+    (u64::from_be_bytes(token.to_sorted_bytes()) >> (u64::BITS - PART_BITS)) as usize
+}
+
+/// Lists the marked parts of a file while RocksDB writes it.
+#[derive(Default)]
+pub(crate) struct PartCollector {
+    splitter: KeySplitter,
+    parts: Vec<[u8; 3]>,
+}
+
+impl Collector for PartCollector {
+    const NAME: &'static CStr = c"quorate.non_rows.1";
+
+    fn add(&mut self, key: &[u8], value: Option<&[u8]>) {
+        // The keys of index entries and of the log position do not decode.
+        if value.is_some()
+            && self.parts.len() <= FILE_PARTS_MAX
+            && let Ok((token, suffix)) = self.splitter.decode(key)
+            && !matches!(
+                EntryKind::of_suffix(suffix),
+                Some(EntryKind::Row | EntryKind::PaxosState)
+            )
+        {
+            let [_, part @ ..] = (part_of(token) as u32).to_be_bytes();
+            if self.parts.last() != Some(&part) {
+                self.parts.push(part);
+            }
+        }
+    }
+
+    fn finish(&self) -> Vec<u8> {
+        if self.parts.len() > FILE_PARTS_MAX {
+            return Vec::new();
+        }
+        [&[COMPLETE], self.parts.as_flattened()].concat()
+    }
+}
+
+/// Narrows the sets of all tables to what their files list. Must run while the memtables are empty.
+pub(crate) fn load_all(state: &State) {
+    let mut files_left = LOADED_FILES_MAX;
+    for table in state.all_tables() {
+        if !table.holds_only_rows()
+            && let Some(listed) = load(state, &table, &mut files_left)
+        {
+            table.non_row_tokens.clear();
+            table.non_row_tokens.include(&listed);
+        }
+    }
+}
+
+fn load(state: &State, table: &Table, files_left: &mut usize) -> Option<NonRowTokens> {
+    let (listed, mut seen) = (NonRowTokens::default(), BTreeSet::new());
+    'listing: loop {
+        let mut unseen = files::list(state, table).ok()?;
+        unseen.retain(|file| !seen.contains(&file.number));
+        *files_left = files_left.checked_sub(unseen.len())?;
+        for file in unseen {
+            let path = file.path(state);
+            match sst::read_property(&path, PartCollector::NAME).as_deref() {
+                Ok([COMPLETE, parts @ ..]) => {
+                    for &[high, middle, low] in parts.as_chunks().0 {
+                        listed.insert_part(u32::from_be_bytes([0, high, middle, low]) as usize);
+                    }
+                }
+                // A compaction has replaced the file.
+                Err(_) if !path.exists() => continue 'listing,
+                _ => return None,
+            }
+            seen.insert(file.number);
+        }
+        return Some(listed);
+    }
+}
