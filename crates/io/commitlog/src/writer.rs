@@ -30,6 +30,7 @@
 mod batches;
 mod clock;
 mod delay;
+mod intake;
 mod pipeline;
 mod sink;
 
@@ -38,8 +39,12 @@ pub use sink::{Applied, LogObserver, Sink};
 use crate::{CommitLog, LogError};
 use batches::Batches;
 use clock::Clock;
+use intake::Intake;
 use quorate_types::sync::{IgnorePoison, lock};
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, TryLockError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -82,7 +87,10 @@ pub struct LogWriter<S: Sink> {
 struct Shared<S: Sink> {
     config: WriterConfig,
     clock: Clock,
+    intake: Intake<S::Item>,
     queue: Mutex<Queue<S::Item>>,
+    /// Set when the log's thread falls asleep while syncs are slow, so that the next submission wakes it at once.
+    wants_wakeup: AtomicBool,
     /// The writer lock, whose holder commits batches. Acquired before `queue`, never after. `None`
     /// once the log is closed.
     writer: Mutex<Option<Box<Batches<S>>>>,
@@ -100,6 +108,7 @@ struct Shared<S: Sink> {
     reason = "each is true or false whatever the others are"
 )]
 struct Queue<I> {
+    arriving: Receiver<(I, usize)>,
     items: VecDeque<(I, usize)>,
     bytes: usize,
     /// Number of long items in `items`.
@@ -118,7 +127,7 @@ struct Queue<I> {
     not_before: Option<Instant>,
     /// Whether the log's thread has been asked to check for work.
     is_notified: bool,
-    /// Whether submissions are rejected because of shutdown.
+    /// Whether submissions are rejected because of a shutdown or a failure.
     closing: bool,
     stopped: bool,
     /// The failure that poisoned the log.
@@ -134,22 +143,57 @@ impl<I> Queue<I> {
 }
 
 impl<S: Sink> Shared<S> {
-    /// Locks the queue. Poisoning is ignored, because a panic cannot leave the queue inconsistent.
+    /// Locks the queue, and moves the submitted items into it. Poisoning is ignored, because a panic cannot leave the queue
+    /// inconsistent.
     fn lock(&self) -> MutexGuard<'_, Queue<S::Item>> {
-        lock(&self.queue)
+        let mut queue = lock(&self.queue);
+        while let Ok(arrived) = queue.arriving.try_recv() {
+            Self::enqueue(&mut queue, arrived);
+        }
+        queue
+    }
+
+    fn enqueue(queue: &mut Queue<S::Item>, arrived: (S::Item, usize)) {
+        queue.long += usize::from(S::is_long(&arrived.0));
+        queue.bytes += arrived.1;
+        queue.items.push_back(arrived);
+    }
+
+    /// Rejects further submissions, and waits for those that have been admitted to reach the queue (**L9**).
+    fn close(&self, queue: &mut Queue<S::Item>) {
+        let admitted = self.intake.close();
+        while queue.items.len() < admitted
+            && let Ok(arrived) = queue.arriving.recv()
+        {
+            Self::enqueue(queue, arrived);
+        }
+        queue.closing = true;
+        self.notify(queue);
     }
 
     /// Asks the log's thread to check for work.
     fn notify(&self, queue: &mut Queue<S::Item>) {
         queue.is_notified = true;
         if queue.idle {
+            self.wants_wakeup.store(false, Relaxed);
             self.wake.notify_one();
         }
+    }
+
+    /// Returns whether there are items to commit inline. Wakes the log's thread if there are others.
+    fn leaves_inline(&self, queue: &mut Queue<S::Item>) -> bool {
+        let is_inline = queue.can_commit_inline();
+        if !is_inline && !queue.items.is_empty() {
+            self.notify(queue);
+        }
+        is_inline
     }
 
     /// Marks the writer as stopped, drops the queued items and wakes the threads that wait for it.
     fn end(&self) {
         let mut queue = self.lock();
+        self.close(&mut queue);
+        self.intake.release(queue.items.len(), queue.bytes);
         queue.stopped = true;
         queue.bytes = 0;
         queue.long = 0;
@@ -192,7 +236,7 @@ impl<S: Sink> Drop for WriterGuard<'_, S> {
         let mut queue = self.shared.lock();
         let reason = || "the thread that applies commit log records panicked".to_owned();
         queue.failure.get_or_insert_with(reason);
-        self.shared.notify(&mut queue);
+        self.shared.close(&mut queue);
         drop(queue);
         self.writer = None;
         self.shared.end();
@@ -213,8 +257,7 @@ impl<S: Sink> Drop for LogWriter<S> {
         let mut queue = self.shared.lock();
         queue.handles -= 1;
         if queue.handles == 0 {
-            queue.closing = true;
-            self.shared.notify(&mut queue);
+            self.shared.close(&mut queue);
         }
     }
 }
@@ -245,7 +288,7 @@ impl<S: Sink> LogWriter<S> {
         let queue = self.shared.lock();
         let Some(not_before) = queue
             .not_before
-            .filter(|_| queue.items.len() < DELAY_ITEMS_MAX)
+            .filter(|_| queue.items.len() < DELAY_ITEMS_MAX && !queue.is_slow)
         else {
             return Duration::ZERO;
         };
@@ -256,7 +299,7 @@ impl<S: Sink> LogWriter<S> {
     /// queued, in which case the caller must call again soon.
     pub fn try_commit_inline(&self) -> bool {
         let shared = &*self.shared;
-        if !shared.lock().can_commit_inline() {
+        if !shared.leaves_inline(&mut shared.lock()) {
             return false;
         }
         let slot = match shared.writer.try_lock() {
@@ -282,41 +325,25 @@ impl<S: Sink> LogWriter<S> {
             queue.wakes_at = Some(due);
             shared.notify(&mut queue);
         }
-        queue.can_commit_inline()
+        shared.leaves_inline(&mut queue)
     }
 
     /// Queues an item. Returns the item if the queue is full or the writer has stopped.
     pub fn submit(&self, item: S::Item) -> Result<(), S::Item> {
-        let WriterConfig {
-            queue_items_max,
-            queue_bytes_max,
-            ..
-        } = self.shared.config;
+        let shared = &*self.shared;
         let (bytes, is_long) = (S::queued_bytes(&item), S::is_long(&item));
-        let mut queue = self.shared.lock();
-        let fits = queue.items.is_empty()
-            || (queue.items.len() < queue_items_max
-                && queue.bytes.saturating_add(bytes) <= queue_bytes_max);
-        if queue.closing || queue.stopped || queue.failure.is_some() || !fits {
-            // The thread that was to commit inline may be the one that is waiting for queue
-            // capacity.
-            self.shared.notify(&mut queue);
-            return Err(item);
-        }
-        queue.bytes = queue.bytes.saturating_add(bytes);
-        queue.long += usize::from(is_long);
-        queue.items.push_back((item, bytes));
-        if queue.can_commit_inline()
-            && let Some(will_commit_when_idle) = self.shared.will_commit_when_idle.get()
+        let admitted = shared.intake.admit(item, bytes, &shared.config);
+        // The thread that was to commit inline may be the one that is waiting for queue capacity.
+        let can_wait = admitted.is_ok() && !is_long && !shared.wants_wakeup.load(Relaxed);
+        if !(can_wait
+            && shared
+                .will_commit_when_idle
+                .get()
+                .is_some_and(|will_commit| will_commit()))
         {
-            drop(queue);
-            if will_commit_when_idle() {
-                return Ok(());
-            }
-            queue = self.shared.lock();
+            shared.notify(&mut shared.lock());
         }
-        self.shared.notify(&mut queue);
-        Ok(())
+        admitted
     }
 
     /// Returns the number and bytes of queued items.
@@ -332,9 +359,7 @@ impl<S: Sink> LogWriter<S> {
 
     /// Rejects further submissions. Queued items are still written.
     pub fn shutdown(&self) {
-        let mut queue = self.shared.lock();
-        queue.closing = true;
-        self.shared.notify(&mut queue);
+        self.shared.close(&mut self.shared.lock());
     }
 
     /// Waits until the thread has ended: after [`LogWriter::shutdown`] or a failure. The log is
@@ -373,7 +398,9 @@ fn spawn_with_clock<S: Sink>(
     config: WriterConfig,
     clock: Clock,
 ) -> LogWriter<S> {
+    let (intake, arriving) = Intake::new();
     let queue = Queue {
+        arriving,
         items: VecDeque::new(),
         bytes: 0,
         long: 0,
@@ -392,7 +419,9 @@ fn spawn_with_clock<S: Sink>(
     let shared = Arc::new(Shared {
         config,
         clock,
+        intake,
         queue: Mutex::new(queue),
+        wants_wakeup: AtomicBool::new(false),
         writer: Mutex::new(Some(Box::new(writer))),
         will_commit_when_idle: OnceLock::new(),
         wake: Condvar::new(),
@@ -454,7 +483,7 @@ impl<S: Sink> Shared<S> {
             if !queue.items.is_empty() {
                 return true;
             }
-            if queue.closing || queue.failure.is_some() {
+            if queue.closing {
                 return false;
             }
             let left = due.map(|due| due.saturating_duration_since(self.clock.now()));
@@ -463,6 +492,7 @@ impl<S: Sink> Shared<S> {
             }
             queue.wakes_at = due;
             queue.idle = true;
+            self.wants_wakeup.store(queue.is_slow, Relaxed);
             queue = match left {
                 Some(left) => {
                     let woken = self.wake.wait_timeout(queue, left);
@@ -471,6 +501,7 @@ impl<S: Sink> Shared<S> {
                 None => self.wake.wait(queue).ignore_poison(),
             };
             queue.idle = false;
+            self.wants_wakeup.store(false, Relaxed);
         }
     }
 }

@@ -168,7 +168,8 @@ impl<S: Sink> Batches<S> {
             bytes += item_bytes;
             batch.push(item);
         }
-        queue.bytes = queue.bytes.saturating_sub(bytes);
+        queue.bytes -= bytes;
+        shared.intake.release(batch.len(), bytes);
         queue.long -= batch.iter().filter(|item| S::is_long(item)).count();
         batch
     }
@@ -327,7 +328,7 @@ impl<S: Sink> Batches<S> {
         if let Some(reason) = self.log.poison_reason() {
             let mut queue = shared.lock();
             queue.failure.get_or_insert_with(|| reason.to_owned());
-            shared.notify(&mut queue);
+            shared.close(&mut queue);
         }
     }
 

@@ -8,7 +8,7 @@ use super::batches::{
 use super::*;
 use crate::disk::simulated::SimulatedDisk;
 use crate::{LogConfig, LogPosition, ReplayRecord, SyncMode};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 const LONG: Duration = Duration::from_hours(1);
@@ -79,7 +79,7 @@ impl Sink for Answers {
                 }
                 Item::Panic => panic!("as asked"),
             };
-            if !may_wait && self.is_stalled.load(Ordering::Relaxed) {
+            if !may_wait && self.is_stalled.load(Relaxed) {
                 self.kept.push((name, *position));
                 continue;
             }
@@ -624,7 +624,7 @@ fn slow_syncs_disable_inline_commits() {
 #[test]
 fn deferred_batch_is_applied_before_later_ones() {
     let rig = shared_rig(SyncMode::Group);
-    rig.is_stalled.store(true, Ordering::Relaxed);
+    rig.is_stalled.store(true, Relaxed);
     rig.submit("a");
     rig.submit("b");
     rig.writer.try_commit_inline();
