@@ -4,7 +4,7 @@
 //! version 5 segments.
 
 use crate::{HEADER_BYTES, Header, ProtocolViolation};
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 /// Removes the first envelope from `buffer`, or returns `None` if it is incomplete. A body longer
 /// than `body_bytes_max` is rejected as soon as its header has arrived, and nothing is removed.
@@ -16,8 +16,8 @@ pub fn split_envelope(
         return Ok(None);
     };
     let mut envelope = buffer.split_to(bytes);
-    let body = envelope.split_off(HEADER_BYTES).freeze();
-    Ok(Some((header, body)))
+    envelope.advance(HEADER_BYTES);
+    Ok(Some((header, envelope.freeze())))
 }
 
 /// Returns the header and the total length of the first envelope, if that envelope is complete.

@@ -106,6 +106,8 @@ pub(crate) async fn run<F: Frontend>(
             connection.outgoing.count();
             let (running, take_next) = (executor.len(), Connection::take_next);
             connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
+            // NC3: complete frames may be left in the buffer, and must start before more is read.
+            let was_throttled = !connection.may_begin(running + arrived.len());
             let sleeping = || permit.idle_runtimes();
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
@@ -124,7 +126,9 @@ pub(crate) async fn run<F: Frontend>(
             }
             let has_large_backlog = owes && !connection.pace.share().is_within_free_allowance();
             connection.incoming.reserve(executor.is_empty() && !owes);
+            let may_begin = connection.may_begin(executor.len());
             tokio::select! {
+                () = tokio::task::yield_now(), if may_begin && was_throttled => {}
                 sent = send(&mut writer, &mut connection.outgoing.ready, &mut sending), if owes => {
                     let sent = sent?;
                     if sent == 0 {
@@ -142,7 +146,7 @@ pub(crate) async fn run<F: Frontend>(
                     connection.due = Some(plain?);
                 }
                 received = reader.read_buf(&mut connection.incoming.received),
-                    if connection.may_begin(executor.len()) =>
+                    if may_begin && !was_throttled =>
                 {
                     let received = received?;
                     if received == 0 {

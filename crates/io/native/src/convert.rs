@@ -50,12 +50,14 @@ pub(crate) fn startup(
     }
 }
 
+#[inline]
 pub(crate) fn statement_id(bytes: &[u8]) -> Result<StatementId, RequestError> {
     // An id of any other length cannot belong to a statement that this server prepared.
     StatementId::try_from(bytes)
         .map_err(|_| RequestError::Unprepared(Bytes::copy_from_slice(bytes)))
 }
 
+#[inline]
 pub(crate) fn bound_value(value: WireValue) -> BoundValue {
     match value {
         WireValue::Null => BoundValue::Null,

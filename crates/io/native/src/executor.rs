@@ -4,11 +4,14 @@
 //! This helps clients that send many requests over one connection. With many connections, no worker
 //! is idle.
 
+mod pending;
+
 use futures_util::future::{Either, Map};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use pending::Pending;
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -28,14 +31,14 @@ type Offloaded<T> = Map<oneshot::Receiver<T>, fn(Result<T, RecvError>) -> io::Re
 
 /// The requests in progress on one connection. An error result means that the worker to which a
 /// request was offloaded has shut down.
-pub(crate) struct Executor<R: Future>(FuturesUnordered<Started<R, R::Output>>);
+pub(crate) struct Executor<R: Future>(Pending<Started<R, R::Output>>);
 
 impl<R> Executor<R>
 where
-    R: Future<Output: Send> + Send + 'static,
+    R: Future<Output: Send> + Send + Unpin + 'static,
 {
     pub(crate) fn new() -> Self {
-        Self(FuturesUnordered::new())
+        Self(Pending::new())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -43,7 +46,7 @@ where
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.len() == 0
     }
 
     /// Starts all requests in `arrived`. Calls `finish` as soon as one completes, because responses
@@ -56,12 +59,11 @@ where
     ) -> io::Result<()> {
         let mut burst_start = Instant::now();
         while let Some(request) = arrived.pop_front() {
-            self.0.push(Either::Left(request.map(Ok)));
+            if let Some(done) = self.0.start(Either::Left(request.map(Ok))) {
+                finish(done?);
+            }
             if arrived.is_empty() {
                 break;
-            }
-            while let Some(done) = self.next_ready() {
-                finish(done?);
             }
             if burst_start.elapsed() >= OFFLOAD_AFTER {
                 let mut helpers = idle_workers();
@@ -78,21 +80,22 @@ where
 
     /// Waits for the next completed request. Returns `None` if none is in progress.
     pub(crate) async fn next(&mut self) -> Option<io::Result<R::Output>> {
-        self.0.next().await
+        poll_fn(|context| self.0.poll_next(context)).await
     }
 
-    /// Returns a request that has already completed, if any.
+    /// Returns another request that completes together with the one from [`Self::next`], if any.
     pub(crate) fn next_ready(&mut self) -> Option<io::Result<R::Output>> {
-        self.0.next().now_or_never().flatten()
+        self.0.next_due()
     }
 
-    fn offload(&self, core: &Handle, requests: VecDeque<R>) {
+    fn offload(&mut self, core: &Handle, requests: VecDeque<R>) {
         let offloaded = FuturesUnordered::new();
         for request in requests {
             let (answer, answered) = oneshot::channel();
             offloaded.push(request.map(|done| (done, answer)));
             let answered: Offloaded<_> = answered.map(|done| done.map_err(io::Error::other));
-            self.0.push(Either::Right(answered));
+            // This has no output yet, because the request has not been spawned.
+            self.0.start(Either::Right(answered));
         }
         core.spawn(run_offloaded(offloaded));
     }
@@ -147,7 +150,7 @@ mod tests {
         requests: impl Iterator<Item = R>,
     ) -> io::Result<Vec<R::Output>>
     where
-        R: Future<Output: Send> + Send + 'static,
+        R: Future<Output: Send> + Send + Unpin + 'static,
     {
         let (mut executor, mut done) = (Executor::new(), Vec::new());
         let mut arrived = requests.collect();

@@ -231,6 +231,7 @@ impl Incoming {
         Ok(None)
     }
 
+    #[inline]
     fn whole(&mut self, header: Header, body: Bytes) -> Received {
         if self.arriving.bytes() > 0 {
             self.arriving = self.share.arriving();

@@ -51,6 +51,7 @@ impl Outgoing {
     }
 
     /// Appends a response and takes over its memory reservation.
+    #[inline]
     pub(crate) fn push(&mut self, answer: &Answer, held: Reservation) {
         self.held.absorb(held);
         let (version, compression) = (self.version, self.compression);

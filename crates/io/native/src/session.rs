@@ -6,7 +6,7 @@ use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::{Mutex, OnceLock};
 
 /// Limits on the number and length of the STARTUP options that are kept for operators to inspect.
 const OPTIONS_MAX: usize = 32;
@@ -24,7 +24,7 @@ pub(crate) struct Session {
     /// The protocol version and options of STARTUP.
     startup: OnceLock<(Version, BTreeMap<String, String>)>,
     /// The keyspace for unqualified names, set by USE.
-    keyspace: Mutex<Option<String>>,
+    keyspace: OnceLock<Mutex<String>>,
     /// The authenticated role.
     login: OnceLock<Login>,
     requests: AtomicU64,
@@ -37,7 +37,7 @@ impl Session {
             ssl,
             must_log_in,
             startup: OnceLock::new(),
-            keyspace: Mutex::default(),
+            keyspace: OnceLock::new(),
             login: OnceLock::new(),
             requests: AtomicU64::new(0),
         }
@@ -58,16 +58,12 @@ impl Session {
     }
 
     pub(crate) fn keyspace(&self) -> Option<String> {
-        self.in_use().clone()
+        Some(lock(self.keyspace.get()?).clone())
     }
 
     pub(crate) fn use_keyspace(&self, name: &str) {
-        *self.in_use() = Some(name.to_owned());
-    }
-
-    fn in_use(&self) -> MutexGuard<'_, Option<String>> {
-        // Nothing panics while the lock is held.
-        lock(&self.keyspace)
+        let keyspace = self.keyspace.get_or_init(|| Mutex::new(name.to_owned()));
+        name.clone_into(&mut lock(keyspace));
     }
 
     pub(crate) fn login(&self) -> Option<Login> {
@@ -80,7 +76,9 @@ impl Session {
     }
 
     pub(crate) fn count_request(&self) {
-        self.requests.fetch_add(1, Ordering::Relaxed);
+        // Only the connection's task writes this.
+        self.requests
+            .store(self.requests.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 }
 

@@ -111,17 +111,21 @@ impl Server {
         }
     }
 
-    async fn connect(&self) -> DuplexStream {
+    async fn accept(&self) -> (Session, ConnectionPermit) {
         // The socket is only needed to obtain a connection slot.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let _socket = TcpStream::connect(address).await.unwrap();
         let (_, peer, permit) = self.limiter.accept(&listener).await;
+        (Session::new(peer, None, false), permit)
+    }
+
+    async fn connect(&self) -> DuplexStream {
+        let (session, permit) = self.accept().await;
         let (client, server) = tokio::io::duplex(4_096);
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
             let (reader, writer) = tokio::io::split(server);
-            let session = Session::new(peer, None, false);
             Box::pin(run(reader, writer, session, permit, &shared)).await
         });
         client
@@ -212,4 +216,28 @@ async fn throw_on_overload_rejects_requests_only_when_a_burst_has_lasted() {
         tokio::time::advance(Duration::from_millis(100)).await;
     }
     assert_eq!(request(&mut client, &probe).await, ERROR);
+}
+
+#[tokio::test]
+async fn a_throttled_connection_does_not_read_ahead_of_its_requests() {
+    let mut server = Server::new(None);
+    Arc::get_mut(&mut server.shared).unwrap().memory = Memory::new(8 << 10);
+    let prepare = [&b"\x04\0\0\x01\x09\0\0\x02\x04\0\0\x02\0"[..], &[b'x'; 512]].concat();
+    let requests = [STARTUP, &prepare.repeat(20_000)].concat();
+    // The connection ends when this buffer is full, after about 150 responses.
+    let (mut unread, mut responses) = (&requests[..], [0; 4_096]);
+    let mut written = io::Cursor::new(&mut responses[..]);
+    let (session, permit) = server.accept().await;
+    Box::pin(run(
+        &mut unread,
+        &mut written,
+        session,
+        permit,
+        &server.shared,
+    ))
+    .await
+    .unwrap();
+    assert_eq!(written.position(), 4_096);
+    let read = requests.len() - unread.len();
+    assert!(read < 300_000, "{read} bytes were read");
 }
