@@ -22,6 +22,7 @@ pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod losses;
 pub(crate) mod peer_calls;
+pub(crate) mod published;
 pub(crate) mod runs;
 pub(crate) mod silence;
 pub(crate) mod sources;

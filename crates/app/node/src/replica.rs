@@ -226,12 +226,14 @@ impl<W: World> LocalReplica<W> {
     /// have.
     pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
         if command.purge_before_secs > 0 {
-            let metadata = self.context.peek();
-            let table = metadata.table_by_id(command.table);
             let range = command.target.tokens();
             let cutoff = match command.target {
                 ReadTarget::PaxosStates(_) => self.paxos_purge_before(command.table, range),
-                _ => table.map_or(0, |table| self.purge_before(&metadata, table, range)),
+                _ => self.context.cluster.with_metadata(|metadata| {
+                    metadata
+                        .table_by_id(command.table)
+                        .map_or(0, |table| self.purge_before(metadata, table, range))
+                }),
             };
             command.purge_before_secs = command.purge_before_secs.min(cutoff);
         }
@@ -326,11 +328,11 @@ impl<W: World> LocalReplica<W> {
                     on_complete(applied, None);
                 });
         }
-        let has_no_counters = self
-            .context
-            .peek()
-            .table_by_id(mutation.table)
-            .is_some_and(|table| !table.is_counter());
+        let has_no_counters = self.context.cluster.with_metadata(|metadata| {
+            metadata
+                .table_by_id(mutation.table)
+                .is_some_and(|table| !table.is_counter())
+        });
         if mutation.table == batches_table_id()
             && self.is_batch_log_closed.load(Ordering::SeqCst)
             && !mutation.only_deletes()

@@ -18,6 +18,7 @@ mod monitoring;
 mod permissions;
 #[cfg(test)]
 mod reference;
+mod request_timer;
 mod serve;
 mod settings;
 mod stalled_exit;

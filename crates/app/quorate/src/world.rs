@@ -2,7 +2,9 @@
 //! and the disk engine.
 
 use crate::logs::Logs;
+use crate::request_timer::RequestTimer;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use quorate_backup_stores::RepositorySettings;
 use quorate_data::EncodedMutation;
 use quorate_diagnostics::audit::AuditLog;
@@ -98,7 +100,13 @@ impl World for RealWorld {
         tokio::time::sleep(duration)
     }
 
+    fn request_timer(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static {
+        RequestTimer::after(duration)
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Without the box, tokio's task machinery would be compiled again for each of hundreds of types.
+        let task: BoxFuture<'static, ()> = Box::pin(task);
         // The log's thread has no runtime.
         match Handle::try_current() {
             Ok(runtime) => runtime.spawn(task),

@@ -235,6 +235,7 @@ impl Metadata {
     /// Returns the replicas of `token` in `keyspace`. For a keyspace of this state, this costs a binary search and
     /// up to two reference count updates; otherwise the replicas may have to be computed. Requests are planned
     /// with [`Self::table_replicas`], which adds the quorum policy.
+    #[inline]
     pub fn replicas(&self, keyspace: &Keyspace, token: Token) -> ReplicaSet {
         if let Some(moving) = &self.derived.moving
             && let Some(placement) = moving.placements.get(&keyspace.name)
@@ -325,6 +326,7 @@ impl Metadata {
     }
 
     /// The keyspace with this name.
+    #[inline]
     pub fn keyspace(&self, name: &str) -> Result<&Arc<Keyspace>, Missing> {
         self.keyspaces
             .get(name)
@@ -340,6 +342,7 @@ impl Metadata {
     }
 
     /// The table with this id; `None` when it was dropped or is not known yet.
+    #[inline]
     pub fn table_by_id(&self, id: TableId) -> Option<&Arc<TableSchema>> {
         self.derived.tables.by_id.get(&id)
     }

@@ -7,6 +7,7 @@ use quorate_types::NowInSeconds;
 
 impl Metadata {
     /// Returns whether the table's tombstones may be purged without a repair.
+    #[inline]
     pub fn can_purge_by_age(&self, table: &TableSchema) -> bool {
         // A dropped keyspace does not count as having single replicas.
         self.movement.is_none() && self.has_single_replicas(&table.keyspace)
@@ -15,6 +16,7 @@ impl Metadata {
 
     /// Returns the second before which a table's tombstones and expired cells may be purged at `now`: reads omit
     /// them, and tombstone GC removes them from disk. Returns `None` if purging needs a repair watermark.
+    #[inline]
     pub fn purge_by_age(&self, table: &TableSchema, now: NowInSeconds) -> Option<u32> {
         let second = now.0.saturating_sub(table.options.gc_grace_secs());
         self.can_purge_by_age(table).then_some(second)

@@ -75,6 +75,7 @@ impl ReplicaSet {
     }
 
     /// Returns the current replicas, followed by the additional pending ones.
+    #[inline]
     pub fn all(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.natural.iter().chain(self.gaining())
     }

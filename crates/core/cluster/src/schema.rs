@@ -29,6 +29,7 @@ pub const SYSTEM_KEYSPACES: [&str; 7] = [
 ];
 
 /// Whether `name` is one of [`SYSTEM_KEYSPACES`].
+#[inline]
 pub fn is_system_keyspace(name: &str) -> bool {
     SYSTEM_KEYSPACES.contains(&name)
 }
@@ -326,11 +327,13 @@ impl TableSchema {
     }
 
     /// The columns of the partition key, in key order.
+    #[inline]
     pub fn partition_key(&self) -> &[Column] {
         self.between(0, self.partition_key_count)
     }
 
     /// The clustering columns, in key order.
+    #[inline]
     pub fn clustering(&self) -> &[Column] {
         self.between(self.partition_key_count, self.clustering_count)
     }
@@ -366,6 +369,7 @@ impl TableSchema {
     }
 
     /// The column with this id; `None` for one that was dropped or never was.
+    #[inline]
     pub fn column_by_id(&self, id: ColumnId) -> Option<&Column> {
         let found = self.positions_by_id.binary_search_by(|position| {
             self.columns
@@ -383,6 +387,7 @@ impl TableSchema {
 
     /// Whether its regular and static columns are counters. It stays a counter table when they
     /// are dropped.
+    #[inline]
     pub const fn is_counter(&self) -> bool {
         self.is_counter
     }

@@ -122,6 +122,7 @@ impl BlockFor {
     ///
     /// # Errors
     /// [`RequestError::Invalid`] for ANY, and for the serial levels, which need Paxos rather than a replica count.
+    #[inline]
     pub fn read(
         level: ConsistencyLevel,
         strategy: &ReplicationStrategy,
@@ -147,6 +148,7 @@ impl BlockFor {
     ///
     /// # Errors
     /// [`RequestError::Invalid`] for the serial levels.
+    #[inline]
     pub fn write(
         level: ConsistencyLevel,
         strategy: &ReplicationStrategy,
@@ -213,6 +215,7 @@ impl BlockFor {
     }
 
     /// Returns the number of current replicas required, over all datacenters.
+    #[inline]
     pub fn total(&self) -> u32 {
         self.scope.total()
     }

@@ -32,6 +32,7 @@ impl HybridClock {
     }
 
     /// Returns a timestamp later than all previous ones, and not before `wall_micros`.
+    #[inline]
     pub fn next(&self, wall_micros: i64) -> WriteTimestamp {
         let wall_micros = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
         let mut last = self.last.load(Ordering::Relaxed);
@@ -49,6 +50,7 @@ impl HybridClock {
 
     /// Returns the current time without advancing the clock. It is not before any issued or observed timestamp, nor
     /// before the followed wall clock.
+    #[inline]
     pub fn read(&self, wall_micros: i64) -> WriteTimestamp {
         let wall = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
         WriteTimestamp::saturating(wall.max(self.last.load(Ordering::Relaxed)))

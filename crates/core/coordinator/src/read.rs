@@ -138,8 +138,7 @@ enum Phase {
 #[derive(Debug)]
 struct Fallback {
     first: ReadCommand,
-    /// The number of times that the command has changed.
-    round: u8,
+
     /// The position at which key collection stopped, if it did not reach the end.
     collected_to: Option<Position>,
     /// The replicas whose keys were collected.
@@ -410,7 +409,7 @@ impl Read {
         if let Some(uses_index) = uses_index {
             self.fallback = Some(Box::new(Fallback {
                 first: self.command.clone(),
-                round: 1,
+
                 collected_to: None,
                 key_sources: None,
             }));
@@ -436,7 +435,7 @@ impl Read {
         let (command, collected_to) = self.command.of_candidates(&keys);
         (self.command, self.phase) = (command, Phase::Reconciling);
         if let Some(fallback) = &mut self.fallback {
-            (fallback.round, fallback.collected_to) = (2, collected_to);
+            fallback.collected_to = collected_to;
             fallback.key_sources = Some(hosts.into());
         }
         self.ask_again(true, effects);
@@ -543,11 +542,6 @@ impl Read {
     /// Returns the command that is currently sent to replicas.
     pub const fn command(&self) -> &ReadCommand {
         &self.command
-    }
-
-    /// Returns the number of times that the command has changed.
-    pub fn round(&self) -> u8 {
-        self.fallback.as_ref().map_or(0, |fallback| fallback.round)
     }
 
     /// Returns the original command, for planning the read again.

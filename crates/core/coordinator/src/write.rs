@@ -208,7 +208,7 @@ impl Write {
             Input::Failed(host, reason) => self.failed(elapsed, host, reason, &mut effects),
             Input::Stale(host) => {
                 // A write that has been answered is not planned again; the replica gets a hint instead.
-                if !self.answered && self.pending(host).is_some() {
+                if !self.answered && Self::pending(&mut self.contacts, host).is_some() {
                     self.answered = true;
                     effects.push(Effect::PlanAgain(host));
                 }
@@ -229,19 +229,18 @@ impl Write {
 
     /// Keeps the trailer of a reply for the receipt. Call it before the reply is passed to [`Self::on`].
     pub fn add_trailer(&mut self, host: HostId, trailer: ReplyTrailer) {
-        if let Some(contact) = self.pending(host) {
+        if let Some(contact) = Self::pending(&mut self.contacts, host) {
             contact.trailer = trailer;
         }
     }
 
     fn acknowledged(&mut self, elapsed: Duration, host: HostId, effects: &mut Vec<Effect>) {
-        let Some(contact) = self.pending(host) else {
+        let Some(contact) = Self::pending(&mut self.contacts, host) else {
             return;
         };
         contact.progress = Progress::Acknowledged;
         contact.took = elapsed;
-        let replica = Arc::clone(&contact.replica);
-        self.tally.count(&replica);
+        self.tally.count(&contact.replica);
         if !self.answered && self.tally.is_satisfied() {
             self.answer(Ok(()), effects);
         }
@@ -254,7 +253,7 @@ impl Write {
         reason: FailureReason,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(contact) = self.pending(host) else {
+        let Some(contact) = Self::pending(&mut self.contacts, host) else {
             return;
         };
         contact.progress = Progress::Failed(reason);
@@ -352,8 +351,8 @@ impl Write {
     }
 
     /// Returns the contact for `host` if its response is outstanding.
-    fn pending(&mut self, host: HostId) -> Option<&mut Contact> {
-        self.contacts
+    fn pending(contacts: &mut [Contact], host: HostId) -> Option<&mut Contact> {
+        contacts
             .iter_mut()
             .find(|contact| contact.replica.host_id == host)
             .filter(|contact| contact.progress == Progress::Pending)
@@ -377,6 +376,7 @@ impl Write {
     }
 
     /// Returns whether no response is outstanding and no hint is being stored (**CW3**).
+    #[inline]
     pub fn is_over(&self) -> bool {
         !self.contacts.iter().any(Contact::is_outstanding)
     }
@@ -401,6 +401,7 @@ impl Write {
     }
 
     /// Returns the share of the replicas that have acknowledged.
+    #[inline]
     pub fn coverage(&self) -> Coverage {
         let contacts = self.contacts.iter();
         let acknowledged = contacts.filter(|contact| contact.progress == Progress::Acknowledged);

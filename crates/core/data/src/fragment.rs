@@ -360,6 +360,7 @@ impl<'a> FragmentView<'a> {
     }
 
     /// Returns the cells, sorted by column and then path.
+    #[inline]
     pub fn cells(&self) -> impl Iterator<Item = CellRef<'a>> + use<'a> {
         self.items().filter_map(|item| match item {
             ItemRef::ColumnDeletion(..) => None,

@@ -65,6 +65,7 @@ impl EncodedMutation {
 }
 
 impl From<Mutation> for EncodedMutation {
+    #[inline]
     fn from(mutation: Mutation) -> Self {
         Self {
             bytes: mutation.encode(),
@@ -257,6 +258,7 @@ impl Mutation {
     }
 
     /// Returns the partition's token.
+    #[inline]
     pub fn token(&self) -> Token {
         Token::of_key(&self.key)
     }

@@ -234,6 +234,7 @@ impl ReadCommand {
 
 impl DataReply {
     /// Returns the total size of the keys and fragments.
+    #[inline]
     pub fn bytes(&self) -> usize {
         let of_entry = |entry: &Entry| entry.suffix.len() + entry.fragment.len();
         let partitions = self.partitions.iter();

@@ -81,6 +81,7 @@ impl Latencies {
 
 impl Distribution {
     /// Records one duration.
+    #[inline]
     pub fn record(&mut self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get_mut(bucket_of(micros)) {

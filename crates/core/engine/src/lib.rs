@@ -348,6 +348,7 @@ impl DiskAdmission {
     ///
     /// # Errors
     /// [`EngineError::DiskFull`].
+    #[inline]
     pub fn check(self, wanted: Self) -> Result<(), EngineError> {
         if self >= wanted {
             return Ok(());

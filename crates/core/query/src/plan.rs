@@ -69,6 +69,7 @@ impl Prepared {
     }
 
     /// Returns the plan if it is a modification, which may be part of a [`batch`](crate::batch).
+    #[inline]
     pub fn modification(&self) -> Result<&ModifyPlan, RequestError> {
         match &self.plan {
             Plan::Rows(RowPlan::Modify(plan)) => Ok(plan),

@@ -128,16 +128,19 @@ impl Share {
     }
 
     /// Returns the bytes reserved by the connection.
+    #[inline]
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::Relaxed)
     }
 
     /// Returns the connection's limit for concurrent requests. At the limit, it starts no further request.
+    #[inline]
     pub fn bytes_max(&self) -> usize {
         (self.0.memory.bytes_max / 8).min(SHARE_BYTES_MAX)
     }
 
     /// Returns the maximum size of one request's result.
+    #[inline]
     pub fn result_bytes_max(&self) -> usize {
         (self.0.memory.bytes_max / 2).min(RESULT_BYTES_MAX)
     }
@@ -151,6 +154,7 @@ impl Share {
     ///
     /// A page may take a quarter of the clients' memory while half of that memory is free. The other
     /// half stays available for pages of the usual size.
+    #[inline]
     pub fn page_bytes_max(&self) -> usize {
         let memory = &self.0.memory;
         if memory.is_short() || memory.used() > memory.bytes_max / 2 {
@@ -166,6 +170,7 @@ impl Share {
     }
 
     /// Fails if the node is short of memory, because writes stay in memory after they are acknowledged.
+    #[inline]
     pub fn check_writable(&self) -> Result<(), RequestError> {
         if self.0.memory.is_short() {
             let message = "The node is close to its memory limit and is temporarily rejecting writes; retry later";
@@ -175,11 +180,13 @@ impl Share {
     }
 
     /// Returns whether the connection is within its free allowance.
+    #[inline]
     pub fn is_within_free_allowance(&self) -> bool {
         self.used() <= FREE_BYTES
     }
 
     /// Returns an empty reservation for this connection.
+    #[inline]
     pub fn nothing(&self) -> Reservation {
         Reservation {
             share: Some(self.clone()),
@@ -188,6 +195,7 @@ impl Share {
     }
 
     /// Reserves `bytes`, or fails if the node's budget is exhausted.
+    #[inline]
     pub fn hold(&self, bytes: usize) -> Result<Reservation, MemoryExhausted> {
         let mut held = self.nothing();
         held.resize(bytes)?;
@@ -244,6 +252,7 @@ const fn round_down(bytes: usize) -> usize {
 
 impl Reservation {
     /// Changes the reservation to `bytes`. On error, the reservation is unchanged.
+    #[inline]
     pub fn resize(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
         let Some(share) = &self.share else {
             return Ok(());
@@ -278,6 +287,7 @@ impl Reservation {
     }
 
     /// Merges another reservation of the same connection into this one.
+    #[inline]
     pub fn absorb(&mut self, mut other: Self) {
         if self.share.is_some() {
             self.bytes += std::mem::take(&mut other.bytes);
@@ -286,6 +296,7 @@ impl Reservation {
 }
 
 impl Drop for Reservation {
+    #[inline]
     fn drop(&mut self) {
         if let Some(share) = self.share.as_ref().filter(|_| self.bytes > 0) {
             share.subtract(self.bytes);

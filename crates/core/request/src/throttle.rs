@@ -34,6 +34,7 @@ impl ResponseThrottle {
 
     /// Returns whether the responses to `in_flight` requests and one more are expected to fit. An idle
     /// connection within its free allowance may always start a request, since the estimate may be outdated.
+    #[inline]
     pub fn has_capacity_beside(&self, in_flight: usize) -> bool {
         let expected = self.expected.saturating_mul(in_flight + 1);
         (in_flight == 0 && self.share.is_within_free_allowance())
@@ -41,6 +42,7 @@ impl ResponseThrottle {
     }
 
     /// Updates the estimate with the size of a response.
+    #[inline]
     pub fn note(&mut self, bytes: usize) {
         let decayed = self.expected - self.expected.div_ceil(DECAY_DIVISOR);
         self.expected = bytes.max(decayed);

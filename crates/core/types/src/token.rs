@@ -28,6 +28,7 @@ impl Token {
     }
 
     /// Returns the token of a serialized partition key (a single component as is, several components framed).
+    #[inline]
     pub fn of_key(key: &[u8]) -> Self {
         Self::new(murmur3_h1(key))
     }

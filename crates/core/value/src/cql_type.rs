@@ -136,6 +136,7 @@ impl CqlType {
 
     /// Returns the type of the part at `index` in the result of [`iter_parts`], or `None` if there is no
     /// such part.
+    #[inline]
     pub fn part_type(&self, index: usize) -> Option<&Self> {
         match self.unfrozen() {
             Self::List(element) | Self::Set(element) => Some(element),

@@ -61,6 +61,7 @@ pub struct CorruptKey {
 ///
 /// `wire` must have passed [`CqlType::validate`]. Durations have no CQL order and sort by their
 /// bytes.
+#[inline]
 pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: &mut Vec<u8>) {
     let Ok(()) = try_encode_component(
         cql_type,

@@ -153,6 +153,7 @@ impl Scalar {
 
     /// Checks that the bytes are a valid value of the type. The empty value (no bytes) is valid for
     /// every type except tinyint, smallint, date, time and duration.
+    #[inline]
     pub fn validate(self, wire: &[u8]) -> Result<(), InvalidValue> {
         let bytes = wire.len();
         let unless =

@@ -49,6 +49,7 @@ thread_local! {
 }
 
 /// Returns a sequential number for the current thread, assigned on first use.
+#[inline]
 pub fn thread_number() -> usize {
     NUMBER.with(|number| *number)
 }
@@ -185,9 +186,17 @@ impl Peers {
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         if let Some(host) = to.host.filter(|_| data::is_data(&request)) {
-            let connection = self.0.data.choose(host, to, thread_number(), false);
             let reply = data::Completion::callback(owner, on_complete);
-            connection.call(header, timeout, request, reply);
+            let queued = self
+                .0
+                .data
+                .with_request_lane(host, to, thread_number(), |connection| {
+                    connection.try_call(header, timeout, request, reply)
+                });
+            // The callback may make another call.
+            if let Err((reply, refused)) = queued {
+                reply.complete(Err(refused));
+            }
         } else {
             let call = self.call(to, header, timeout, request);
             tokio::spawn(async move { on_complete(call.await) });

@@ -1,7 +1,8 @@
 //! What this node knows about the cluster: the metadata snapshot, the gossip state and the addresses of its peers.
 
 use super::Identity;
-use arc_swap::{ArcSwap, Guard};
+use super::published::Published;
+use arc_swap::Guard;
 use quorate_cluster::{Metadata, Node as ClusterNode, NodeState};
 use quorate_data::Mutation;
 use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
@@ -14,24 +15,24 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// This node's view of the cluster.
 pub(crate) struct ClusterView {
     identity: Identity,
-    metadata: ArcSwap<Metadata>,
+    metadata: Published<Metadata>,
     gossip: Mutex<Gossip>,
     /// A cache of peer addresses, cleared whenever an address may have changed.
-    routes: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
+    routes: Published<BTreeMap<HostId, Arc<Destination>>>,
 }
 
 impl ClusterView {
     pub(super) fn new(identity: Identity, metadata: Metadata, gossip: Gossip) -> Self {
         Self {
             identity,
-            metadata: ArcSwap::from_pointee(metadata),
+            metadata: Published::new(metadata),
             gossip: Mutex::new(gossip),
-            routes: ArcSwap::default(),
+            routes: Published::new(BTreeMap::new()),
         }
     }
 
     pub(super) fn store_metadata(&self, metadata: Metadata) {
-        self.metadata.store(Arc::new(metadata));
+        self.metadata.shared().store(Arc::new(metadata));
     }
 
     pub(super) const fn identity(&self) -> &Identity {
@@ -45,17 +46,23 @@ impl ClusterView {
 
     #[inline]
     pub(super) fn current_metadata(&self) -> Arc<Metadata> {
-        self.metadata.load_full()
+        self.metadata.with(Arc::clone)
+    }
+
+    /// Runs `read` on the current metadata. See [`Published::with`].
+    #[inline]
+    pub(crate) fn with_metadata<R>(&self, read: impl FnOnce(&Metadata) -> R) -> R {
+        self.metadata.with(|metadata| read(metadata))
     }
 
     #[inline]
     pub(super) fn peek(&self) -> Guard<Arc<Metadata>> {
-        self.metadata.load()
+        self.metadata.shared().load()
     }
 
     #[inline]
     pub(super) fn epoch(&self) -> Epoch {
-        self.metadata.load().epoch
+        self.metadata.shared().load().epoch
     }
 
     #[inline]
@@ -63,14 +70,32 @@ impl ClusterView {
         lock(&self.gossip)
     }
 
+    /// Runs `act` on the result of [`Self::route_to`], without changing its reference count.
+    #[inline]
+    pub(super) fn with_route_to<R>(
+        &self,
+        host: HostId,
+        act: impl FnOnce(Option<&Destination>) -> R,
+    ) -> R {
+        self.routes.with(|routes| {
+            let cached = routes.get(&host);
+            let found = if cached.is_some() {
+                None
+            } else {
+                self.route_to(host)
+            };
+            act(cached.or(found.as_ref()).map(AsRef::as_ref))
+        })
+    }
+
     /// Like [`Self::destination_of`], but cached, because every request needs it.
     #[inline]
     pub(super) fn route_to(&self, host: HostId) -> Option<Arc<Destination>> {
-        if let Some(route) = self.routes.load().get(&host) {
+        if let Some(route) = self.routes.shared().load().get(&host) {
             return Some(Arc::clone(route));
         }
         let route = Arc::new(self.destination_of(host)?);
-        self.routes.rcu(|routes| {
+        self.routes.shared().rcu(|routes| {
             let mut routes = BTreeMap::clone(routes);
             if routes.is_empty() {
                 // Adding the members one by one would copy the cache once for each.
@@ -89,7 +114,7 @@ impl ClusterView {
     /// Clears the address cache. A stale address that is inserted concurrently remains until the next gossip
     /// round.
     pub(crate) fn clear_routes(&self) {
-        self.routes.store(Arc::default());
+        self.routes.shared().store(Arc::default());
     }
 
     /// Returns the destination of a cluster member, or `None` if its address is unknown.
@@ -105,7 +130,7 @@ impl ClusterView {
         Destination {
             address,
             host: None,
-            cluster: self.metadata.load().cluster_id,
+            cluster: self.metadata.shared().load().cluster_id,
         }
     }
 
@@ -120,6 +145,7 @@ impl ClusterView {
             .and_then(EndpointState::internode_address);
         gossiped.or_else(|| {
             self.metadata
+                .shared()
                 .load()
                 .nodes
                 .get(&host)

@@ -6,6 +6,7 @@ use super::clocks::Clock;
 use super::cluster::ClusterView;
 use super::fence::Fence;
 use super::forks::Forks;
+use super::published::Published;
 use super::silence::Silence;
 use crate::{NodeConfig, World};
 use arc_swap::{ArcSwap, Guard};
@@ -82,7 +83,7 @@ pub(crate) struct Health<W: World> {
     /// The nodes whose disk is stalled or whose clock is ahead, and the peers whose disk is full.
     impaired: ArcSwap<Vec<HostId>>,
     /// The nodes that are impaired, are about to stop, or may have missed writes according to a live node.
-    read_last: ArcSwap<Vec<HostId>>,
+    read_last: Published<Vec<HostId>>,
 }
 
 impl<W: World> Health<W> {
@@ -106,7 +107,7 @@ impl<W: World> Health<W> {
             full_peers: ArcSwap::default(),
             waiting_since: Mutex::default(),
             impaired: ArcSwap::default(),
-            read_last: ArcSwap::default(),
+            read_last: Published::new(Vec::new()),
         }
     }
 
@@ -151,7 +152,13 @@ impl<W: World> Health<W> {
 
     /// Returns the nodes, possibly including this one, that are the last choice for reads.
     pub(crate) fn read_last(&self) -> Guard<Arc<Vec<HostId>>> {
-        self.read_last.load()
+        self.read_last.shared().load()
+    }
+
+    /// Returns whether a node is in [`Self::read_last`].
+    #[inline]
+    pub(crate) fn is_read_last(&self, host: HostId) -> bool {
+        self.read_last.with(|hosts| hosts.contains(&host))
     }
 
     /// Returns whether a node is known to sync its commit log before it acknowledges a write.
@@ -214,7 +221,7 @@ impl<W: World> Health<W> {
         read_last.extend(missed.filter_map(|id| id.parse().ok()).map(HostId));
         read_last.sort_unstable();
         read_last.dedup();
-        self.read_last.store(Arc::new(read_last));
+        self.read_last.shared().store(Arc::new(read_last));
         self.impaired.store(Arc::new(impaired));
     }
 }

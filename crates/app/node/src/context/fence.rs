@@ -183,6 +183,7 @@ impl Fence {
     }
 
     /// Returns whether the whole node is fenced.
+    #[inline]
     pub(crate) fn is_raised(&self) -> bool {
         self.is_raised.load(Ordering::Acquire)
     }

@@ -152,9 +152,9 @@ fn send_copies<W: World>(
         }
         // A silent recipient still gets its copy, because it may only be slow.
         if is_up {
-            let unreached = unreached.clone();
-            context.ask_peer_then(host, copy.clone(), deadline, None, move |reply, _| {
-                if reply.is_err() {
+            let (unreached, caller) = (unreached.clone(), Arc::clone(context));
+            context.ask_peer_then(host, copy.clone(), deadline, None, move |call| {
+                if call.check(&caller).0.is_err() {
                     unreached.add(host);
                 }
             });

@@ -6,6 +6,7 @@
 use super::NodeContext;
 use crate::World;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -36,13 +37,18 @@ impl<W: World> Jobs<'_, W> {
         S: Clone + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        let world = self.0.world.clone();
         let service = service.clone();
+        self.supervise(name, Box::new(move || job(service.clone()).boxed()));
+    }
+
+    /// Does not depend on the job's type, so that it is compiled only once.
+    fn supervise(&self, name: &'static str, job: Box<dyn Fn() -> BoxFuture<'static, ()> + Send>) {
+        let world = self.0.world.clone();
         self.0.world.spawn(async move {
             let mut pause = RESTART_PAUSE_MIN;
             loop {
                 let started_at = world.monotonic();
-                let attempt = job(service.clone());
+                let attempt = job();
                 if !panics(attempt, W::SURVIVES_PANICS).await {
                     return;
                 }

@@ -8,7 +8,7 @@ use super::forks::mark_of;
 use crate::World;
 use crate::metrics::Dropped;
 use bytes::Bytes;
-use quorate_cluster::Ancestry;
+use quorate_cluster::{Ancestry, Metadata};
 use quorate_data::{CorruptMutation, ReplyTrailer};
 use quorate_engine::EngineError;
 use quorate_internode::{
@@ -30,6 +30,35 @@ pub(crate) struct PeerFailure {
     pub(crate) is_queue_full: bool,
     /// Whether newer metadata invalidates the request's plan, so that it must be planned again.
     pub(crate) is_stale: bool,
+}
+
+/// The outcome of [`NodeContext::ask_peer_then`]. Its callback already holds the context, so the call does not.
+#[must_use]
+pub(crate) struct FinishedCall {
+    host: HostId,
+    is_answer: fn(&PeerReply) -> bool,
+    /// `None` if the peer's address is unknown.
+    answered: Option<Result<Answered, CallError>>,
+}
+
+impl FinishedCall {
+    /// Returns the reply and its trailer, and records what they reveal about the peer.
+    #[inline]
+    pub(crate) fn check<W: World>(
+        self,
+        context: &NodeContext<W>,
+    ) -> (Result<PeerReply, PeerFailure>, ReplyTrailer) {
+        let Some(answered) = self.answered else {
+            return (Err(not_found()), ReplyTrailer::NONE);
+        };
+        let trailer = answered
+            .as_ref()
+            .map_or(ReplyTrailer::NONE, |answered| answered.trailer);
+        (
+            context.check_reply(self.host, self.is_answer, answered),
+            trailer,
+        )
+    }
 }
 
 impl<W: World> NodeContext<W> {
@@ -59,33 +88,36 @@ impl<W: World> NodeContext<W> {
 
     /// Like [`Self::ask_peer`], but calls `on_complete` once, on any thread. The callback must not block.
     pub(crate) fn ask_peer_then(
-        self: &Arc<Self>,
+        &self,
         host: HostId,
         request: PeerRequest,
         deadline: Deadline,
         wanted: Option<RequestOwner>,
-        on_complete: impl FnOnce(Result<PeerReply, PeerFailure>, ReplyTrailer) + Send + 'static,
+        on_complete: impl FnOnce(FinishedCall) + Send + 'static,
     ) {
         self.silence.note_call(host, &request);
-        let Some(to) = self.cluster.route_to(host) else {
-            return on_complete(Err(not_found()), ReplyTrailer::NONE);
+        let is_answer = request.answered_by();
+        let finish = move |answered| {
+            on_complete(FinishedCall {
+                host,
+                is_answer,
+                answered,
+            });
         };
-        let (context, is_answer) = (self.clone(), request.answered_by());
-        let remaining = deadline.remaining(self.now());
-        let on_complete = move |answered: Result<Answered, CallError>| {
-            let trailer = answered
-                .as_ref()
-                .map_or(ReplyTrailer::NONE, |answered| answered.trailer);
-            on_complete(context.check_reply(host, is_answer, answered), trailer);
-        };
-        self.world.call_then(
-            &to,
-            self.message_header(),
-            remaining,
-            request,
-            wanted,
-            on_complete,
-        );
+        self.cluster.with_route_to(host, |to| {
+            let Some(to) = to else {
+                return finish(None);
+            };
+            let remaining = deadline.remaining(self.now());
+            self.world.call_then(
+                to,
+                self.message_header(),
+                remaining,
+                request,
+                wanted,
+                move |answered| finish(Some(answered)),
+            );
+        });
     }
 
     /// Converts the outcome of a call to a result, and records what it reveals about the peer.
@@ -142,7 +174,7 @@ impl<W: World> NodeContext<W> {
 
     /// Returns the header, with epoch and clock, that is sent with every message.
     pub(crate) fn message_header(&self) -> MessageHeader {
-        let mark = self.peek().mark();
+        let mark = self.cluster.with_metadata(Metadata::mark);
         MessageHeader {
             epoch: mark.epoch,
             history: mark.hash,
@@ -152,7 +184,9 @@ impl<W: World> NodeContext<W> {
 
     /// Processes the header of a peer's message: fetches missing metadata and advances the clock.
     pub(crate) fn observe_header(&self, from: HostId, header: MessageHeader) -> Ancestry {
-        let ancestry = self.peek().ancestry(mark_of(header));
+        let ancestry = self
+            .cluster
+            .with_metadata(|metadata| metadata.ancestry(mark_of(header)));
         if ancestry == Ancestry::Ahead {
             self.report_newer_epoch(from, header.epoch);
         }

@@ -82,6 +82,11 @@ pub trait World: Clone + Send + Sync + 'static {
     /// Completes after `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static;
 
+    /// Like [`Self::sleep`], for a timer that most requests start and then cancel.
+    fn request_timer(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static {
+        self.sleep(duration)
+    }
+
     /// Runs a task concurrently until it finishes or the node stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 

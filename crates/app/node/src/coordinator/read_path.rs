@@ -274,12 +274,12 @@ impl<W: World> Reader<W> {
         is_up: impl Fn(HostId) -> bool,
         requirement: Option<&Requirement>,
     ) -> Result<ReadPlan, RequestError> {
-        let (identity, read_last) = (self.context.identity(), self.context.health.read_last());
+        let identity = self.context.identity();
         let latencies = LazyCell::new(|| self.context.latencies.of(thread_number()));
         let distance = |replica: &Replica| {
             let host = replica.host_id;
             // A replica that is full, stalled, draining or waiting for hints may lack recent writes.
-            let mut is_avoided = read_last.contains(&host);
+            let mut is_avoided = self.context.health.is_read_last(host);
             let (is_remote, cost) = if host == identity.host_id {
                 // The list follows a full disk only after the next gossip round.
                 is_avoided |= self.context.engine().disk_admission() < DiskAdmission::Everything;

@@ -23,14 +23,15 @@ impl<W: World> LocalReplica<W> {
         (table, epoch): (TableId, Epoch),
         range: impl FnOnce() -> TokenRange,
     ) -> Option<AdmittedPlan> {
-        let metadata = self.context.peek();
-        let is_plan_stale =
-            metadata.is_plan_stale(self.context.me(), access, (table, epoch), range);
-        (!is_plan_stale).then(|| AdmittedPlan {
-            table,
-            epoch,
-            layout: metadata.layout.changed,
-            known: metadata.epoch,
+        self.context.cluster.with_metadata(|metadata| {
+            let is_plan_stale =
+                metadata.is_plan_stale(self.context.me(), access, (table, epoch), range);
+            (!is_plan_stale).then_some(AdmittedPlan {
+                table,
+                epoch,
+                layout: metadata.layout.changed,
+                known: metadata.epoch,
+            })
         })
     }
 

@@ -7,7 +7,7 @@ use super::LocalReplica;
 use super::storage_error::StorageError;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use arc_swap::ArcSwap;
+use crate::context::published::Published;
 use quorate_cluster::{Access, Level, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
@@ -27,7 +27,7 @@ use std::time::Duration;
 const BLOB: &str = "proofs";
 /// The repair state of this node's ranges.
 pub(crate) struct RepairState {
-    watermarks: ArcSwap<RepairWatermarks>,
+    watermarks: Published<RepairWatermarks>,
     history: Mutex<ComparisonHistory>,
     /// The reason why the last repair of a range failed, by table and end token.
     failures: Mutex<BTreeMap<(TableId, Token), String>>,
@@ -43,9 +43,7 @@ impl RepairState {
         let stored = world.load_blob(BLOB)?;
         let watermarks = stored.and_then(|bytes| RepairWatermarks::decode(delay_secs, &bytes));
         Ok(Self {
-            watermarks: ArcSwap::from_pointee(
-                watermarks.unwrap_or(RepairWatermarks::new(delay_secs)),
-            ),
+            watermarks: Published::new(watermarks.unwrap_or(RepairWatermarks::new(delay_secs))),
             history: Mutex::default(),
             failures: Mutex::default(),
             is_persist_scheduled: AtomicBool::new(false),
@@ -61,7 +59,7 @@ impl RepairState {
     ) -> Result<(), StorageError> {
         let state = Self::load(world, delay)?;
         state.change(|watermarks| watermarks.retain(&is_kept));
-        let bytes = state.watermarks.load().encode();
+        let bytes = state.watermarks.shared().load().encode();
         Ok(world.persist_blob(BLOB, bytes.into()).await?)
     }
 
@@ -74,7 +72,7 @@ impl RepairState {
     }
 
     fn change(&self, change: impl Fn(&mut RepairWatermarks)) {
-        self.watermarks.rcu(|watermarks| {
+        self.watermarks.shared().rcu(|watermarks| {
             let mut watermarks = RepairWatermarks::clone(watermarks);
             change(&mut watermarks);
             watermarks
@@ -98,8 +96,9 @@ impl<W: World> LocalReplica<W> {
         let now = self.context.clock.now_in_seconds();
         let by_age = metadata.purge_by_age(table, now);
         by_age.unwrap_or_else(|| {
-            let watermarks = self.repair_state().watermarks.load();
-            watermarks.purge_before(table.id, range, now)
+            self.repair_state()
+                .watermarks
+                .with(|watermarks| watermarks.purge_before(table.id, range, now))
         })
     }
 
@@ -110,6 +109,7 @@ impl<W: World> LocalReplica<W> {
         let cutoff = self
             .repair_state()
             .watermarks
+            .shared()
             .load()
             .purge_before(table, range, now);
         if self.context.peek().level >= Level::PAXOS_PURGE && cutoff <= now.0 {
@@ -129,7 +129,11 @@ impl<W: World> LocalReplica<W> {
     /// which could otherwise resurrect deleted data. For a replicated table, see [`replicated_grace_secs`].
     pub(crate) fn grace_secs(&self, table: &TableSchema) -> u32 {
         let grace_secs = table.options.gc_grace_secs();
-        if self.context.peek().can_purge_by_age(table) {
+        if self
+            .context
+            .cluster
+            .with_metadata(|metadata| metadata.can_purge_by_age(table))
+        {
             return grace_secs;
         }
         let config = &self.context.config;
@@ -138,7 +142,11 @@ impl<W: World> LocalReplica<W> {
 
     /// Returns the newest watermark of a range.
     pub(crate) fn newest_watermark(&self, table: TableId, range: TokenRange) -> RepairWatermark {
-        self.repair_state().watermarks.load().newest(table, range)
+        self.repair_state()
+            .watermarks
+            .shared()
+            .load()
+            .newest(table, range)
     }
 
     /// Persists the watermarks, so that this node never accepts a late write whose tombstone it has purged.
@@ -147,7 +155,7 @@ impl<W: World> LocalReplica<W> {
         let repair_state = self.repair_state();
         repair_state
             .change(|watermarks| watermarks.retain(|table| metadata.table_by_id(table).is_some()));
-        let bytes = repair_state.watermarks.load().encode();
+        let bytes = repair_state.watermarks.shared().load().encode();
         Ok(self.context.world.persist_blob(BLOB, bytes.into()).await?)
     }
 
@@ -211,7 +219,7 @@ impl<W: World> LocalReplica<W> {
             .enter_within(&self.context.world, mutation.bytes().len(), PAGE_TIMEOUT)
             .await?;
         let (table, token) = (mutation.table, mutation.token());
-        let watermarks = self.repair_state().watermarks.load_full();
+        let watermarks = self.repair_state().watermarks.shared().load_full();
         if watermarks.is_read_before_watermark(
             table,
             token,
@@ -283,7 +291,7 @@ impl<W: World> LocalReplica<W> {
         if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
-        let watermarks = self.repair_state().watermarks.load();
+        let watermarks = self.repair_state().watermarks.shared().load();
         Ok(ReplicaState {
             watermark: WatermarkReport::of(watermarks.newest(table, range), now),
             watermark_boundary: watermarks.first_boundary(table, range),

@@ -78,6 +78,7 @@ impl Deref for MarkerValues {
 
 impl RowPlan {
     /// Returns whether the plan has conditions.
+    #[inline]
     pub fn is_conditional(&self) -> bool {
         match self {
             Self::Select(_) => false,

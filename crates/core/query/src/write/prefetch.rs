@@ -73,6 +73,7 @@ pub(super) fn row_read(
 
 impl ModifyPlan {
     /// Returns whether the statement must read existing rows before it writes.
+    #[inline]
     pub fn needs_rows(&self) -> bool {
         let mut assigned = self.statics.iter().chain(&self.regulars);
         self.template.is_none() && assigned.any(|assigned| assigned.change.needs_row())

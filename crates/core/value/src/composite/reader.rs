@@ -89,6 +89,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Checks that the iterator has stopped at the end of a well-formed value.
+    #[inline]
     pub(super) fn finish(&self) -> Result<(), InvalidValue> {
         let has_fields = matches!(self.cql_type, CqlType::Tuple(_) | CqlType::UserType(_));
         if self.rest.is_empty() && (has_fields || self.index == self.count) {

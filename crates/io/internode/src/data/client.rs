@@ -18,7 +18,8 @@ use bytes::BytesMut;
 use quorate_net::{Connection, SendProgress, connect, send};
 use quorate_types::sync::lock;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::sync::{Notify, oneshot};
@@ -61,7 +62,7 @@ impl Completion {
 
     /// Delivers the result. The callback may start another call, so the caller must hold no lock that
     /// starting a call takes.
-    fn complete(self, outcome: Result<Answered, CallError>) {
+    pub(crate) fn complete(self, outcome: Result<Answered, CallError>) {
         match self {
             // The caller may have given up already.
             Self::Channel(answer) => drop(answer.send(outcome)),
@@ -103,6 +104,8 @@ pub(crate) struct PeerConnection(Arc<Inner>);
 struct Inner {
     to: Destination,
     role: Role,
+    /// Whether the connection is open, and either established or required. Written under the lock of `queue`.
+    takes_calls: AtomicBool,
     queue: Mutex<Queue>,
     /// Notified when a call is queued.
     filled: Notify,
@@ -146,6 +149,7 @@ impl PeerConnection {
         let peer = Self(Arc::new(Inner {
             to: to.clone(),
             role,
+            takes_calls: AtomicBool::new(role == Role::Required),
             queue: Mutex::new(Queue {
                 calls: VecDeque::new(),
                 limit,
@@ -166,10 +170,22 @@ impl PeerConnection {
 
     /// Returns whether calls to `to` may use this connection. They do not wait for an optional one to be established.
     pub(super) fn takes_calls_to(&self, to: &Destination) -> bool {
-        let queue = lock(&self.0.queue);
-        !queue.is_closed
-            && (queue.is_established || self.0.role == Role::Required)
-            && self.0.to == *to
+        self.0.takes_calls.load(Ordering::Acquire) && self.0.to == *to
+    }
+
+    fn mark_established(&self) {
+        let mut queue = lock(&self.0.queue);
+        queue.is_established = true;
+        self.0
+            .takes_calls
+            .store(!queue.is_closed, Ordering::Release);
+    }
+
+    fn close_queue(&self) -> MutexGuard<'_, Queue> {
+        let mut queue = lock(&self.0.queue);
+        queue.is_closed = true;
+        self.0.takes_calls.store(false, Ordering::Release);
+        queue
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {
@@ -194,6 +210,19 @@ impl PeerConnection {
         request: PeerRequest,
         reply: Completion,
     ) {
+        if let Err((reply, refused)) = self.try_call(header, timeout, request, reply) {
+            reply.complete(Err(refused));
+        }
+    }
+
+    /// Like [`Self::call`], but leaves the completion of a refused call to the caller.
+    pub(crate) fn try_call(
+        &self,
+        header: MessageHeader,
+        timeout: Duration,
+        request: PeerRequest,
+        reply: Completion,
+    ) -> Result<(), (Completion, CallError)> {
         let bytes = frame::payload_bytes(&request);
         let call = Call {
             header,
@@ -210,8 +239,7 @@ impl PeerConnection {
         };
         if let Some(refused) = refused {
             queue.traffic.overload_count += u64::from(is_full);
-            drop(queue);
-            return call.reply.complete(Err(refused));
+            return Err((call.reply, refused));
         }
         queue.limit.add(bytes);
         queue.calls.push_back(call);
@@ -220,6 +248,7 @@ impl PeerConnection {
         if is_first {
             self.0.filled.notify_one();
         }
+        Ok(())
     }
 
     /// Encodes queued calls until the send buffer is full. Returns whether more calls may follow.
@@ -227,11 +256,11 @@ impl PeerConnection {
         let now = Instant::now();
         let mut late = Vec::new();
         let mut queue = lock(&self.0.queue);
-        let unsent_before = ready.len();
+        let (unsent_before, mut taken_bytes) = (ready.len(), 0);
         while ready.len() < UNSENT_BYTES_MAX
             && let Some(call) = queue.calls.pop_front()
         {
-            queue.limit.remove(frame::payload_bytes(&call.request));
+            taken_bytes += frame::payload_bytes(&call.request);
             if !call.is_wanted(now) {
                 late.push(call.reply);
                 continue;
@@ -240,6 +269,7 @@ impl PeerConnection {
             frame::put_request(id, call.header, call.deadline - now, &call.request, ready);
             queue.traffic.sent_count += 1;
         }
+        queue.limit.remove(taken_bytes);
         queue.traffic.sent_bytes += (ready.len() - unsent_before) as u64;
         if !queue.calls.is_empty() {
             self.0.filled.notify_one();
@@ -273,14 +303,13 @@ impl PeerConnection {
     /// Stops accepting calls, because another connection replaces this one. It closes once its
     /// outstanding calls complete.
     pub(crate) fn retire(&self) {
-        lock(&self.0.queue).is_closed = true;
+        drop(self.close_queue());
         self.0.filled.notify_one();
     }
 
     /// Stops accepting calls and fails the queued ones.
     fn close(&self, why: CallError) {
-        let mut queue = lock(&self.0.queue);
-        queue.is_closed = true;
+        let mut queue = self.close_queue();
         queue.limit.clear();
         let calls = std::mem::take(&mut queue.calls);
         drop(queue);
@@ -363,7 +392,7 @@ async fn run(
         }
     };
     outages.end(&address);
-    lock(&peer.0.queue).is_established = true;
+    peer.mark_established();
     match exchange(&peer, connection, is_compressed).await {
         Ok(Ended::ByPeer) => outages.suspect(&address, false),
         Ok(Ended::Retired) => {}

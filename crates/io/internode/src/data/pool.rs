@@ -123,18 +123,29 @@ impl Pool {
         if is_bulk {
             return self.look_up(host, to, thread, true).0;
         }
+        self.with_request_lane(host, to, thread, PeerConnection::clone)
+    }
+
+    /// Runs `act` on the connection for the requests of `thread`. It must not use the pool.
+    pub(crate) fn with_request_lane<R>(
+        &self,
+        host: HostId,
+        to: &Destination,
+        thread: usize,
+        act: impl FnOnce(&PeerConnection) -> R,
+    ) -> R {
         self.chosen.with(|chosen| {
             if let Some(known) = chosen
                 .get(&(host, thread))
                 .filter(|known| known.takes_calls_to(to))
             {
-                return known.clone();
+                return act(known);
             }
             let (connection, is_own) = self.look_up(host, to, thread, false);
             if is_own {
                 chosen.insert((host, thread), connection.clone());
             }
-            connection
+            act(&connection)
         })
     }
 

@@ -269,7 +269,7 @@ impl<W: World> Reader<W> {
             if replicas.is_natural(me)
                 && requirement.is_met_by(&[me])
                 && !context.silence.contains(me)
-                && !context.health.read_last().contains(&me)
+                && !context.health.is_read_last(me)
                 && !context.fence.covers(table)
             {
                 // This node will be the first choice, so the other estimates are not needed.

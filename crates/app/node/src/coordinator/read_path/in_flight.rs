@@ -2,10 +2,10 @@
 
 use super::{Freshness, ReadAnswer, ReadAttemptError, ReadRequest, Reader, StaleRead, receipt};
 use crate::context::in_progress::{AttemptError, InProgress};
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::sampling;
 use crate::{Condition, World};
-use bytes::Bytes;
+
 use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, try_join_all};
 use quorate_cluster::ReplicaSet;
@@ -44,10 +44,7 @@ struct Progress {
     machine: Read,
     /// Whether the replica is fenced, so that the read guarantees nothing.
     uses_fenced: bool,
-    /// The encoded command, once it has been sent to a peer.
-    encoded: Option<Bytes>,
-    /// The round of the state machine to which `encoded` belongs.
-    round: u8,
+
     /// The target of the speculative retry.
     speculated: Option<HostId>,
     /// The result, until the caller takes it.
@@ -63,8 +60,8 @@ impl Progress {
     }
 
     /// Returns the request that asks a peer for rows or a digest.
-    fn request(&mut self, digest_only: bool) -> PeerRequest {
-        let command = self.encoded();
+    fn request(&self, digest_only: bool) -> PeerRequest {
+        let command = self.machine.command().encode();
         if self.machine.requirement().is_some() {
             PeerRequest::ReadWithLag {
                 command,
@@ -77,14 +74,6 @@ impl Progress {
         } else {
             PeerRequest::Read(command)
         }
-    }
-
-    fn encoded(&mut self) -> Bytes {
-        let command = self.machine.command();
-        if self.round != self.machine.round() {
-            (self.round, self.encoded) = (self.machine.round(), None);
-        }
-        self.encoded.get_or_insert_with(|| command.encode()).clone()
     }
 }
 
@@ -108,8 +97,7 @@ impl<W: World> InFlightRead<W> {
             progress: Mutex::new(Progress {
                 machine,
                 uses_fenced,
-                encoded: None,
-                round: 0,
+
                 speculated: None,
                 answer: None,
                 waker: None,
@@ -133,7 +121,7 @@ impl<W: World> InFlightRead<W> {
         mut local: Pin<&mut Option<impl Future<Output = Input>>>,
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
-        let slow = timeout.map(|timeout| self.reader.context.world.sleep(timeout));
+        let slow = timeout.map(|timeout| self.reader.context.world.request_timer(timeout));
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         let mut is_first_wait = true;
         poll_fn(|context| {
@@ -442,7 +430,8 @@ impl<W: World> InFlightRead<W> {
             .of(thread)
             .tracker
             .sent(asked, host);
-        let on_reply = move |answered: Result<PeerReply, PeerFailure>, trailer: ReplyTrailer| {
+        let on_reply = move |call: FinishedCall| {
+            let (answered, trailer) = call.check(&reader.context);
             let (now, running) = (reader.context.now(), running.upgrade());
             let (took, latencies) = (now.since(asked), &reader.context.latencies);
             match &answered {

@@ -5,7 +5,7 @@ mod forwarded;
 use super::{PlannedWrite, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
 use crate::metrics::SampleTicket;
@@ -333,7 +333,10 @@ impl<W: World> InFlightWrite<W> {
 
     fn mutate(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
-        let on_reply = move |answered, trailer| running.on_peer_reply(host, answered, trailer);
+        let on_reply = move |call: FinishedCall| {
+            let (answered, trailer) = call.check(&running.writer.context);
+            running.on_peer_reply(host, answered, trailer);
+        };
         let request = self.mode().request(self.hint.mutation.clone());
         self.writer
             .context

@@ -14,7 +14,7 @@ use quorate_data::memory::MemoryTable;
 use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
-use quorate_request::{Outcome, Reservation, Response, Share};
+use quorate_request::{FREE_BYTES, Outcome, Reservation, Response, Share};
 use quorate_types::{Deadline, RequestError};
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -183,8 +183,12 @@ impl<W: World> Executor<W> {
         } else {
             self.reader.read(read, command).await?
         };
-        let mut held = nothing();
-        held.resize(reply.bytes())?;
+        let (mut held, bytes) = (Reservation::default(), reply.bytes());
+        // A single reply is consumed at once, and its rows are counted then.
+        if !is_single || bytes > FREE_BYTES {
+            held = nothing();
+            held.resize(bytes)?;
+        }
         Ok((reply, receipt, held))
     }
 

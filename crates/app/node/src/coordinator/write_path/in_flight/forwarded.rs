@@ -3,7 +3,7 @@
 use super::{InFlightWrite, WriteKind};
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::write_path::PlannedWrite;
 use bytes::Bytes;
 use quorate_coordinator::forward::{ForwarderRank, MissingCopy, Route, RouteProgress};
@@ -85,7 +85,10 @@ impl<W: World> ForwardedWrite<W> {
     fn call(self: &Arc<Self>, host: HostId, step: ForwardStep, mutation: Bytes) {
         let (forwarded, write) = (Arc::clone(self), &self.write);
         let request = Forward::request(self.ticket, step, mutation);
-        let on_reply = move |reply, trailer| forwarded.on_reply(host, reply, trailer);
+        let on_reply = move |call: FinishedCall| {
+            let (reply, trailer) = call.check(&forwarded.write.writer.context);
+            forwarded.on_reply(host, reply, trailer);
+        };
         write
             .writer
             .context
