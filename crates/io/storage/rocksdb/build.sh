@@ -9,7 +9,7 @@
 #
 # Why: the sys crate compiles about 350 C++ files one by one, and parsing the
 # same headers again dominates: 25 to 35 minutes on two cores, once per profile.
-# Here the same unmodified files are compiled as 14 chunks ("unity build": a chunk
+# Here the same unmodified files are compiled as 9 chunks ("unity build": a chunk
 # is a file of `#include`s), which takes less than a quarter of that, and the archive is
 # shared by every profile and every checkout of this machine. The sys crate
 # officially links a ready library when it finds these variables:
@@ -35,7 +35,18 @@
 # QUORATE_ROCKSDB_MANIFEST (a Cargo.toml to take the crate versions from; ours).
 set -euo pipefail
 
-readonly chunk_count=14
+readonly hot_chunks=4 cold_chunks=5 chunk_count=9
+# Files that do no work for each key or block, or that the server's options never select. They are compiled with -O1.
+readonly cold=(
+    cache/{cache_entry,cache_reservation,charged,compressed,lru,secondary,tiered}
+    db/{attribute,blob/,coalescing,convenience,coro,db_filesnapshot,db_info,error,event,experimental,external}
+    db/{flush_job,forward,import,internal_stats,log,manifest,multi_scan,periodic,version_builder,version_edit_,wal}
+    db/compaction/compaction_{picker,service}
+    db/db_impl/{compacted,db_impl_{compaction,debug,experimental,files,open,readonly,secondary}}
+    env/ file/{delete,file_util,filename,sst_file_manager} logging/ memtable/{hash,vector,wbwi} monitoring/ options/
+    table/{block_based/block_based_table_factory,cuckoo/,external,meta,plain/,sst_file_reader,table_}
+    test_util/ trace_replay/ util/{async,auto_tune,io_dispatcher,rate_limiter,string_util,threadpool,udt} utilities/
+)
 # Parts of RocksDB that the server cannot reach. If it comes to use one, it fails to link.
 readonly unused=(
     db/repair db/db_impl/db_impl_follower env/fs_on_demand table/adaptive/ table/sst_file_dumper
@@ -189,18 +200,18 @@ read_recipe() {
 # --- 3. The build -------------------------------------------------------------------
 
 # Writes the chunks: neighbours of the list together, since they share headers.
-write_chunks() {
-    local index file per_chunk=$(((${#sources[@]} + chunk_count - 1) / chunk_count))
-    rm -f "$partial"/chunk-*.cc
-    for index in "${!sources[@]}"; do
-        file=$(printf '%s/chunk-%02d.cc' "$partial" $((index / per_chunk)))
-        printf '#include "%s"\n' "$sys/${sources[index]}" >>"$file"
+write_chunks() { # number of the first, count, kind, files...
+    local index file files=("${@:4}")
+    for index in "${!files[@]}"; do
+        file=$partial/chunk-$(($1 + index * $2 / ${#files[@]}))-$3.cc
+        printf '#include "%s"\n' "$sys/${files[index]}" >>"$file"
     done
 }
 
 # Compiles chunk $1 unless an interrupted build has left its object.
 compile_chunk() {
     local chunk=$1 object=${1%.cc}.o started=$SECONDS
+    [[ $chunk != *-cold.cc ]] || set -- "$@" -O1
     if [[ ! -f $object ]]; then
         "$CHUNK_CXX" "${@:2}" -c "$chunk" -o "$object.tmp" || {
             printf 'rocksdb: %s does not compile\n' "$chunk" >&2
@@ -208,7 +219,7 @@ compile_chunk() {
         }
         mv "$object.tmp" "$object"
     fi
-    printf 'rocksdb: %s (%d s)\n' "$(basename "$chunk" .cc) of $CHUNK_COUNT" $((SECONDS - started)) >&2
+    printf 'rocksdb: %s (%d s)\n' "$(basename "${chunk%-*}") of $CHUNK_COUNT" $((SECONDS - started)) >&2
 }
 
 job_count() {
@@ -230,8 +241,13 @@ build() {
     jobs=${QUORATE_ROCKSDB_JOBS:-$(job_count)}
 
     mkdir -p "$partial/lib"
-    write_chunks
-    say "compiling ${#sources[@]} files in $chunk_count chunks, $jobs at a time (expect $((9 / jobs + 1)) to $((18 / jobs + 1)) minutes) into $result"
+    rm -f "$partial"/chunk-*.cc
+    local files is_cold=("${cold[@]/#/--regexp=^rocksdb/}")
+    mapfile -t files < <(printf '%s\n' "${sources[@]}" | grep -v "${is_cold[@]}")
+    write_chunks 1 $hot_chunks hot "${files[@]}"
+    mapfile -t files < <(printf '%s\n' "${sources[@]}" | grep "${is_cold[@]}")
+    write_chunks $((hot_chunks + 1)) $cold_chunks cold "${files[@]}"
+    say "compiling ${#sources[@]} files in $chunk_count chunks, $jobs at a time (expect $((4 / jobs + 2)) to $((12 / jobs + 3)) minutes) into $result"
     export CHUNK_CXX=$cxx CHUNK_COUNT=$chunk_count
     export -f compile_chunk
     printf '%s\n' "$partial"/chunk-*.cc |
@@ -269,6 +285,7 @@ read_recipe
 recipe="crates $(basename "$sys") $(basename "$lz4") $(basename "$zstd")
 compiler $("$cxx" --version | head -n 1), $("$cxx" -dumpmachine)
 chunks $chunk_count
+cold ${cold[*]}
 without ${unused[*]}
 flags ${flags[*]}"
 version=$(basename "$sys")
