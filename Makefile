@@ -88,9 +88,9 @@ bench: rocksdb ## all benchmarks of benches/
 	@$(RELEASE_STEP) cargo build --release -p quorate
 	@$(IN_ENV) cargo bench -p quorate-benches --no-fail-fast
 
-budget: rocksdb ## what a request costs in instructions, allocations and context switches; fails if that is too much
+budget: ## what a request costs in instructions, allocations and context switches; fails if that is too much; PGO=1 measures the image's binary
 	@scripts/setup.sh budget
-	@$(RELEASE_STEP) scripts/static.sh
+	@PGO=$(or $(PGO),0) $(IN_ENV) scripts/pgo.sh scripts/static.sh
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 

@@ -11,13 +11,13 @@ use std::path::Path;
 
 const ROWS: u64 = 10_000;
 
-/// Each request's name, kind, number in a round, and allowed instructions. Reads come first, so that they find all
-/// rows in one SST file.
-const BUDGETS: [(&str, Kind, usize, f64); 4] = [
-    ("point read", Kind::Read, COUNTED, 49_000.0),
-    ("slice", Kind::Slice, COUNTED / 10, 345_000.0),
-    ("insert", Kind::Insert, COUNTED, 32_000.0),
-    ("batch", Kind::Batch, COUNTED / 20, 645_000.0),
+/// Each request's name, kind, number in a round, and allowed instructions without and with PGO. Reads come first, so that
+/// they find all rows in one SST file.
+const BUDGETS: [(&str, Kind, usize, [f64; 2]); 4] = [
+    ("point read", Kind::Read, COUNTED, [49_000.0, 39_000.0]),
+    ("slice", Kind::Slice, COUNTED / 10, [345_000.0, 284_000.0]),
+    ("insert", Kind::Insert, COUNTED, [32_000.0, 26_000.0]),
+    ("batch", Kind::Batch, COUNTED / 20, [645_000.0, 560_000.0]),
 ];
 
 pub(crate) fn measure(
@@ -42,7 +42,9 @@ pub(crate) fn measure(
             "atomic operations",
         ],
     );
-    for (name, kind, count, budget) in BUDGETS {
+    let has_pgo = std::env::var("PGO").is_ok_and(|value| value == "1");
+    for (name, kind, count, [plain, optimized]) in BUDGETS {
+        let budget = if has_pgo { optimized } else { plain };
         let cost = meter.least(name, ROUNDS, count, |count| application.drive(kind, count))?;
         table.row([
             name.to_owned(),

@@ -57,6 +57,7 @@ pub(crate) fn measure(suite: &Suite, run: &Run, runtime: &Runtime) -> anyhow::Re
             failed.push(workload.name);
             Vec::new()
         });
+        eprintln!("    {}: {results:.1?}", workload.name);
         let mut cassandra_cpu: Option<f64> = None;
         for (target, ([cpu, rate, p99, rows], cold)) in targets.iter().zip(results) {
             table.row([

@@ -101,9 +101,9 @@ pub(crate) fn replicated(rows: u64) -> Suite {
         }],
         workloads: vec![
             Workload::new("read", "read", 128),
-            Workload::new("read, 1,500 a second", "read", 128).at_rate(1_500),
+            Workload::new("1,500 reads a second", "read", 128).at_rate(1_500),
             Workload::new("write", "write", 128),
-            Workload::new("write, 1,500 a second", "write", 128).at_rate(1_500),
+            Workload::new("1,500 writes a second", "write", 128).at_rate(1_500),
             Workload::new("INSERT IF NOT EXISTS", "lwt", 128),
         ],
     }
