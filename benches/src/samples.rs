@@ -37,6 +37,7 @@ pub fn table() -> anyhow::Result<Arc<TableSchema>> {
         cql_type: scalar.into(),
         is_static: false,
         mask: None,
+        constraints: Vec::new(),
     };
     let definition = TableDefinition {
         id: table_id(),

@@ -12,7 +12,7 @@ CREATE TABLE wrong (a int PRIMARY KEY, b int STATIC);
 --! Static columns are only useful (and thus allowed) if the table has at least one clustering column
 CREATE TABLE wrong (a int PRIMARY KEY, b varchar(20));
 --! a syntax error
-CREATE TABLE wrong (a int PRIMARY KEY, b int NOT NULL);
+CREATE TABLE wrong (a int PRIMARY KEY, b int UNIQUE);
 --! a syntax error
 INSERT INTO options (application, name, value) VALUES ('a', 'x', 1), ('a', 'y', 2);
 --! a syntax error

@@ -169,7 +169,7 @@ pub(crate) fn sql_hint(before: &[&str], rest: &[&str]) -> Option<&'static str> {
         ("CREATE" | "ALTER", "NOT" | "UNIQUE" | "DEFAULT" | "REFERENCES" | "CHECK")
             if had("( ADD") =>
         {
-            "Columns have no constraints or defaults, apart from the primary key."
+            "Columns have no defaults. Their only constraints are NOT NULL and CHECK, which come before PRIMARY KEY."
         }
         ("ALTER", _) if had("COLUMN") => "Omit the word COLUMN.",
         ("CREATE" | "ALTER", "IDENTIFIED") => "See HELP CREATE ROLE.",

@@ -178,7 +178,7 @@ fn dropped_columns(table: &TableSchema, is_wanted: bool) -> BTreeMap<&str, &Drop
         .collect()
 }
 
-/// A column with its mask.
+/// A column with its mask and constraints.
 fn declared(column: &Column) -> String {
     let mut text = declaration(&column.name, &column.cql_type, column.kind);
     if let Some(mask) = &column.mask {
@@ -190,6 +190,10 @@ fn declared(column: &Column) -> String {
         let arguments = arguments.collect::<Vec<_>>().join(", ");
         write!(text, " MASKED WITH system.{}({arguments})", mask.function)
             .expect("a String takes every write");
+    }
+    for (index, constraint) in column.constraints.iter().enumerate() {
+        text += if index == 0 { " CHECK " } else { " AND " };
+        text += &constraint.cql(&quoted_name(&column.name));
     }
     text
 }

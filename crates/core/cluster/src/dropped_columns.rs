@@ -60,6 +60,7 @@ mod tests {
                 cql_type: Scalar::Int.into(),
                 is_static: false,
                 mask: None,
+                constraints: Vec::new(),
             }],
             if_not_exists: false,
         };

@@ -16,6 +16,7 @@ mod backup;
 mod backup_source;
 mod catalog;
 mod codec;
+mod constraint;
 mod describe;
 mod dropped_columns;
 mod error;
@@ -56,6 +57,7 @@ pub use backup::{
 pub use backup_source::{BackupSource, LostRange};
 pub use catalog::RestoreOptions;
 pub use codec::CorruptMetadata;
+pub use constraint::{Comparison, Constraint, Subject};
 pub use describe::{
     create_index_cql, create_keyspace_cql, create_table_cql, create_type_cql, create_view_cql,
     quoted_text, view_where_cql,

@@ -9,7 +9,9 @@
 //!   regulars by name.
 //! * **S2** A [`ColumnId`] is never given to two columns of one table, dropped ones included.
 
-use crate::{DroppedColumns, IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View};
+use crate::{
+    Constraint, DroppedColumns, IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View,
+};
 use bytes::Bytes;
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
@@ -154,6 +156,8 @@ pub struct Column {
     pub kind: ColumnKind,
     /// The mask applied for roles without the UNMASK permission.
     pub mask: Option<Mask>,
+    /// The conditions that written values must meet.
+    pub constraints: Vec<Constraint>,
 }
 
 /// A native function that masks a column's values: `mask_inner(1, null)`.
@@ -249,6 +253,7 @@ pub struct TableSchema {
     is_counter: bool,
     positions_by_name: Vec<usize>,
     positions_by_id: Vec<usize>,
+    constrained_positions: Vec<usize>,
 }
 
 /// Everything of a table but its columns, which [`TableSchema::new`] puts in order.
@@ -282,6 +287,11 @@ impl TableSchema {
                 .any(|column| column.cql_type == Scalar::Counter);
         let positions_by_name = positions_sorted_by(&columns, |column| column.name.as_str());
         let positions_by_id = positions_sorted_by(&columns, |column| column.id.0);
+        let constrained = columns
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| !column.constraints.is_empty());
+        let constrained_positions = constrained.map(|(position, _)| position).collect();
         Self {
             id: head.id,
             keyspace: head.keyspace,
@@ -301,6 +311,7 @@ impl TableSchema {
             is_counter,
             positions_by_name,
             positions_by_id,
+            constrained_positions,
         }
     }
 
@@ -350,6 +361,18 @@ impl TableSchema {
     pub fn regulars(&self) -> &[Column] {
         let start = self.partition_key_count + self.clustering_count + self.static_count;
         self.columns.get(start..).unwrap_or_default()
+    }
+
+    /// Returns whether any column has a constraint.
+    pub const fn has_constraints(&self) -> bool {
+        !self.constrained_positions.is_empty()
+    }
+
+    /// Returns the columns that have constraints, in `SELECT *` order.
+    pub fn constrained_columns(&self) -> impl Iterator<Item = &Column> {
+        self.constrained_positions
+            .iter()
+            .filter_map(|position| self.columns.get(*position))
     }
 
     /// The column with this name.

@@ -23,6 +23,7 @@ pub fn batches_table() -> Arc<TableSchema> {
         cql_type: Scalar::Blob.into(),
         is_static: false,
         mask: None,
+        constraints: Vec::new(),
     };
     let definition = TableDefinition {
         id: batches_table_id(),

@@ -154,6 +154,7 @@ pub(crate) fn columns(text: &str) -> Vec<ColumnDefinition> {
                 cql_type: CqlType::from_name(words[1]).unwrap(),
                 is_static: words.get(2) == Some(&"static"),
                 mask: None,
+                constraints: Vec::new(),
             }
         })
         .collect()

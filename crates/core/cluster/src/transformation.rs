@@ -2,8 +2,9 @@
 //! `apply` validates them.
 
 use crate::{
-    BackupChange, ClusterValue, IndexDefinition, Level, Mask, MovementStep, Node, NodePosition,
-    Property, Refused, Resource, Routine, RoutineKind, RoutineName, SaltedHash, ViewChange,
+    BackupChange, ClusterValue, Constraint, IndexDefinition, Level, Mask, MovementStep, Node,
+    NodePosition, Property, Refused, Resource, Routine, RoutineKind, RoutineName, SaltedHash,
+    ViewChange,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, Permission, TableId};
 use quorate_value::CqlType;
@@ -402,6 +403,8 @@ pub struct ColumnDefinition {
     pub is_static: bool,
     /// MASKED WITH.
     pub mask: Option<Mask>,
+    /// CHECK and NOT NULL.
+    pub constraints: Vec<Constraint>,
 }
 
 /// The operation of an ALTER TABLE.
@@ -438,6 +441,15 @@ pub enum TableChange {
         name: String,
         /// The new mask, or `None` to remove the mask.
         mask: Option<Mask>,
+        /// Whether a missing column is skipped.
+        if_exists: bool,
+    },
+    /// ALTER … CHECK, or ALTER … DROP CHECK.
+    ConstrainColumn {
+        /// Its name.
+        name: String,
+        /// The constraints that replace its present ones.
+        constraints: Vec<Constraint>,
         /// Whether a missing column is skipped.
         if_exists: bool,
     },

@@ -15,6 +15,7 @@
 //! * **PA3** A failure is a position and a reason; its message is formatted once, at the end.
 
 mod access;
+mod check;
 mod describe;
 mod diagnostics;
 mod expected;

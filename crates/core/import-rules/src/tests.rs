@@ -35,6 +35,7 @@ pub(crate) fn table(types: &[&str]) -> Layout {
         .unwrap(),
         kind,
         mask: None,
+        constraints: Vec::new(),
     };
     let columns =
         types

@@ -49,6 +49,7 @@ mod explanation;
 mod expr;
 mod function;
 mod names;
+mod pattern;
 mod plan;
 mod prepared_calls;
 mod read;

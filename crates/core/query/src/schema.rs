@@ -1,6 +1,7 @@
 //! Plans statements that change or describe the schema and the roles. None of them reads table data.
 
 mod change;
+mod constraint;
 mod describe;
 mod index;
 mod listing;

@@ -10,6 +10,7 @@ mod batch_size;
 mod change;
 mod condition;
 mod conditional;
+mod constraints;
 mod delete;
 mod explain;
 mod insert;
@@ -41,6 +42,7 @@ use crate::spec::ColumnSpec;
 use crate::term::{Bound, Context, TimestampLimits, bind_markers};
 use change::{Change, ListOrder};
 use condition::If;
+use constraints::Nulls;
 use json::JsonSource;
 use quorate_cluster::{Level, TableSchema};
 use quorate_data::{ColumnId, Expiring, Mutation};
@@ -244,7 +246,18 @@ impl ModifyPlan {
             expiring: self.expiring(defaults.now, ttl)?,
             ..defaults
         };
-        Ok((self.mutations(stamp, scope, found)?, warning))
+        let mutations = self.mutations(stamp, scope, found)?;
+        if self.table.has_constraints() {
+            let nulls = if self.kind == StatementKind::Delete {
+                Nulls::Deleted
+            } else {
+                Nulls::Assigned
+            };
+            for mutation in &mutations {
+                constraints::check(&self.table, mutation, nulls, scope.budget)?;
+            }
+        }
+        Ok((mutations, warning))
     }
 
     fn appends_to_list(&self) -> bool {

@@ -75,6 +75,7 @@ fn schema_of(keyspace: &str, definition: &SystemTable) -> TableSchema {
         cql_type: CqlType::from_name(text).expect("a type of a definition that a test reads"),
         is_static: false,
         mask: None,
+        constraints: Vec::new(),
     });
     let table = TableDefinition {
         id: id_of(keyspace, definition.name),

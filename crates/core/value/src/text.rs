@@ -21,7 +21,7 @@ use crate::{CqlType, Duration, InvalidValue, Scalar, Value};
 use bytes::Bytes;
 use composite::parse_composite;
 use float::Shortest;
-pub use json::{column_name, parse_json, parse_json_metered, parse_json_object};
+pub use json::{column_name, is_json, parse_json, parse_json_metered, parse_json_object};
 pub use json_writer::JsonWriter;
 use std::fmt::Write as _;
 use std::net::IpAddr;

@@ -48,7 +48,7 @@ fn common_mistakes_get_a_hint() {
         ("SELECT * FROM t WHERE a IN (SELECT b FROM u)", "subqueries"),
         ("CREATE DATABASE shop", "KEYSPACE"),
         ("CREATE TABLE t (a varchar(20))", "no length"),
-        ("CREATE TABLE t (a int NOT NULL)", "constraints"),
+        ("CREATE TABLE t (a int UNIQUE)", "constraints"),
         ("ALTER TABLE t ADD COLUMN a int", "Omit"),
         ("INSERT INTO t VALUES (1)", "List the columns"),
         ("INSERT INTO t (a) VALUES (1), (2)", "one row"),

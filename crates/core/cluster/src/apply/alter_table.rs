@@ -7,8 +7,8 @@ use super::invalid;
 use super::keyspaces::{check_modifiable, missing_table};
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, DroppedColumn, Level, Metadata, Movement,
-    Property, Refused, TableChange, TableConsistency, TableSchema,
+    Change, Column, ColumnDefinition, ColumnKind, Constraint, DroppedColumn, Level, Metadata,
+    Movement, Property, Refused, TableChange, TableConsistency, TableSchema,
 };
 use quorate_data::ColumnId;
 use quorate_value::{CqlType, Scalar};
@@ -65,6 +65,11 @@ impl Metadata {
                 self.check_rate_limit(properties)?;
                 editor.set_options(properties)?;
             }
+            TableChange::ConstrainColumn {
+                name,
+                constraints,
+                if_exists,
+            } => editor.constrain(name, constraints, *if_exists)?,
             TableChange::MaskColumn {
                 name,
                 mask,
@@ -80,6 +85,7 @@ impl Metadata {
             },
         }
         let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
+        self.check_constraints(&altered)?;
         let pending = match change {
             TableChange::SetOptions(properties)
                 if properties.contains_key(TableConsistency::NAME) =>
@@ -159,6 +165,7 @@ impl TableEditor<'_> {
                 cql_type: column.cql_type.clone(),
                 kind: kind_of(column),
                 mask: column.mask.clone(),
+                constraints: column.constraints.clone(),
             };
             self.columns.insert(column.name.clone(), added);
         }
@@ -254,6 +261,20 @@ impl TableEditor<'_> {
                 column.name.clone_from(to);
                 self.columns.insert(to.clone(), column);
             }
+        }
+        Ok(())
+    }
+
+    fn constrain(
+        &mut self,
+        name: &str,
+        constraints: &[Constraint],
+        if_exists: bool,
+    ) -> Result<(), Refused> {
+        match self.columns.get_mut(name) {
+            Some(column) => column.constraints = constraints.to_vec(),
+            None if if_exists => {}
+            None => return invalid(format!("Column '{name}' doesn't exist")),
         }
         Ok(())
     }

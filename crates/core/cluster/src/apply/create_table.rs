@@ -50,6 +50,7 @@ impl Metadata {
             ..definition.clone()
         };
         let table = self.new_table(&definition)?;
+        self.check_constraints(&table)?;
         self.check_id_is_free(table.id)?;
         let change = Change::TableCreated {
             keyspace: table.keyspace.clone(),
@@ -331,6 +332,7 @@ fn without_id(column: &ColumnDefinition, kind: ColumnKind) -> Column {
         cql_type: column.cql_type.clone(),
         kind,
         mask: column.mask.clone(),
+        constraints: column.constraints.clone(),
     }
 }
 

@@ -42,6 +42,7 @@ impl Metadata {
             for table in saved.tables.values() {
                 let table = self.restored_table(table, plan, attempt);
                 self.check_id_is_free(table.id)?;
+                self.check_constraints(&table)?;
                 check_names_are_free(&keyspace, &table)?;
                 keyspace.tables.insert(table.name.clone(), Arc::new(table));
             }

@@ -266,6 +266,7 @@ fn check_grace(table: &TableSchema, what: &str) -> Result<(), Refused> {
 fn as_kind(column: &Column, kind: ColumnKind) -> Column {
     Column {
         kind,
+        constraints: Vec::new(),
         ..column.clone()
     }
 }
@@ -401,6 +402,7 @@ fn table_definition(
         cql_type: column.cql_type.clone(),
         is_static: false,
         mask: None,
+        constraints: Vec::new(),
     });
     let mut clustering_order = definition.clustering_order.clone();
     if clustering_order.is_empty() {

@@ -92,6 +92,7 @@ fn column(reader: &mut Reader<'_>) -> Decoded<Column> {
         cql_type: Coded::read(reader)?,
         kind: Coded::read(reader)?,
         mask: None,
+        constraints: Vec::new(),
     })
 }
 
@@ -196,5 +197,6 @@ fn column_definition(reader: &mut Reader<'_>) -> Decoded<ColumnDefinition> {
         cql_type: Coded::read(reader)?,
         is_static: Coded::read(reader)?,
         mask: None,
+        constraints: Vec::new(),
     })
 }

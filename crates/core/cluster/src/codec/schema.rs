@@ -1,11 +1,13 @@
 //! The encoding of keyspaces and tables.
 
-use super::wire::{Coded, Reader, coded_struct, read_keyed, write_all};
+use super::consistency::{read_extended, write_extended};
+use super::wire::{Coded, Reader, coded_enum, coded_struct, read_keyed, write_all};
 use super::{CorruptMetadata, corrupt};
 use crate::schema::TableHead;
 use crate::{
-    Column, ColumnKind, DroppedColumn, DroppedColumns, Keyspace, Mask, RateLimit, ReadRepair,
-    ReplicationStrategy, SpeculativeRetry, TableOptions, TableSchema,
+    Column, ColumnKind, Comparison, Constraint, DroppedColumn, DroppedColumns, Keyspace, Mask,
+    RateLimit, ReadRepair, ReplicationStrategy, SpeculativeRetry, Subject, TableOptions,
+    TableSchema,
 };
 use quorate_value::UserType;
 use std::collections::BTreeSet;
@@ -178,12 +180,54 @@ pub(super) fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), 
     Ok(())
 }
 
-coded_struct!(Column {
-    id,
-    name,
-    cql_type,
-    kind,
-    mask,
+impl Coded for Column {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.id.write(out);
+        self.name.write(out);
+        self.cql_type.write(out);
+        self.kind.write(out);
+        write_extended(self.mask.is_some(), &self.constraints, out);
+        if let Some(mask) = &self.mask {
+            mask.write(out);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        let (id, name) = (Coded::read(reader)?, Coded::read(reader)?);
+        let (cql_type, kind) = (Coded::read(reader)?, Coded::read(reader)?);
+        let (has_mask, constraints) = read_extended(reader)?;
+        let mask = has_mask.then(|| Mask::read(reader)).transpose()?;
+        Ok(Self {
+            id,
+            name,
+            cql_type,
+            kind,
+            mask,
+            constraints,
+        })
+    }
+}
+
+coded_enum!(Constraint, "constraint" {
+    1 => NotNull {},
+    2 => Json {},
+    3 => Compare { subject, comparison, bound, is_quoted },
+});
+
+coded_enum!(Subject, "constraint subject" {
+    1 => Value {},
+    2 => Length {},
+    3 => OctetLength {},
+    4 => Regexp {},
+});
+
+coded_enum!(Comparison, "comparison" {
+    1 => Equal {},
+    2 => NotEqual {},
+    3 => Less {},
+    4 => LessOrEqual {},
+    5 => Greater {},
+    6 => GreaterOrEqual {},
 });
 
 coded_struct!(Mask {

@@ -252,6 +252,7 @@ fn columns() -> impl Strategy<Value = ColumnDefinition> {
             cql_type,
             is_static,
             mask,
+            constraints: Vec::new(),
         },
     )
 }

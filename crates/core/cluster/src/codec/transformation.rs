@@ -103,7 +103,7 @@ coded_struct!(TableDefinition {
 coded_struct!(ColumnDefinition {
     name,
     cql_type,
-    is_static,
+    is_static + constraints,
     mask,
 });
 
@@ -137,6 +137,16 @@ impl Coded for TableChange {
                 4u8.write(out);
                 properties.write(out);
             }
+            Self::ConstrainColumn {
+                name,
+                constraints,
+                if_exists,
+            } => {
+                6u8.write(out);
+                name.write(out);
+                constraints.write(out);
+                if_exists.write(out);
+            }
             Self::MaskColumn {
                 name,
                 mask,
@@ -169,6 +179,11 @@ impl Coded for TableChange {
             5 => Ok(Self::MaskColumn {
                 name: Coded::read(reader)?,
                 mask: Coded::read(reader)?,
+                if_exists: Coded::read(reader)?,
+            }),
+            6 => Ok(Self::ConstrainColumn {
+                name: Coded::read(reader)?,
+                constraints: Coded::read(reader)?,
                 if_exists: Coded::read(reader)?,
             }),
             code => corrupt(format!("unknown table change {code}")),

@@ -105,6 +105,7 @@ pub(super) fn cluster(nodes: u32, has_two: bool, factors: (u32, u32)) -> Metadat
             cql_type: table.partition_key()[0].cql_type.clone(),
             is_static: false,
             mask: None,
+            constraints: Vec::new(),
         }],
         partition_key: vec!["a".to_owned()],
         clustering: Vec::new(),

@@ -1,7 +1,9 @@
 //! Syntax nodes for DDL: keyspaces, tables, types, indexes, views, functions, aggregates and
 //! triggers.
 
-use super::{Direction, Expression, Literal, QualifiedName, Relation, Selection, TypeName};
+use super::{
+    Direction, Expression, Literal, Operator, QualifiedName, Relation, Selection, TypeName,
+};
 use uuid::Uuid;
 
 /// `name = value AND …`, in the order written; no name twice.
@@ -87,6 +89,19 @@ pub struct ColumnDefinition {
     pub is_static: bool,
     /// `MASKED WITH …`.
     pub mask: Option<ColumnMask>,
+    /// The conditions after `CHECK`, and `NOT NULL`.
+    pub checks: Vec<Check>,
+}
+
+/// One condition of a `CHECK` clause.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Check {
+    /// `NOT NULL`
+    NotNull,
+    /// `column operator literal`
+    Value(String, Operator, Literal),
+    /// `function`, `function()` or `function() operator literal`
+    Function(String, Option<(Operator, Literal)>),
 }
 
 /// `MASKED WITH DEFAULT` or `MASKED WITH f(t, …)`.
@@ -154,6 +169,15 @@ pub enum AlterTableOperation {
         column: String,
         /// The new mask, or none.
         mask: Option<ColumnMask>,
+    },
+    /// `ALTER [IF EXISTS] column CHECK …` or `… DROP CHECK`
+    AlterChecks {
+        /// IF EXISTS, of the column.
+        if_exists: bool,
+        /// The column.
+        column: String,
+        /// The new conditions, or none.
+        checks: Vec<Check>,
     },
     /// `ADD [IF NOT EXISTS] column type [STATIC]` or a list in parentheses
     Add {

@@ -2,7 +2,7 @@
 
 use super::{Expected, Parsed, Parser};
 use crate::ast::{
-    AlterKeyspace, AlterTable, AlterTableOperation, ColumnDefinition, ColumnMask, CopyTable,
+    AlterKeyspace, AlterTable, AlterTableOperation, Check, ColumnDefinition, ColumnMask, CopyTable,
     CreateKeyspace, CreateTable, Direction, DropKeyspace, Literal, PrimaryKey, Properties,
     PropertyValue, SchemaStatement, TableOptions,
 };
@@ -121,16 +121,20 @@ impl Parser<'_> {
         let name = self.identifier()?;
         let type_name = self.type_name()?;
         let is_static = self.accept("STATIC");
+        let is_required = self.accept_all(&["NOT", "NULL"]);
         let mask = if self.at("MASKED") {
             Some(self.column_mask()?)
         } else {
             None
         };
+        let mut checks = self.checks()?;
+        checks.extend(is_required.then_some(Check::NotNull));
         Ok(ColumnDefinition {
             name,
             type_name,
             is_static,
             mask,
+            checks,
         })
     }
 
@@ -330,6 +334,14 @@ impl Parser<'_> {
         if !if_exists && self.accept("TYPE") {
             let type_name = self.type_name()?;
             return Ok(AlterTableOperation::AlterType { column, type_name });
+        }
+        let checks = self.checks()?;
+        if !checks.is_empty() || self.accept_all(&["DROP", "CHECK"]) {
+            return Ok(AlterTableOperation::AlterChecks {
+                if_exists,
+                column,
+                checks,
+            });
         }
         let mask = if self.accept_all(&["DROP", "MASKED"]) {
             None

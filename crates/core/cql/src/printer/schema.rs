@@ -5,10 +5,10 @@ use super::select::where_clause;
 use super::{Name, enclosed, entries, names, optional, separated};
 use crate::ast::{
     AlterKeyspace, AlterMaterializedView, AlterTable, AlterTableOperation, AlterType,
-    AlterTypeOperation, ColumnDefinition, ColumnMask, CopyTable, CreateAggregate, CreateFunction,
-    CreateIndex, CreateKeyspace, CreateMaterializedView, CreateTable, CreateTrigger, CreateType,
-    DropKeyspace, DropRoutine, DropTrigger, IndexTarget, IndexTargetKind, PrimaryKey,
-    PropertyValue, TableOptions,
+    AlterTypeOperation, Check, ColumnDefinition, ColumnMask, CopyTable, CreateAggregate,
+    CreateFunction, CreateIndex, CreateKeyspace, CreateMaterializedView, CreateTable,
+    CreateTrigger, CreateType, DropKeyspace, DropRoutine, DropTrigger, IndexTarget,
+    IndexTargetKind, PrimaryKey, PropertyValue, TableOptions,
 };
 use crate::quote::{quote_function, quote_string};
 use std::fmt;
@@ -162,11 +162,28 @@ impl Display for ColumnDefinition {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", Name(&self.name), self.type_name)?;
         f.write_str(optional(self.is_static, " STATIC"))?;
-        match &self.mask {
-            Some(mask) => write!(f, " {mask}"),
-            None => Ok(()),
+        if let Some(mask) = &self.mask {
+            write!(f, " {mask}")?;
         }
+        write_checks(f, &self.checks)
     }
+}
+
+fn write_checks(f: &mut Formatter<'_>, checks: &[Check]) -> fmt::Result {
+    for (index, check) in checks.iter().enumerate() {
+        f.write_str(if index == 0 { " CHECK " } else { " AND " })?;
+        match check {
+            Check::NotNull => f.write_str("NOT NULL"),
+            Check::Value(column, operator, bound) => {
+                write!(f, "{} {} {bound}", Name(column), operator.as_str())
+            }
+            Check::Function(name, None) => write!(f, "{}()", Name(name)),
+            Check::Function(name, Some((operator, bound))) => {
+                write!(f, "{}() {} {bound}", Name(name), operator.as_str())
+            }
+        }?;
+    }
+    Ok(())
 }
 
 impl Display for ColumnMask {
@@ -207,6 +224,20 @@ impl Display for AlterTableOperation {
         match self {
             Self::AlterType { column, type_name } => {
                 write!(f, "ALTER {} TYPE {type_name}", Name(column))
+            }
+            Self::AlterChecks {
+                if_exists,
+                column,
+                checks,
+            } => {
+                write!(
+                    f,
+                    "ALTER {}{}",
+                    optional(*if_exists, "IF EXISTS "),
+                    Name(column)
+                )?;
+                f.write_str(optional(checks.is_empty(), " DROP CHECK"))?;
+                write_checks(f, checks)
             }
             Self::AlterMask {
                 if_exists,

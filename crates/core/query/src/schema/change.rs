@@ -5,7 +5,7 @@
 //! transformation is applied, against the metadata at that time.
 
 use super::options::{check_id, properties};
-use super::{index, mask, routines, view};
+use super::{constraint, index, mask, routines, view};
 use crate::error::{invalid, refused, unsupported};
 use crate::function::{Runner, Sandbox};
 use crate::names::Names;
@@ -415,6 +415,7 @@ fn copied(
         cql_type: column.cql_type.clone(),
         is_static: column.is_static(),
         mask: column.mask.clone(),
+        constraints: column.constraints.clone(),
     });
     let order = source.clustering().iter();
     let options = source.options.properties().into_iter();
@@ -449,6 +450,7 @@ fn column_definition(
         name: column.name.clone(),
         mask: mask.transpose()?,
         cql_type,
+        constraints: constraint::compile(&column.checks, &column.name, names)?,
         is_static: column.is_static,
     })
 }
@@ -509,6 +511,18 @@ fn alter_table(
             TableChange::MaskColumn {
                 name: column.clone(),
                 mask: mask.transpose()?,
+                if_exists: *if_exists,
+            }
+        }
+        AlterTableOperation::AlterChecks {
+            if_exists,
+            column,
+            checks,
+        } => {
+            constraint::require_level(names)?;
+            TableChange::ConstrainColumn {
+                name: column.clone(),
+                constraints: constraint::compile(checks, column, names)?,
                 if_exists: *if_exists,
             }
         }

@@ -109,6 +109,7 @@ fn table_of(column: &str, cql_type: &CqlType, keyspace: &str) -> Result<TableSch
         cql_type,
         is_static: false,
         mask: None,
+        constraints: Vec::new(),
     };
     let definition = TableDefinition {
         id: TableId(Uuid::nil()),

@@ -11,6 +11,7 @@ mod row;
 pub use row::{LoadCell, LoadElement, LoadMarker, LoadRow, RejectedRow};
 
 use super::change::ListOrder;
+use super::constraints::{self, Nulls};
 use super::{EXPIRY_SECS_MAX, Found, Stamp, TTL_SECS_MAX, check_timestamp};
 use crate::budget::Budget;
 use crate::error::invalid;
@@ -134,11 +135,17 @@ impl LoadPlan {
             if clock.format_level < Level::SPELLINGS {
                 key.spelling = None;
             }
-            if self.table.is_counter() {
+            let mutation = if self.table.is_counter() {
                 self.counter_mutation(&key, row, clock, found)
             } else {
                 self.plain_mutation(&key, row, clock, budget).map(Some)
+            }?;
+            if let Some(mutation) = &mutation
+                && self.table.has_constraints()
+            {
+                constraints::check(&self.table, mutation, Nulls::Deleted, budget)?;
             }
+            Ok(mutation)
         });
         // The caller reserves the mutation.
         budget.free_to(mark);

@@ -103,6 +103,7 @@ impl Template {
                 .iter()
                 .all(|column| is_simple_key(&column.cql_type))
             && !table.is_counter()
+            && !table.has_constraints()
             && !table.is_compact;
         if !is_simple {
             return None;

@@ -335,3 +335,20 @@ proptest! {
         prop_assert_eq!(read(1), read(2));
     }
 }
+
+#[test]
+fn a_row_that_violates_a_constraint_is_rejected() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE t (k int CHECK k > 0 PRIMARY KEY, v int NOT NULL CHECK v < 9)",
+    ]);
+    for (key, value, reason) in [
+        (0, Some(1), "k > 0"),
+        (1, Some(9), "v < 9"),
+        (1, None, "null"),
+    ] {
+        let rejected = load(&mut db, &row(&[key], &[cell("v", Whole, value, 1)])).unwrap_err();
+        assert!(rejected.reason.contains(reason), "{}", rejected.reason);
+    }
+    load(&mut db, &row(&[1], &[cell("v", Whole, Some(8), 1)])).unwrap();
+    assert_eq!(db.rows("SELECT * FROM t"), "1 8");
+}

@@ -15,6 +15,7 @@ mod collections;
 mod composites;
 mod conditions;
 mod consistency;
+mod constraints;
 mod counters;
 mod explain;
 mod functions;

@@ -63,6 +63,7 @@ fn create_table(keyspace: &str, name: &str, columns: &[(&str, Scalar)]) -> Trans
         cql_type: (*scalar).into(),
         is_static: *name == "s",
         mask: None,
+        constraints: Vec::new(),
     });
     let columns: Vec<ColumnDefinition> = columns.collect();
     let has_clustering = columns.iter().any(|column| column.name == "c");

@@ -21,6 +21,11 @@ pub fn parse_json_object<'a>(
     serde_json::from_str(text).map_err(|error| error.to_string())
 }
 
+/// Returns whether a text is one JSON value.
+pub fn is_json(text: &[u8]) -> bool {
+    serde_json::from_slice::<&RawValue>(text).is_ok()
+}
+
 /// Parses a JSON value into wire bytes. Returns `None` for `null`.
 ///
 /// # Errors

@@ -41,6 +41,7 @@ pub(crate) fn schema_with(number: u128, gc_grace_secs: u32, has_static: bool) ->
         cql_type: scalar.into(),
         is_static,
         mask: None,
+        constraints: Vec::new(),
     };
     let grace = Property::Text {
         text: gc_grace_secs.to_string(),

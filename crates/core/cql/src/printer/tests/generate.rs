@@ -710,6 +710,7 @@ fn column_definition() -> Generator<ColumnDefinition> {
             type_name,
             is_static,
             mask,
+            checks: Vec::new(),
         })
         .boxed()
 }
