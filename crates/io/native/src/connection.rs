@@ -25,9 +25,11 @@ use crate::outgoing::Outgoing;
 use crate::requests::{Answer, Caller, RequestContext};
 use crate::session::Session;
 use crate::shared::Shared;
+use crate::when_woken::when_woken;
 use crate::{convert, operation, payload, receipt};
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::stream::unfold;
+use futures_util::{FutureExt, StreamExt};
 use quorate_frame::segment::SegmentReader;
 use quorate_frame::{
     Compression, Event, EventKind, HEADER_BYTES, Header, Opcode, ProtocolViolation, Request,
@@ -84,15 +86,17 @@ pub(crate) async fn run<F: Frontend>(
 ) -> io::Result<()> {
     let mut connection = Connection::new(Arc::new(session), permit.clone(), Arc::clone(shared));
     connection.track();
-    let mut events = shared.events.subscribe();
+    let mut events = pin!(unfold(shared.events.subscribe(), |mut events| async move {
+        Some((when_woken(events.recv()).await, events))
+    }));
     let mut stops = shared.stops.clone();
     let mut stops_later = stops.clone();
     let mut shutdown = pin!(async {
         // An error means that the listener has been dropped.
-        let _ = stops.wait_for(|stops| *stops).await;
+        let _ = when_woken(stops.wait_for(|stops| *stops)).await;
     });
     let mut drain_deadline = pin!(async {
-        let _ = stops_later.wait_for(|stops| *stops).await;
+        let _ = when_woken(stops_later.wait_for(|stops| *stops)).await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     });
     let mut executor = Executor::new();
@@ -159,7 +163,7 @@ pub(crate) async fn run<F: Frontend>(
                         tokio::task::yield_now().await;
                     }
                 }
-                event = events.recv(), if connection.phase == Phase::Ready => connection.send_event(event),
+                Some(event) = events.next(), if connection.phase == Phase::Ready => connection.send_event(event),
                 () = &mut deadline, if executor.is_empty() && connection.may_time_out(owes) => break,
                 () = tokio::time::sleep(SLOW_AFTER), if has_large_backlog => {}
                 () = &mut shutdown,
