@@ -24,7 +24,7 @@ case ${PGO:-1} in
     *) echo "pgo: PGO is '$PGO'; set it to 0 or 1" >&2 && exit 2 ;;
 esac
 scripts/setup.sh dev pgo
-export CARGO_PROFILE_RELEASE_OPT_LEVEL=3 CARGO_PROFILE_RELEASE_LTO=thin
+export CARGO_PROFILE_RELEASE_LTO=thin
 folder=$CARGO_TARGET_DIR/pgo
 profile=$folder/quorate.profdata
 # With an explicit target, cargo does not pass the flags to build scripts and macros.

@@ -216,7 +216,12 @@ impl<W: World> LocalReplica<W> {
                 "the replica was fenced during the read",
             ));
         }
-        if !self.is_still_valid(admitted) {
+        // Unlike a write, a read needs no memory barrier before this check.
+        let epoch = self
+            .context
+            .cluster
+            .with_metadata(|metadata| metadata.epoch);
+        if epoch != admitted.known && !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
         Ok(reply)

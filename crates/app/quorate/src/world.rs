@@ -5,6 +5,7 @@ use crate::logs::Logs;
 use crate::request_timer::RequestTimer;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use nix::time::ClockId;
 use quorate_backup_stores::RepositorySettings;
 use quorate_data::EncodedMutation;
 use quorate_diagnostics::audit::AuditLog;
@@ -24,13 +25,13 @@ use quorate_wasm::Interpreter;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// The environment of this process's node.
 #[derive(Clone)]
 pub(crate) struct RealWorld {
-    started: Instant,
+    started_micros: i64,
     engine: DiskEngine,
     blobs: BlobStore,
     disk_id: Option<u32>,
@@ -53,7 +54,7 @@ impl RealWorld {
         logs: Logs,
     ) -> Self {
         Self {
-            started: Instant::now(),
+            started_micros: micros_of(ClockId::CLOCK_MONOTONIC),
             engine,
             blobs,
             disk_id,
@@ -70,6 +71,12 @@ impl RealWorld {
     }
 }
 
+/// Reads a clock. The arithmetic of `std::time` would cost more than the reading, ten times in each request.
+fn micros_of(clock: ClockId) -> i64 {
+    let time = clock.now().expect("Linux has this clock");
+    time.tv_sec() * 1_000_000 + time.tv_nsec() / 1_000
+}
+
 /// Reads a blob, with the result type that the node expects.
 pub(crate) fn load_blob(blobs: &BlobStore, name: &str) -> Result<Option<Bytes>, BlobError> {
     match blobs.load(name) {
@@ -82,14 +89,11 @@ impl World for RealWorld {
     type Engine = DiskEngine;
 
     fn monotonic(&self) -> Monotonic {
-        Monotonic(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
+        Monotonic((micros_of(ClockId::CLOCK_MONOTONIC) - self.started_micros).unsigned_abs())
     }
 
     fn unix_micros(&self) -> i64 {
-        let since = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+        micros_of(ClockId::CLOCK_REALTIME).max(0)
     }
 
     fn random(&self) -> u64 {

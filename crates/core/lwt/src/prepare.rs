@@ -204,10 +204,23 @@ pub fn merge_reads(
     let mut merged = Vec::with_capacity(commands.len());
     let mut repairs: BTreeMap<HostId, Mutation> = BTreeMap::new();
     for (index, command) in commands.iter().enumerate() {
-        let replies = promises
+        let mut replies: Vec<_> = promises
             .iter()
-            .filter_map(|one| one.rows.get(index).cloned());
-        let read = merge_replies(command, &replies.collect::<Vec<_>>())?;
+            .filter_map(|one| one.rows.get(index))
+            .collect();
+        let count = replies.len();
+        // Replicas usually agree, and one reply then stands for all.
+        if replies
+            .iter()
+            .skip(1)
+            .all(|reply| Some(reply) == replies.first())
+        {
+            replies.truncate(1);
+        }
+        let mut read = merge_replies(command, &replies.into_iter().cloned().collect::<Vec<_>>())?;
+        if let [repair] = &read.repairs[..] {
+            read.repairs = vec![repair.clone(); count];
+        }
         for (promised, lacking) in promises.iter().zip(&read.repairs) {
             for (key, entries) in lacking {
                 let repair = Mutation {

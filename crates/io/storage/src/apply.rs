@@ -52,7 +52,8 @@ const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// An item in the commit log's queue.
 pub(crate) enum Item {
-    Write(Write),
+    /// Boxed, because an item is moved many times.
+    Write(Box<Write>),
     Control(Control),
 }
 
@@ -152,7 +153,7 @@ impl ApplySink {
     }
 
     /// Adds a mutation to the batch.
-    fn stage(&mut self, mut write: Write, position: LogPosition, family: Option<&Family<'_>>) {
+    fn stage(&mut self, mut write: Box<Write>, position: LogPosition, family: Option<&Family<'_>>) {
         let state = &self.state;
         let Some(family) = family.filter(|_| !write.table.is_dropped()) else {
             let gone = EngineError::UnknownTable(write.table.id);
@@ -307,7 +308,7 @@ impl Sink for ApplySink {
             Item::Write(write) => {
                 let entries = write.entries.mutation.entries.len();
                 let bytes = write.entries.mutation.bytes().len() + write.entries.derived_bytes();
-                size_of::<Item>() + 2 * bytes + 64 * entries
+                size_of::<Write>() + 2 * bytes + 64 * entries
             }
             Item::Control(_) => size_of::<Item>(),
         }
@@ -315,7 +316,8 @@ impl Sink for ApplySink {
 
     fn is_long(item: &Item) -> bool {
         match item {
-            Item::Write(Write { entries, .. }) => {
+            Item::Write(write) => {
+                let entries = &write.entries;
                 entries.mutation.bytes().len() + entries.derived_bytes() > QUICK_BYTES_MAX
             }
             Item::Control(_) => true,

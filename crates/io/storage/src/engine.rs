@@ -219,7 +219,7 @@ impl DiskEngine {
             table,
             ack,
         };
-        if let Err(Item::Write(write)) = self.inner.writer.submit(Item::Write(write)) {
+        if let Err(Item::Write(write)) = self.inner.writer.submit(Item::Write(Box::new(write))) {
             let refused = self.inner.state.health.check_writable().err();
             let refused = refused.unwrap_or(EngineError::Overloaded(
                 "too many writes are waiting for the commit log",

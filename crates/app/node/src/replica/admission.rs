@@ -12,7 +12,7 @@ pub(crate) struct AdmittedPlan {
     epoch: Epoch,
     layout: Epoch,
     /// This node's epoch at admission. While it is unchanged, the plan is still valid.
-    known: Epoch,
+    pub(super) known: Epoch,
 }
 
 impl<W: World> LocalReplica<W> {

@@ -11,7 +11,8 @@ mod walk;
 use super::filter::{Candidate, FilterState};
 use super::{PairCursor, Pairs, RangeTombstones, ReadError};
 use crate::key::{
-    after_partition, header_suffix, is_hidden, range_tombstone_suffix, static_suffix,
+    ONLY_ROW_SUFFIX, after_partition, header_suffix, is_hidden, range_tombstone_suffix,
+    static_suffix,
 };
 use crate::read::window::Window;
 use crate::read::{NearestRows, ReadOutput};
@@ -343,27 +344,26 @@ impl<'c> Scan<'c> {
             self.live_rows = self.live_rows.saturating_add(1);
         }
         let has_content = !partition.spans.is_empty();
-        if has_content {
-            self.add_partition(partition.key.clone(), partition.spans);
-        }
+        let is_full = self.has_enough_rows() || self.has_enough_bytes();
         let stop = match stopped_after {
-            Some(stop) if !partition.is_at_partition_limit => stop,
-            Some(_) if self.has_enough_rows() || self.has_enough_bytes() => Position::END,
-            None if has_content && (self.has_enough_rows() || self.has_enough_bytes()) => {
-                Position::END
-            }
-            Some(_) | None => return None,
+            Some(stop) if !partition.is_at_partition_limit => Some(stop),
+            stop => (is_full && (has_content || stop.is_some())).then_some(Position::END),
         };
-        self.stopped_at = Some(Position {
-            token: partition.token,
-            key: partition.key,
-            suffix: stop.clone(),
-            rows_seen: partition
-                .window
-                .rows_seen
-                .saturating_add(partition.live_rows),
-        });
-        Some(stop)
+        if let Some(stop) = &stop {
+            self.stopped_at = Some(Position {
+                token: partition.token,
+                key: partition.key.clone(),
+                suffix: stop.clone(),
+                rows_seen: partition
+                    .window
+                    .rows_seen
+                    .saturating_add(partition.live_rows),
+            });
+        }
+        if has_content {
+            self.add_partition(partition.key, partition.spans);
+        }
+        stop
     }
 
     fn add_partition(&mut self, key: Bytes, spans: Vec<Span>) {
@@ -378,7 +378,11 @@ impl<'c> Scan<'c> {
     pub(super) fn finish(self) -> DataReply {
         let buffer = Bytes::from(self.buffer);
         let entry = |span: Span| Entry {
-            suffix: buffer.slice(span.suffix),
+            suffix: if buffer.get(span.suffix.clone()) == Some(&ONLY_ROW_SUFFIX) {
+                Bytes::from_static(&ONLY_ROW_SUFFIX)
+            } else {
+                buffer.slice(span.suffix)
+            },
             fragment: buffer.slice(span.fragment),
         };
         let mut all = self.spans.into_iter().map(entry);

@@ -279,12 +279,13 @@ fn put_head(kind: u8, id: u64, header: MessageHeader, more_bytes: usize, out: &m
     };
     let bytes = head_bytes + more_bytes;
     out.reserve(LENGTH_BYTES + bytes + TRAILER_BYTES);
-    out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
-    out.put_u8(kind);
+    // Unlike the methods of `BufMut`, this one is inlined.
+    out.extend_from_slice(&u32::try_from(bytes).unwrap_or(u32::MAX).to_be_bytes());
+    out.extend_from_slice(&[kind]);
     let words = [id, header.epoch.0, header.clock.micros().cast_unsigned()];
     out.extend_from_slice(words.map(u64::to_be_bytes).as_flattened());
     if header.history != 0 {
-        out.put_u64(header.history);
+        out.extend_from_slice(&header.history.to_be_bytes());
     }
 }
 

@@ -11,6 +11,8 @@ thread_local! {
     static INBOX: Cell<Option<Inbox>> = const { Cell::new(None) };
 }
 
+type Writes = Vec<Box<Write>>;
+
 /// The address of a thread in [`run_completions`]. Its queue holds only writes that the thread itself has in progress.
 #[derive(Clone, Copy)]
 pub(super) struct Inbox(&'static UnboundedSender<Finished>);
@@ -29,7 +31,7 @@ impl PartialEq for Inbox {
 
 /// Writes that are answered when this is dropped, so that they also get their result if their thread has stopped.
 struct Finished {
-    writes: Vec<Write>,
+    writes: Writes,
     result: Result<(), EngineError>,
 }
 
@@ -43,13 +45,13 @@ impl Drop for Finished {
 
 /// The staged writes of a batch, by the thread that answers them.
 #[derive(Default)]
-pub(super) struct Unanswered(Vec<(Option<Inbox>, Vec<Write>)>);
+pub(super) struct Unanswered(Vec<(Option<Inbox>, Writes)>);
 
 impl Unanswered {
     /// The initial capacity of each list.
     const WRITES: usize = 16;
 
-    pub(super) fn push(&mut self, write: Write) {
+    pub(super) fn push(&mut self, write: Box<Write>) {
         let inbox = match &write.ack {
             // The acceptor must learn the outcomes in Paxos state before a later batch overwrites it.
             Ack::One(completion) if !write.entries.mutation.has_paxos_state() => completion.inbox,

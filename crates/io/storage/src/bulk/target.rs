@@ -65,13 +65,13 @@ impl Target {
     ) -> Result<LogPosition, EngineError> {
         let mutation = Mutation::new(self.table.id, self.planned, Bytes::from_static(&[0]));
         let (done, answer) = mpsc::channel();
-        let mut item = Item::Write(Write {
+        let mut item = Item::Write(Box::new(Write {
             table: Arc::clone(&self.table),
             entries: PreparedEntries::new(&self.table, mutation.into()),
             ack: Ack::One(Completion::new(&state.health, move |result| {
                 drop(done.send(result));
             })),
-        });
+        }));
         while let Err(rejected) = writer.submit(item) {
             state.health.check_running()?;
             if writer.is_poisoned() {

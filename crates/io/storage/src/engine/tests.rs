@@ -168,11 +168,11 @@ fn paxos_state_is_synced_in_every_mode() {
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let must_sync = |mutation| {
         let table = engine.inner.state.table(table_id(1)).unwrap();
-        ApplySink::must_sync(&Item::Write(Write {
+        ApplySink::must_sync(&Item::Write(Box::new(Write {
             entries: PreparedEntries::new(&table, mutation),
             table,
             ack: Ack::One(Completion::new(&engine.inner.state.health, drop)),
-        }))
+        })))
     };
     assert!(must_sync(accepted(1, false)) && must_sync(accepted(1, true)));
     assert!(!must_sync(insert(1, b"k", 1, b"v", 1)));

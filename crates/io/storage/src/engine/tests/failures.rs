@@ -78,7 +78,13 @@ fn logged_write_waits_for_disk_space() {
     };
     // The writer sets the flag again when RocksDB refuses the write.
     state.health.disk_full.store(false, Relaxed);
-    assert!(engine.inner.writer.submit(Item::Write(write)).is_ok());
+    assert!(
+        engine
+            .inner
+            .writer
+            .submit(Item::Write(Box::new(write)))
+            .is_ok()
+    );
     until("the write finds the disk full", || {
         state.health.disk_full.load(Relaxed)
     });
@@ -121,11 +127,11 @@ fn commit_batch_on_a_request_thread_never_blocks_on_a_write_stall() {
     block_on(engine.flush(None)).unwrap();
     // After a slow sync the writer thread runs every commit batch, so check the sink directly as well.
     let table = state.table(table_id(1)).unwrap();
-    let items = vec![Item::Write(Write {
+    let items = vec![Item::Write(Box::new(Write {
         entries: PreparedEntries::new(&table, insert(1, b"k", 4, b"direct", 1)),
         table,
         ack: Ack::One(Completion::new(&state.health, drop)),
-    })];
+    }))];
     let mut sink = ApplySink::new(Arc::clone(state), DirtyTables::new(), || {});
     let (applied_tx, applied) = mpsc::channel();
     let without_waiting = Control::new(
@@ -174,11 +180,11 @@ fn a_large_write_is_left_to_the_logs_own_thread() {
     let state = &engine.inner.state;
     let is_long = |bytes: usize| {
         let table = state.table(table_id(1)).unwrap();
-        ApplySink::is_long(&Item::Write(Write {
+        ApplySink::is_long(&Item::Write(Box::new(Write {
             entries: PreparedEntries::new(&table, insert(1, b"k", 1, &vec![7; bytes], 1)),
             table,
             ack: Ack::One(Completion::new(&state.health, drop)),
-        }))
+        })))
     };
     assert!(is_long(70_000));
     assert!(!is_long(50_000));

@@ -130,11 +130,11 @@ fn write_prepared_before_index_creation_is_indexed() {
         engine
             .inner
             .writer
-            .submit(Item::Write(Write {
+            .submit(Item::Write(Box::new(Write {
                 table,
                 entries,
                 ack
-            }))
+            })))
             .is_ok()
     );
     result_rx.recv().unwrap().unwrap();
