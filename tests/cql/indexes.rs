@@ -258,6 +258,7 @@ fn indexed_results_match_unindexed_on_one_node_across_crashes() -> anyhow::Resul
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn indexed_results_match_unindexed_at_quorum_with_diverged_replicas() -> anyhow::Result<()> {
     with_tables(3, Consistency::Quorum, async |cluster, tables| {
         for _ in 0..2 {

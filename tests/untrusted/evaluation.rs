@@ -260,6 +260,7 @@ fn load_of_long_decimals_ends_at_the_timeout() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: stress"]
 fn slow_comparisons_end_at_the_timeout() -> anyhow::Result<()> {
     with_node(
         Setup::nodes(1).set("read_timeout_ms=300"),
