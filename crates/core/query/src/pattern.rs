@@ -59,7 +59,7 @@ fn compile(pattern: &str) -> Result<DFA, RequestError> {
             while let Some(source) = cause.source() {
                 cause = source;
             }
-            let cause = cause.to_string();
+            if cause.downcast_ref::<thompson::BuildError>().is_some_and(|cause| cause.size_limit().is_some()) { return invalid(format!("The regular expression '{pattern}' is too large; limit the length with LENGTH() instead of a counted repetition")); } let cause = cause.to_string();
             let cause = cause.rsplit("error: ").next().unwrap_or_default();
             invalid(format!(
                 "String '{pattern}' is not a valid regular expression: {cause}"
@@ -152,7 +152,7 @@ mod tests {
         for (pattern, cause) in [
             ("(", "unclosed group"),
             ("(?=a)", "look-around"),
-            ("(a{1000}){1000}", "limit"),
+            ("(a{1000}){1000}", "too large"),
         ] {
             let message = compile(pattern).unwrap_err().to_string();
             assert!(message.contains(cause), "{message}");

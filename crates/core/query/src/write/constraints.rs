@@ -111,7 +111,13 @@ fn check_cell(
         Some(CellState::Live(value) | CellState::Expiring(value, _)) => {
             check_value(column, value, budget)
         }
-        Some(_) if nulls == Nulls::Assigned => Err(violation(column, " as it is null.")),
+        Some(_) if nulls == Nulls::Assigned && is_required => {
+            Err(violation(column, " as it is null."))
+        }
+        Some(_) if nulls == Nulls::Assigned => Err(violation(
+            column,
+            " as it is null. Leave it unset instead; in COPY, use SKIPNULLS = true.",
+        )),
         Some(_) if is_required => Err(invalid(format!("Column '{name}' can not be set to null."))),
         None if is_required && is_write => Err(invalid(format!(
             "Column '{name}' has to be specified as part of this query."
