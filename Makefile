@@ -13,7 +13,7 @@ IN_ENV := scripts/env.sh
 # Cargo would run this script too, but would hide its progress.
 ROCKSDB := crates/io/storage/rocksdb/library.sh
 DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install`.'
-RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 35
+RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 22
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
@@ -35,7 +35,7 @@ tour: build ## the long demo, with the release binary: a cluster grows, shrinks,
 
 server: setup ## the development build, which make demo, make dev and make test share
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_ENV) scripts/progress.sh 'Compiling the development build' 12 cargo server
+	@$(IN_ENV) scripts/progress.sh 'Compiling the development build' 10 cargo server
 
 build: rocksdb ## the release binary, its symbols beside it; prints where
 	@$(RELEASE_STEP) scripts/release.sh
@@ -47,7 +47,7 @@ install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 optimized: ## the release binary with profile-guided optimization, unless PGO=0; prints where
 	@$(IN_ENV) scripts/pgo.sh scripts/release.sh
 
-package: optimized ## a Debian package of it, and a tarball; prints where
+package: optimized ## a Debian package and a tarball, with PGO unless PGO=0; prints where
 	@$(IN_ENV) scripts/package.sh
 
 image: ## a container image with the static binary alone, as an OCI layout; prints where
@@ -88,7 +88,7 @@ bench: rocksdb ## all benchmarks of benches/
 	@$(RELEASE_STEP) cargo build --release -p quorate
 	@$(IN_ENV) cargo bench -p quorate-benches --no-fail-fast
 
-budget: ## what a request costs in instructions, allocations and context switches; fails if that is too much; PGO=1 measures the image's binary
+budget: ## what a request costs in instructions, allocations and context switches; fails at 2% over budget; PGO=1 measures the binary with PGO
 	@scripts/setup.sh budget
 	@PGO=$(or $(PGO),0) $(IN_ENV) scripts/pgo.sh scripts/static.sh
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \

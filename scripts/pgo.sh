@@ -11,7 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 build() { # description, command
     # Cargo would run this script too, but would hide its progress.
     crates/io/storage/rocksdb/library.sh release >/dev/null
-    scripts/progress.sh "$1" 35 "${@:2}"
+    scripts/progress.sh "$1" 26 "${@:2}"
 }
 
 scripts/setup.sh
