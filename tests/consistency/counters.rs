@@ -24,7 +24,6 @@ struct Tally {
 }
 
 #[test]
-#[ignore = "release tier: stress"]
 fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
     let seed = Random::seed();
     let setup = Setup::nodes(3)

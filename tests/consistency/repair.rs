@@ -78,7 +78,6 @@ async fn purged(cluster: &Cluster, number: u8) -> anyhow::Result<u64> {
 }
 
 #[test]
-#[ignore = "release tier: stress"]
 fn deleted_rows_are_not_resurrected_after_an_outage_longer_than_gc_grace() -> anyhow::Result<()> {
     deleted_rows_stay_deleted(2_000)
 }

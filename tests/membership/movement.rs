@@ -26,7 +26,6 @@ async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
 }
 
 #[test]
-#[ignore = "release tier: stress"]
 fn join_leave_and_replace_fail_no_request() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
