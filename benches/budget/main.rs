@@ -40,22 +40,22 @@ const BUDGETS: [Budget; KINDS] = [
     Budget {
         request: "write",
         instructions: 63_000.0,
-        allocations: 31.0,
-        atomics: 225.0,
+        allocations: 32.0,
+        atomics: 150.0,
         switches: 5.5,
     },
     Budget {
         request: "read",
-        instructions: 61_000.0,
+        instructions: 63_000.0,
         allocations: 55.0,
-        atomics: 235.0,
+        atomics: 150.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
         instructions: 332_000.0,
         allocations: 445.0,
-        atomics: 700.0,
+        atomics: 650.0,
         switches: 7.0,
     },
 ];

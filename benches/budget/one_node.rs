@@ -14,7 +14,7 @@ const ROWS: u64 = 10_000;
 /// Each request's name, kind, number in a round, and allowed instructions without and with PGO. Reads come first, so that
 /// they find all rows in one SST file.
 const BUDGETS: [(&str, Kind, usize, [f64; 2]); 4] = [
-    ("point read", Kind::Read, COUNTED, [49_000.0, 39_000.0]),
+    ("point read", Kind::Read, COUNTED, [45_500.0, 39_000.0]),
     ("slice", Kind::Slice, COUNTED / 10, [345_000.0, 284_000.0]),
     ("insert", Kind::Insert, COUNTED, [32_000.0, 26_000.0]),
     ("batch", Kind::Batch, COUNTED / 20, [645_000.0, 560_000.0]),
