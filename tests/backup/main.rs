@@ -16,4 +16,5 @@ mod shop;
 mod snapshots;
 mod stores;
 mod timelines;
+mod transactions;
 mod under_load;

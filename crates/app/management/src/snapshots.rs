@@ -49,6 +49,7 @@ fn describe(status: &SnapshotStatus) -> proto::Snapshot {
         SnapshotCause::DropTable => "drop_table",
         SnapshotCause::Truncate => "truncate",
         SnapshotCause::Replace => "replace",
+        SnapshotCause::Backup => "backup",
     };
     proto::Snapshot {
         name: snapshot.name.clone(),

@@ -21,6 +21,7 @@ mod patch;
 mod patch_budget;
 mod retention;
 mod summary;
+mod transactions;
 
 pub use branch::{Branch, continues_original, lineages_before_copies, lineages_of_originals};
 pub use choice::{Choice, Layer, is_covered, replay_bases};
@@ -38,3 +39,4 @@ pub use patch_budget::PatchBudget;
 pub use quorate_cluster::{Lineage, Selection, Timeline, TimelineCause, TimelineId};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
 pub use summary::{Summary, import_cluster_id};
+pub use transactions::{InvalidLog, TransactionCut, cut_secs, without_locks};

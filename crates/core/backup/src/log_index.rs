@@ -1,8 +1,8 @@
 //! Decides from the names of the archived objects which times can be restored, and which objects a restore replays.
 
-use crate::{LogName, LogPoint, Manifest, TableVersion};
-use quorate_cluster::{LogReplay, Metadata, Refused, Selection};
-use quorate_types::{Epoch, HostId};
+use crate::{LogName, LogPoint, Manifest, TableVersion, TransactionCut, cut_secs};
+use quorate_cluster::{LogReplay, Metadata, Refused, Selection, TableSchema};
+use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Replay starts this long before the backup, to allow for writes in flight and for clock skew.
@@ -26,6 +26,13 @@ pub struct Period {
     pub until_secs: u32,
     /// The object with its last catalog.
     pub catalog: LogName,
+}
+
+/// The quorums of a table that the archived logs must intersect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Needs {
+    local_quorums: bool,
+    global_quorums: bool,
 }
 
 impl LogIndex {
@@ -166,30 +173,37 @@ impl LogIndex {
         catalog: &Metadata,
         selection: &Selection,
     ) -> u32 {
-        let tables = catalog
+        let is_selected = |table: &TableSchema| selection.includes(&table.keyspace, &table.name);
+        let has_rounds = |table: &TableSchema| catalog.transactions.periods.contains_key(&table.id);
+        // The commit record of a write to a selected table can be in any other transactional table.
+        let needs_records = catalog
             .base_tables()
-            .filter(|table| selection.includes(&table.keyspace, &table.name));
-        let one_per_quorum: BTreeMap<_, _> = tables
-            .map(|table| {
-                (
-                    (&table.keyspace, table.options.consistency.read_quorum),
-                    table.id,
-                )
-            })
-            .collect();
-        let ranges = one_per_quorum
-            .into_values()
-            .flat_map(|table| catalog.ranges_by_id(table));
-        let covered = ranges.map(|(_, replicas)| {
+            .any(|table| is_selected(table) && has_rounds(table));
+        let mut one_per_quorum = BTreeMap::new();
+        for table in catalog.base_tables() {
+            let needs = Needs {
+                local_quorums: is_selected(table),
+                global_quorums: needs_records && has_rounds(table),
+            };
+            if needs.local_quorums || needs.global_quorums {
+                let read_quorum = table.options.consistency.read_quorum;
+                one_per_quorum.insert((&table.keyspace, read_quorum, needs), table.id);
+            }
+        }
+        let ranges = one_per_quorum.into_iter().flat_map(|((.., needs), table)| {
+            let ranges = catalog.ranges_by_id(table).into_iter();
+            ranges.map(move |(_, replicas)| (needs, replicas))
+        });
+        let covered = ranges.map(|(needs, replicas)| {
             let ends = replicas
                 .natural
                 .iter()
                 .filter_map(|replica| reach.get(&replica.host_id))
                 .chain([&u32::MAX]);
             ends.filter(|end| {
-                replicas.intersects_local_quorums(&self.datacenters, |host| {
-                    reach.get(&host) >= Some(end)
-                })
+                let has = |host| reach.get(&host) >= Some(*end);
+                (!needs.local_quorums || replicas.intersects_local_quorums(&self.datacenters, has))
+                    && (!needs.global_quorums || replicas.intersects_global_quorums(has))
             })
             .max()
         });
@@ -245,6 +259,24 @@ impl LogIndex {
             replay.without_base.insert(table.id);
         }
         Ok(replay)
+    }
+
+    /// Returns the cut for a restore of `tables`, or `None` if none of them has been transactional since the backup
+    /// started. `catalog` is the schema at the time to restore.
+    pub fn transaction_cut(
+        &self,
+        manifest: &Manifest,
+        catalog: &Metadata,
+        tables: impl Iterator<Item = TableId>,
+    ) -> Option<TransactionCut> {
+        // A catalog is dated by one node's clock and a ballot by another's, so the margin applies a second time.
+        let settled = self.catalogs(cut_secs(cut_secs(self.until_secs))).pop();
+        TransactionCut::new(
+            tables.filter_map(|id| Some((id, catalog.transactions.periods.get(&id)?.clone()))),
+            self.until_secs,
+            manifest.header.started_epoch.map_or(Epoch::NONE, Epoch),
+            settled.map_or(Epoch::NONE, |name| name.catalog),
+        )
     }
 
     /// Returns the objects of a plan, or `None` if some have been deleted or added since.

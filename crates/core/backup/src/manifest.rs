@@ -25,6 +25,10 @@ pub struct Header {
     pub scope: String,
     /// The start time in seconds since 1970.
     pub started_secs: u32,
+    /// The epoch at which the job started, and took the snapshot of its transactional tables. It is recorded from format
+    /// level 5, except by an import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_epoch: Option<u64>,
     /// The end time in seconds since 1970.
     pub ended_secs: u32,
     /// The tables whose rows are missing because they were dropped or truncated meanwhile.

@@ -8,6 +8,8 @@
 //!
 //! * **BK1** A staging table is in no keyspace, so no statement, repair, tombstone GC or range movement sees it.
 //! * **BK2** A restore is published only if every node has finished every step under the current replica placement.
+//! * **BK3** A backup reads the tables that are transactional at its start from one snapshot, which is kept until the
+//!   job ends.
 
 use crate::{BackupSource, ReplicationStrategy, TableOptions};
 use bytes::Bytes;
@@ -115,6 +117,8 @@ pub enum SnapshotCause {
     Truncate,
     /// A restore that replaced live tables.
     Replace,
+    /// A backup of transactional tables. The snapshot has the epoch of the job, and ends with it (**BK3**).
+    Backup,
 }
 
 /// A running job.
@@ -455,11 +459,24 @@ impl BackupState {
         self.archive.as_ref().is_some_and(|archive| self.jobs.values().any(|job| matches!(&job.task, Task::Backup { repository, .. } if *repository == archive.repository)))
     }
 
-    /// Returns whether a restore is reading the snapshot.
+    /// Returns whether a restore or a backup is reading the snapshot.
     pub fn is_in_use(&self, snapshot: Epoch) -> bool {
-        self.restore().is_some_and(|(_, plan, _)| {
-            matches!(plan.source, RestoreSource::Snapshot { epoch, .. } if epoch == snapshot)
-        })
+        self.snapshot_of_job(snapshot).is_some()
+            || self.restore().is_some_and(|(_, plan, _)| {
+                matches!(plan.source, RestoreSource::Snapshot { epoch, .. } if epoch == snapshot)
+            })
+    }
+
+    /// Returns the snapshot of a running backup, if it has transactional tables (**BK3**).
+    pub fn snapshot_of_job(&self, job: Epoch) -> Option<&Snapshot> {
+        let snapshot = self.snapshots.get(&job)?;
+        (snapshot.cause == SnapshotCause::Backup).then_some(&**snapshot)
+    }
+
+    /// Returns the running backups that have a snapshot.
+    pub fn jobs_with_snapshots(&self) -> impl Iterator<Item = Epoch> {
+        let jobs = self.jobs.keys().copied();
+        jobs.filter(|job| self.snapshot_of_job(*job).is_some())
     }
 
     /// Returns the snapshot with this name.
@@ -477,7 +494,7 @@ impl BackupState {
             let mut tables = snapshot.tables.iter();
             !matches!(
                 snapshot.cause,
-                SnapshotCause::Manual | SnapshotCause::Replace
+                SnapshotCause::Manual | SnapshotCause::Replace | SnapshotCause::Backup
             ) && (snapshot.cause == SnapshotCause::DropKeyspace || !selection.table.is_empty())
                 && tables.any(|table| selection.includes(&table.keyspace, &table.name))
         });

@@ -16,6 +16,13 @@ impl ReplicaSet {
         })
     }
 
+    /// Returns whether the replicas that satisfy `has` include one of every `QUORUM`, and so have every step of every
+    /// finished transaction.
+    pub fn intersects_global_quorums(&self, has: impl Fn(HostId) -> bool) -> bool {
+        let (having, all) = self.current_side().count(None, &has);
+        all - having < self.policy.smallest_quorum(all, false)
+    }
+
     /// Returns whether the replicas that satisfy `has` include one of every `LOCAL_QUORUM` in some datacenters. If
     /// those have no replica, this is [`Self::intersects_every_quorum`].
     pub fn intersects_local_quorums(

@@ -249,6 +249,8 @@ impl<W: World> Worker<W> {
             let job = metadata.backups.jobs.get(&self.id);
             let Some(job) = job.filter(|_| !context.requests.is_stopping()) else {
                 lock(&self.service.running).remove(&self.id);
+                let replica = self.service.comparer.replica();
+                replica.snapshot_copies.remove(self.id);
                 return;
             };
             match self.work(&metadata, job, &mut upload).await {
@@ -291,6 +293,7 @@ impl<W: World> Worker<W> {
                 tables,
                 datacenters,
             } => {
+                let snapshot = Box::pin(upload::JobSnapshot::open(self, metadata)).await?;
                 let task = upload::BackupTask {
                     repository,
                     backup,
@@ -298,6 +301,7 @@ impl<W: World> Worker<W> {
                     tables,
                     datacenters,
                     started_secs: job.started_secs,
+                    snapshot: snapshot.as_ref(),
                 };
                 self.interruptible(None, self.back_up(&task, upload))
                     .await?

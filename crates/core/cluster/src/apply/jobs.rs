@@ -108,6 +108,9 @@ impl Metadata {
                 }
                 *tables = self.saved_tables(selection);
                 self.check_backup_datacenters(tables, datacenters)?;
+                if failure.is_none() {
+                    self.snapshot_for_backup(selection, job.started_secs);
+                }
             }
             Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
             Task::Verify { .. } | Task::Prune { .. } => {}
@@ -169,6 +172,9 @@ impl Metadata {
         let Some(job) = self.backups.jobs.remove(&id) else {
             return Change::None;
         };
+        if self.backups.snapshot_of_job(id).is_some() {
+            Arc::make_mut(&mut self.backups.snapshots).remove(&id);
+        }
         self.note_backup_end(&job, outcome, now_secs);
         if self.backups.history.len() >= HISTORY_MAX {
             self.backups.history.pop_first();

@@ -20,6 +20,11 @@ impl Metadata {
     /// Checks that a restore could be published now, and returns its initial state.
     pub(super) fn begin_restore(&self, plan: &RestorePlan) -> Result<RestoreState, Refused> {
         if let RestoreSource::Snapshot { epoch, .. } = plan.source {
+            if self.backups.snapshot_of_job(epoch).is_some() {
+                return invalid(format!(
+                    "this snapshot belongs to backup job {epoch}, and is dropped when the job ends; restore the backup instead"
+                ));
+            }
             self.snapshot_catalog(epoch)?;
         }
         let catalog = Self::decode(&plan.catalog)?;

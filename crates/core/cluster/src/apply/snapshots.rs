@@ -1,7 +1,7 @@
 //! Creates and deletes snapshots, including the automatic ones of DROP and TRUNCATE.
 
 use super::invalid;
-use crate::{Change, Level, Metadata, Refused, Selection, Snapshot, SnapshotCause};
+use crate::{Change, Level, Metadata, Refused, Selection, Snapshot, SnapshotCause, TableSchema};
 use quorate_types::Epoch;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +52,23 @@ impl Metadata {
             ));
         }
         Ok(Change::Backups)
+    }
+
+    /// Takes the snapshot of a backup that starts in this entry, if its selection has transactional tables (**BK3**).
+    pub(super) fn snapshot_for_backup(&mut self, selection: &Selection, now_secs: u32) {
+        let is_needed = self.base_tables().any(|table| {
+            table.is_transactional() && selection.includes(&table.keyspace, &table.name)
+        });
+        if !is_needed {
+            return;
+        }
+        let catalog = self.catalog(selection, TableSchema::is_transactional);
+        let snapshot = Snapshot {
+            created_secs: Some(now_secs),
+            ttl_secs: None,
+            ..self.snapshot_of(catalog, SnapshotCause::Backup)
+        };
+        Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
     }
 
     /// Takes an automatic snapshot of the tables of `before` whose rows `change` removes.
@@ -110,7 +127,10 @@ impl Metadata {
 
     fn has_too_many_snapshots(&self, manual: bool) -> bool {
         let all = self.backups.snapshots.values();
-        let of_kind = all.filter(|snapshot| (snapshot.cause == SnapshotCause::Manual) == manual);
+        let of_kind = all.filter(|snapshot| match snapshot.cause {
+            SnapshotCause::Backup => false,
+            cause => (cause == SnapshotCause::Manual) == manual,
+        });
         let sizes: Vec<usize> = of_kind.map(|snapshot| snapshot.catalog.len()).collect();
         sizes.len() > SNAPSHOTS_MAX
             || sizes.len() > 1 && sizes.iter().sum::<usize>() > CATALOG_BYTES_MAX
@@ -155,6 +175,11 @@ impl Metadata {
     pub(super) fn drop_snapshots(&mut self, epochs: &BTreeSet<Epoch>) -> Result<Change, Refused> {
         let mut change = Change::None;
         for epoch in epochs {
+            if self.backups.snapshot_of_job(*epoch).is_some() {
+                return invalid(format!(
+                    "backup job {epoch} is reading this snapshot, and drops it when it ends; wait for the job, or cancel it"
+                ));
+            }
             if self.backups.is_in_use(*epoch) {
                 return invalid("a restore is reading this snapshot; wait for it, or cancel it");
             }

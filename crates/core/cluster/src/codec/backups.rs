@@ -134,6 +134,7 @@ coded_struct!(Schedule {
 
 coded_enum!(SnapshotCause, "snapshot cause" {
     1 => Manual {}, 2 => DropKeyspace {}, 3 => DropTable {}, 4 => Truncate {}, 5 => Replace {},
+    6 => Backup {},
 });
 
 coded_enum!(RestoreStep, "restore step" { 1 => Loading {}, 2 => Repairing {}, 3 => Cleaning {} });

@@ -13,7 +13,7 @@ use crate::context::NodeContext;
 use bytes::Bytes;
 use futures_util::future::select;
 use quorate_backup::{LogBuilder, LogName, LogPoint, REPLAY_MARGIN_SECS};
-use quorate_cluster::{Archive, Metadata, TimelineId, batches_table_id};
+use quorate_cluster::{Archive, Metadata, TimelineId, batches_table_id, markers_table_id};
 use quorate_data::Mutation;
 use quorate_engine::{Engine, LogRecord};
 use quorate_repository::{Repository, RepositoryAccess};
@@ -287,6 +287,7 @@ impl<W: World> Archiver<'_, W> {
                 let (id, ..) = Mutation::peek(&bytes)
                     .map_err(|_| Gap("a mutation in the commit log is corrupt"))?;
                 if id != batches_table_id()
+                    && id != markers_table_id()
                     && !is_written_by_restore(metadata, id, &bytes)
                     && metadata
                         .table_by_id(id)

@@ -2,7 +2,7 @@
 //! its ID without waiting for it.
 
 use super::point_in_time::time;
-use super::sources::{Planner, Provenance, ResolvedSource};
+use super::sources::{Planner, Provenance, ResolvedSource, partial_warning};
 use super::{BackupError, BackupService};
 use crate::World;
 use crate::context::world::random_bytes;
@@ -147,7 +147,7 @@ impl<W: World> BackupService<W> {
         let change = self.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
         let metadata = self.latest_metadata().await;
-        metadata.apply(&Transformation::Backup(change.clone()))?;
+        metadata.preview(&Transformation::Backup(change.clone()))?;
         if options.is_full {
             // A node of release 0.4.0 would ignore the marker.
             if metadata.level < Level::JOURNALS {
@@ -274,7 +274,7 @@ impl<W: World> BackupService<W> {
             plan,
             state: RestoreState::default(),
         });
-        let (started, _) = metadata.apply(&Transformation::Backup(change.clone()))?;
+        let (started, _) = metadata.preview(&Transformation::Backup(change.clone()))?;
         let tables = started
             .backups
             .restore()
@@ -299,7 +299,16 @@ impl<W: World> BackupService<W> {
                     schema.full_name()
                 )));
             }
-            if !allows_partial {
+            if allows_partial {
+                // Replicas can also lose their exports during the restore, so the warning does not depend on `has`.
+                let schemas = tables
+                    .iter()
+                    .filter_map(|table| found.catalog.table_by_id(table.source));
+                let names = schemas
+                    .filter(|schema| schema.is_transactional())
+                    .map(|schema| schema.full_name());
+                found.warnings.extend(partial_warning(names.collect()));
+            } else {
                 found.catalog.check_covers(&tables, has)?;
             }
             found.bytes = tables

@@ -51,6 +51,14 @@ impl BackupError {
         Self::Refused(Refused::Invalid(message.into()))
     }
 
+    /// Returns whether an entry was not committed because the transactions of its tables could not be finished.
+    pub(super) const fn is_not_drained(&self) -> bool {
+        matches!(
+            self,
+            Self::Commit(CommitError::NotDrained(_)) | Self::Refused(Refused::NeedsDrain(_))
+        )
+    }
+
     /// Returns whether a retry may succeed without an operator's help.
     pub fn is_transient(&self) -> bool {
         match self {
@@ -59,7 +67,10 @@ impl BackupError {
                 error,
                 EngineError::DiskFull(_) | EngineError::Corrupt { .. } | EngineError::Io(_)
             ),
-            Self::Commit(_) | Self::Unavailable(_) | Self::Interrupted => true,
+            Self::Commit(_)
+            | Self::Refused(Refused::NeedsDrain(_))
+            | Self::Unavailable(_)
+            | Self::Interrupted => true,
             Self::Checkpoint(error) => matches!(error, BlobError::Engine(_)),
             Self::Refused(_)
             | Self::UnknownRepository(_)

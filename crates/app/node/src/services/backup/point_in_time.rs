@@ -3,7 +3,7 @@
 
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
-use quorate_backup::Manifest;
+use quorate_backup::{Manifest, TransactionCut};
 use quorate_cluster::{BackupChange, LogReplay, Metadata, Refused, Selection};
 
 /// The default of `Archive::keep_secs`, which also applies after the archive has been turned off.
@@ -18,6 +18,15 @@ pub struct NodeArchive {
     pub archived_secs: Option<u32>,
     /// The reason why it cannot proceed, or empty.
     pub obstacle: String,
+}
+
+/// The plan for continuing one backup to a time.
+pub(super) struct PlannedReplay {
+    /// The schema at that time.
+    pub(super) catalog: Metadata,
+    pub(super) replay: LogReplay,
+    /// The tables that are restored to the earlier time of the transaction cut.
+    pub(super) rounded_tables: Vec<String>,
 }
 
 pub(super) fn catalog_of(manifest: &Manifest) -> Result<Metadata, Refused> {
@@ -142,7 +151,7 @@ impl<W: World> BackupService<W> {
         selection: &Selection,
         at_secs: u32,
         datacenters: &[String],
-    ) -> Result<(Metadata, LogReplay), BackupError> {
+    ) -> Result<PlannedReplay, BackupError> {
         if at_secs > self.now_secs().saturating_add(1) {
             return Err(BackupError::invalid(format!(
                 "{} is in the future",
@@ -198,6 +207,20 @@ impl<W: World> BackupService<W> {
             &found.catalog,
             selection,
         )?;
-        Ok((found.catalog.catalog(&scope, |_| true), replay))
+        let tables = replay.since.keys().copied();
+        let cut = found
+            .index
+            .transaction_cut(manifest, &found.catalog, tables);
+        let rounded_tables = cut
+            .iter()
+            .flat_map(TransactionCut::rounded_tables)
+            .filter_map(|id| found.catalog.table_by_id(id))
+            .map(|table| table.full_name())
+            .collect();
+        Ok(PlannedReplay {
+            catalog: found.catalog.catalog(&scope, |_| true),
+            replay,
+            rounded_tables,
+        })
     }
 }

@@ -15,6 +15,12 @@ const SCHEDULE_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which snapshots are dated and expired. Each may take a metadata entry.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_mins(1);
 
+/// The attempts to drain the transactional tables of a scheduled backup, before it is recorded as failed. Each one
+/// holds up their transactions for some seconds.
+const DRAIN_ATTEMPTS: u32 = 3;
+/// The pause between those attempts.
+const DRAIN_PAUSE: Duration = Duration::from_secs(30);
+
 /// Returns whether the cluster has a snapshot or a repository.
 pub(super) fn has_work(metadata: &Metadata) -> bool {
     !metadata.backups.snapshots.is_empty()
@@ -109,12 +115,20 @@ impl<W: World> BackupService<W> {
     async fn start_due_backups(&self) {
         let metadata = self.context.current_metadata();
         let started = metadata.backups.repositories.iter().map(|(repository, state)| async move {
-            if let Some(schedule) = &state.schedule
-                && state.is_due(self.now_secs())
-                && self.is_leader()
-                && let Err(error) = self.start_scheduled(repository, schedule).await
-            {
+            for attempt in 1..=DRAIN_ATTEMPTS {
+                let is_due = state.is_due(self.now_secs()) && self.is_leader();
+                let Some(schedule) = state.schedule.as_ref().filter(|_| is_due) else {
+                    return;
+                };
+                let is_last = attempt == DRAIN_ATTEMPTS;
+                let Err(error) = self.start_scheduled(repository, schedule, is_last).await else {
+                    return;
+                };
                 tracing::warn!(repository, %error, "failed to start a scheduled backup; will retry");
+                if !error.is_not_drained() {
+                    return;
+                }
+                self.context.world.sleep(DRAIN_PAUSE).await;
             }
         });
         join_all(started).await;
@@ -124,6 +138,7 @@ impl<W: World> BackupService<W> {
         &self,
         repository: &str,
         schedule: &Schedule,
+        is_last_attempt: bool,
     ) -> Result<(), BackupError> {
         let metadata = self.context.current_metadata();
         let (backup, task) = self.new_backup(repository, schedule.selection.clone());
@@ -144,7 +159,15 @@ impl<W: World> BackupService<W> {
             is_scheduled: true,
             ..self.new_job(task)
         });
-        self.commit(BackupChange::StartJob { job, failure }).await?;
-        Ok(())
+        let start = |failure| {
+            let job = job.clone();
+            self.commit(BackupChange::StartJob { job, failure })
+        };
+        match start(failure).await {
+            Err(error) if error.is_not_drained() && is_last_attempt => {
+                start(Some(error.to_string())).await.map(drop)
+            }
+            started => started.map(drop),
+        }
     }
 }

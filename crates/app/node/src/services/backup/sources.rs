@@ -1,10 +1,10 @@
 //! Plans a restore from a repository: chooses the backups, checks them for damage and combines their schemas.
 
 use super::later_catalogs::LaterCatalogs;
-use super::point_in_time::{catalog_of, time};
+use super::point_in_time::{PlannedReplay, catalog_of, time};
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
-use quorate_backup::{Choice, Layer, Manifest, Summary, is_covered, replay_bases};
+use quorate_backup::{Choice, Layer, Manifest, Summary, cut_secs, is_covered, replay_bases};
 use quorate_cluster::{BackupSource, LogReplay, LostRange, Metadata, RestoreSource, Selection};
 use quorate_repository::{Repository, RepositoryError};
 use quorate_types::TableId;
@@ -63,10 +63,23 @@ struct Draft {
     has_all_roles: bool,
     later_catalogs: LaterCatalogs,
     sources: Vec<BackupSource>,
+    /// The end time of each backup that provides transactional tables, by its ID.
+    transactional_backups: BTreeMap<String, u32>,
     archived_until_secs: Option<u32>,
     bytes: BTreeMap<TableId, u64>,
     provenance: Provenance,
     warnings: Vec<String>,
+}
+
+/// Returns the warning for the transactional tables of which a restore may lack rows, if there are any.
+pub(super) fn partial_warning(mut tables: Vec<String>) -> Option<String> {
+    tables.sort();
+    (!tables.is_empty()).then(|| {
+        format!(
+            "with --allow-partial, missing rows can split the transactions of {}",
+            tables.join(", ")
+        )
+    })
 }
 
 impl<W: World> Planner<'_, W> {
@@ -239,7 +252,7 @@ impl<W: World> Planner<'_, W> {
             let is_superseded =
                 !scopes.is_empty() && !backup.tables.iter().chain(&backup.omitted).any(is_needed);
             let manifest = self.repository.manifest(&backup.id).await?;
-            let (catalog, replay) = match self
+            let planned = match self
                 .service
                 .plan_replay(
                     self.name,
@@ -259,6 +272,19 @@ impl<W: World> Planner<'_, W> {
                 }
                 planned => planned?,
             };
+            let PlannedReplay {
+                catalog,
+                replay,
+                mut rounded_tables,
+            } = planned;
+            rounded_tables.retain(is_needed);
+            if !rounded_tables.is_empty() {
+                draft.warnings.push(format!(
+                    "the time is rounded down to {} for the transactional tables, so that no transaction is split: {}",
+                    time(cut_secs(at_secs).max(backup.started_secs)),
+                    rounded_tables.join(", ")
+                ));
+            }
             let layer = Layer {
                 backup: backup.clone(),
                 tables: catalog
@@ -304,6 +330,11 @@ impl<W: World> Planner<'_, W> {
             .filter(|(_, name)| layer.tables.contains(name))
             .collect();
         let catalog = catalog.catalog(self.selection, |table| names.contains_key(&table.id));
+        if catalog.base_tables().any(|table| table.is_transactional()) {
+            draft
+                .transactional_backups
+                .insert(backup.id.clone(), backup.ended_secs);
+        }
         let catalog = self
             .protect(draft, backup, catalog, replay.is_some())
             .await?;
@@ -414,6 +445,23 @@ impl<W: World> Planner<'_, W> {
         let (Some(catalog), [newest, older @ ..]) = (draft.catalog, &draft.sources[..]) else {
             return Err(self.refusal(&format!("there is no such backup of {}", self.selection)));
         };
+        // A replay brings all backups to the same cut, unless one of them may have passed it.
+        let backups = &draft.transactional_backups;
+        let cut = self.at_secs.map_or(0, cut_secs);
+        if backups.len() > 1 && backups.values().any(|ended_secs| *ended_secs >= cut) {
+            let ids: Vec<_> = backups.keys().map(String::as_str).collect();
+            draft.warnings.push(format!(
+                "transactional tables are restored from different backups ({}), so a transaction that wrote to several of them may be split; to avoid that, name one backup as {}/ID",
+                ids.join(", "),
+                self.name
+            ));
+        }
+        let damaged = catalog
+            .base_tables()
+            .filter(|table| table.is_transactional())
+            .map(|table| table.full_name())
+            .filter(|name| draft.provenance.lost.contains_key(name));
+        draft.warnings.extend(partial_warning(damaged.collect()));
         let mut description = format!("backup {}/{}", self.name, newest.backup);
         if !older.is_empty() {
             description = format!("{description} and {} older", older.len());

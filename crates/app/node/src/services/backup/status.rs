@@ -106,13 +106,16 @@ impl<W: World> BackupService<W> {
         self.flush_archive(archive_until_secs).await;
         let archive = self.archive_state();
         let stored = self.context.engine().stored_snapshots().into_iter();
+        let mut snapshots = stored
+            .map(|snapshot| (snapshot.epoch, snapshot.tables))
+            .collect();
+        let copies = &self.comparer.replica().snapshot_copies;
+        copies.amend_report(&mut snapshots);
         let now = self.context.now();
         BackupStatus {
             archived_secs: archive.archived_secs,
             archive_obstacle: archive.obstacle,
-            snapshots: stored
-                .map(|snapshot| (snapshot.epoch, snapshot.tables))
-                .collect(),
+            snapshots,
             jobs: lock(&self.running)
                 .values()
                 .map(|progress| progress.report(now))

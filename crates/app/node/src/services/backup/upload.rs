@@ -1,6 +1,9 @@
 //! This node's share of a backup: the ranges of which it is the first live replica and that no part covers yet.
 
 mod range;
+mod snapshot;
+
+pub(super) use snapshot::JobSnapshot;
 
 use super::own_parts::OwnParts;
 use super::{BackupError, Worker, ranges_of};
@@ -32,6 +35,29 @@ pub(super) struct BackupTask<'a> {
     pub(super) tables: &'a [SavedTable],
     pub(super) datacenters: &'a [String],
     pub(super) started_secs: u32,
+    pub(super) snapshot: Option<&'a JobSnapshot>,
+}
+
+impl BackupTask<'_> {
+    /// Returns the job's snapshot, if the table is read from it.
+    fn snapshot_of(&self, table: &SavedTable) -> Option<&JobSnapshot> {
+        self.snapshot
+            .filter(|snapshot| snapshot.copies.contains_key(&table.id))
+    }
+
+    /// Returns the metadata that gives the replicas from which a table is read.
+    fn placement<'m>(&'m self, live: &'m Metadata, table: &SavedTable) -> &'m Metadata {
+        self.snapshot_of(table)
+            .map_or(live, |snapshot| &snapshot.catalog)
+    }
+
+    /// Returns whether the rows that a table had at the start can still be backed up. A snapshot outlasts a TRUNCATE,
+    /// but the manifest has no schema for a dropped table.
+    fn can_read(&self, live: &Metadata, table: &SavedTable) -> bool {
+        live.table_by_id(table.id).is_some_and(|schema| {
+            schema.truncated == table.truncated || self.snapshot_of(table).is_some()
+        })
+    }
 }
 
 /// The state that a node keeps between its passes over a backup.
@@ -77,11 +103,16 @@ impl<W: World> Worker<W> {
                 match Box::pin(job.run(&mut writer, &mut upload.finished, upload.previous.as_ref()))
                     .await
                 {
-                    // Other ranges may have enough replicas, and the finished ones must still be stored.
-                    Err(error @ BackupError::Unavailable(_)) => obstacle = Some(error),
-                    Err(BackupError::Interrupted) => {
+                    // Other ranges may have enough replicas, and the finished ones must still be stored. The replicas of
+                    // a snapshot are chosen again only in the next pass.
+                    Err(error @ BackupError::Unavailable(_))
+                        if task.snapshot_of(table).is_none() =>
+                    {
+                        obstacle = Some(error);
+                    }
+                    Err(error @ (BackupError::Unavailable(_) | BackupError::Interrupted)) => {
                         self.flush(&mut writer, &mut upload.finished).await?;
-                        return Err(BackupError::Interrupted);
+                        return Err(error);
                     }
                     uploaded => uploaded?,
                 }
@@ -216,10 +247,10 @@ impl<W: World> Worker<W> {
         for table in task
             .tables
             .iter()
-            .filter(|table| is_current(metadata, table))
+            .filter(|table| task.can_read(metadata, table))
         {
             let (gaps, weight) = (parts.coverage.gaps(version(table)), self.weight(table));
-            for (range, replicas) in metadata.ranges_by_id(table.id) {
+            for (range, replicas) in task.placement(metadata, table).ranges_by_id(table.id) {
                 let missing: Vec<_> = gaps
                     .iter()
                     .filter_map(|gap| gap.intersection(range))
@@ -267,6 +298,9 @@ impl<W: World> Worker<W> {
         table: &SavedTable,
         replicas: &ReplicaSet,
     ) -> Result<Vec<HostId>, BackupError> {
+        if let Some(snapshot) = task.snapshot_of(table) {
+            return snapshot.sources(self.context(), task, table, replicas);
+        }
         let (context, is_up) = (self.context(), self.context().liveness_for(table.id));
         let (included, excluded): (Vec<_>, Vec<_>) = replicas
             .natural
@@ -323,16 +357,20 @@ impl<W: World> Worker<W> {
         let (mut tables, mut omitted) = (Vec::new(), Vec::new());
         let mut replaced = Vec::new();
         for table in task.tables {
-            let Some(replicas) = metadata.replicas_in(table.id, quorate_types::Token::MAX) else {
+            if metadata.table_by_id(table.id).is_none() {
                 omitted.push(table.full_name());
                 if metadata.table(&table.keyspace, &table.name).is_ok() {
                     replaced.push(table.full_name());
                 }
                 continue;
-            };
+            }
+            let has_replicas = task
+                .placement(metadata, table)
+                .replicas_in(table.id, quorate_types::Token::MAX)
+                .is_some_and(|replicas| !replicas.natural.is_empty());
             let parts = match parts.coverage.cover(version(table)) {
                 Some(parts) => parts,
-                None if is_current(metadata, table) && !replicas.natural.is_empty() => return None,
+                None if task.can_read(metadata, table) && has_replicas => return None,
                 // The table was truncated, or has no replicas and so no rows.
                 None => {
                     omitted.push(table.full_name());
@@ -355,6 +393,7 @@ impl<W: World> Worker<W> {
             cluster_name: metadata.cluster_name.clone(),
             scope: task.selection.to_string(),
             started_secs: task.started_secs,
+            started_epoch: (metadata.level >= Level::TRANSACTIONS).then_some(self.id.0),
             ended_secs: self.service.now_secs(),
             omitted,
             replaced,
@@ -371,13 +410,6 @@ const fn version(table: &SavedTable) -> TableVersion {
         id: table.id,
         truncated: table.truncated,
     }
-}
-
-/// Returns whether a table has been neither dropped nor truncated since the backup started.
-fn is_current(metadata: &Metadata, table: &SavedTable) -> bool {
-    metadata
-        .table_by_id(table.id)
-        .is_some_and(|live| live.truncated == table.truncated)
 }
 
 fn share(weight: u64, range: TokenRange) -> u64 {

@@ -476,3 +476,58 @@ fn restore_keeps_the_consistency_option_if_it_has_the_replicas() {
         Some(3)
     );
 }
+
+impl Cluster {
+    /// Adds the transactional table `k.bank`, and starts a backup of the keyspace after a drain. Returns the job's ID.
+    fn start_transactional_backup(&mut self) -> Epoch {
+        let mut bank = definition("bank", "a int, b int", "a", "");
+        bank.options = testing::properties(&[(TransactionalMode::NAME, "full")]);
+        let tables = BTreeSet::from([bank.id]);
+        self.apply(&create_table(bank));
+        let backup = Task::Backup {
+            repository: "r".to_owned(),
+            backup: "b".to_owned(),
+            selection: selection("k"),
+            tables: Vec::new(),
+            datacenters: Vec::new(),
+        };
+        assert_eq!(
+            self.start(backup.clone(), 0, false),
+            Err(Refused::NeedsDrain(tables.clone()))
+        );
+        self.apply(&Transformation::Drain(DrainChange::Start { tables }));
+        self.apply(&Transformation::Drain(DrainChange::Advance {
+            drain: self.0.epoch,
+            step: DrainStep::Confirmed,
+        }));
+        self.start(backup, 0, false).unwrap();
+        self.0.epoch
+    }
+}
+
+#[test]
+fn backup_keeps_a_snapshot_of_its_transactional_tables_until_it_ends() {
+    for outcome in [
+        JobOutcome::Succeeded,
+        JobOutcome::Failed,
+        JobOutcome::Cancelled,
+    ] {
+        let mut cluster = Cluster::new();
+        let job = cluster.start_transactional_backup();
+        let [copy] = cluster.0.snapshot_copies(job).try_into().unwrap();
+        assert_eq!(copy.source, testing::table(&cluster.0, "bank").id, "BK3");
+        assert!(SnapshotCopy::may_have_id(copy.id) && !cluster.0.stores_table(copy.id));
+        assert_eq!(cluster.0.snapshot_copy_schemas().len(), 1);
+
+        let backups = &cluster.0.backups;
+        assert!(backups.snapshot_to_undrop(&selection("k.bank")).is_none());
+        assert!(backups.expired_snapshots(u32::MAX).is_empty());
+        let epochs = BTreeSet::from([job]);
+        let refused = cluster.change(BackupChange::DropSnapshots { epochs });
+        assert!(refused.unwrap_err().to_string().contains("is reading"));
+
+        cluster.finish_job(outcome);
+        assert!(cluster.0.backups.snapshots.is_empty());
+        assert!(cluster.0.snapshot_copy_schemas().is_empty());
+    }
+}

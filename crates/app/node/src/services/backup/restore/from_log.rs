@@ -1,17 +1,19 @@
 //! Replays the archived commit logs of all nodes into this node's ranges of the staging tables. Merging is commutative
-//! and idempotent, so neither the order nor the copies from other replicas matter.
+//! and idempotent, so neither the order nor the copies from other replicas matter. [`TransactionCut`] chooses the
+//! writes to transactional tables.
 
 use super::Step;
 use super::from_backup::Source;
 use crate::World;
 use crate::services::backup::BackupError;
+use crate::services::backup::archive_reader::read_catalog;
 use crate::services::backup::point_in_time::catalog_of;
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_backup::{LogIndex, Manifest, shift_expiry};
-use quorate_cluster::LogReplay;
+use quorate_backup::{LogIndex, LogName, Manifest, TransactionCut, shift_expiry};
+use quorate_cluster::{Level, LogReplay};
 use quorate_data::Mutation;
-use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
+use quorate_types::{ClusterId, Epoch, NowInSeconds, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 
 /// The number of mutations that are decoded at once.
@@ -26,6 +28,37 @@ struct Target {
     since: Epoch,
     /// This node's ranges, in token order.
     ranges: Vec<TokenRange>,
+}
+
+/// Returns the staging table for a partition, if this node needs its writes.
+fn target_of(targets: &BTreeMap<TableId, Target>, table: TableId, token: Token) -> Option<&Target> {
+    targets.get(&table).filter(|Target { ranges, .. }| {
+        ranges
+            .get(ranges.partition_point(|range| range.end() < token))
+            .is_some_and(|range| range.contains(token))
+    })
+}
+
+/// Returns the writes without Paxos state that a logged mutation adds to this node's ranges.
+fn select(
+    targets: &BTreeMap<TableId, Target>,
+    cut: Option<&mut TransactionCut>,
+    logged_secs: u32,
+    bytes: &Bytes,
+) -> Result<Vec<Mutation>, BackupError> {
+    let is_needed = |table, token| target_of(targets, table, token).is_some();
+    if let Some(cut) = cut {
+        return cut.select(logged_secs, bytes, is_needed).map_err(corrupt);
+    }
+    let (table, _, token) = Mutation::peek(bytes).map_err(corrupt)?;
+    if !is_needed(table, token) {
+        return Ok(Vec::new());
+    }
+    let mut mutation = Mutation::decode(bytes.clone()).map_err(corrupt)?;
+    if mutation.has_paxos_state() {
+        mutation.entries.pop();
+    }
+    Ok(vec![mutation])
 }
 
 impl<W: World> Step<'_, W> {
@@ -51,36 +84,48 @@ impl<W: World> Step<'_, W> {
         worker
             .progress
             .begin(done as u64, replay.objects, worker.context().now());
+        let mut cut = self.cut(source, manifest, cluster, &names, replay).await?;
+        // The cut remembers proposals from one object to the next, so it must see the finished objects again.
+        let first = if cut.is_some() { 0 } else { done };
+        let mut repeated = done - first;
         let mut objects = source
             .repository
-            .read_logs(cluster, names.into_iter().skip(done).collect());
+            .read_logs(cluster, names.into_iter().skip(first).collect());
         let mut unsynced_bytes = 0;
         loop {
             let read = async { Ok(objects.next().await) };
-            let Some((_, contents)) = worker.interruptible(Some(self.state.attempt), read).await?
+            let Some((name, contents)) =
+                worker.interruptible(Some(self.state.attempt), read).await?
             else {
                 return Ok(replica.sync_log().await?);
             };
             let contents = contents?;
+            if let Some(cut) = &mut cut {
+                cut.begin_object(name.from.secs);
+            }
             for group in contents.mutations.chunks(MUTATIONS_AT_ONCE) {
+                let mut selected = Vec::new();
+                for (secs, bytes) in group.iter().filter(|(secs, _)| *secs < replay.until_secs) {
+                    selected.extend(select(&targets, cut.as_mut(), *secs, bytes)?);
+                }
+                if repeated > 0 {
+                    continue;
+                }
                 let mut pieces = Vec::new();
-                for (secs, bytes) in group {
-                    if *secs < replay.until_secs
-                        && let Some(mutation) = self.rewrite(source, &targets, bytes)?
-                    {
-                        pieces.extend(
-                            worker
-                                .context()
-                                .split_mutation(mutation)
-                                .into_iter()
-                                .map(Into::into),
-                        );
+                for mutation in selected {
+                    if let Some(mutation) = self.rewrite(source, &targets, mutation)? {
+                        let split = worker.context().split_mutation(mutation);
+                        pieces.extend(split.into_iter().map(Into::into));
                     }
                 }
                 replica.apply_all(pieces).await?;
                 let bytes: u64 = group.iter().map(|(_, bytes)| bytes.len() as u64).sum();
                 worker.progress.advance(0, bytes);
                 unsynced_bytes += bytes;
+            }
+            if repeated > 0 {
+                repeated -= 1;
+                continue;
             }
             self.checkpoint.items_done += 1;
             if unsynced_bytes >= CHECKPOINT_BYTES {
@@ -111,26 +156,38 @@ impl<W: World> Step<'_, W> {
         targets.collect()
     }
 
-    /// Returns a mutation as it applies to its staging table, or `None` if this node does not need it.
+    /// Returns the cut, if a restored table has been transactional. It depends only on the planned objects, so all nodes
+    /// have the same.
+    async fn cut(
+        &self,
+        source: &Source,
+        manifest: &Manifest,
+        cluster: ClusterId,
+        names: &[LogName],
+        replay: &LogReplay,
+    ) -> Result<Option<TransactionCut>, BackupError> {
+        if self.metadata.level < Level::TRANSACTIONS {
+            return Ok(None);
+        }
+        let index = LogIndex::new(names, manifest.header.started_secs, replay.until_secs);
+        let Some(last) = index.periods().pop() else {
+            return Ok(None);
+        };
+        let catalog = read_catalog(&source.repository, cluster, last.catalog).await?;
+        let tables = self.state.tables.iter().map(|table| table.source);
+        Ok(index.transaction_cut(manifest, &catalog, tables))
+    }
+
+    /// Returns a mutation as it applies to its staging table, or `None` if it is empty or precedes a TRUNCATE.
     fn rewrite(
         &self,
         source: &Source,
         targets: &BTreeMap<TableId, Target>,
-        bytes: &Bytes,
+        mut mutation: Mutation,
     ) -> Result<Option<Mutation>, BackupError> {
-        let (table, _, token) = Mutation::peek(bytes).map_err(corrupt)?;
-        let is_owned = |Target { ranges, .. }: &&Target| {
-            ranges
-                .get(ranges.partition_point(|range| range.end() < token))
-                .is_some_and(|range| range.contains(token))
-        };
-        let Some(target) = targets.get(&table).filter(is_owned) else {
+        let Some(target) = targets.get(&mutation.table) else {
             return Ok(None);
         };
-        let mut mutation = Mutation::decode(bytes.clone()).map_err(corrupt)?;
-        if mutation.has_paxos_state() {
-            mutation.entries.pop();
-        }
         if mutation.epoch < target.since || mutation.entries.is_empty() {
             return Ok(None);
         }

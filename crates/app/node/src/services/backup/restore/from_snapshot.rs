@@ -5,13 +5,17 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::backup::BackupError;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
+use quorate_backup::without_locks;
 use quorate_cluster::{Metadata, ReplicaSet, StagingTable};
+use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
 use quorate_types::{Epoch, FailureReason, HostId, TokenRange};
 use std::time::Duration;
 
 /// The interval at which the progress of the repair is made durable.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// The size of a page of Paxos state.
+const PAGE_BYTES: u32 = 1 << 20;
 
 /// A range with the same replicas throughout, both at the time of the snapshot and now.
 struct Piece {
@@ -126,7 +130,7 @@ impl<W: World> Step<'_, W> {
         })
     }
 
-    /// Deletes the imported ranges that this node no longer owns.
+    /// Deletes the imported ranges that this node no longer owns, and the locks and commit records of the others.
     pub(super) async fn delete_former_ranges(&self, snapshot: Epoch) -> Result<(), BackupError> {
         let (catalog, me) = (
             self.metadata.snapshot_catalog(snapshot)?,
@@ -137,8 +141,41 @@ impl<W: World> Step<'_, W> {
                 piece.former.is_natural(me) && !piece.current.is_natural(me)
             })
             .await?;
+            let schema = catalog.table_by_id(table.source);
+            if schema.is_some_and(|schema| schema.is_transactional()) {
+                self.release_locks(table).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Overwrites the Paxos state that has a lock or a commit record. The drain needs only majorities, so another replica
+    /// may have exported such state, and the repair has copied it to all. Each replica writes the same.
+    async fn release_locks(&self, table: &StagingTable) -> Result<(), BackupError> {
+        let (context, replica) = (
+            self.worker.context(),
+            self.worker.service.comparer.replica(),
+        );
+        let mut command = ReadCommand::all_of(
+            (table.id, self.state.attempt),
+            ReadTarget::PaxosStates(TokenRange::FULL),
+            context.clock.expiry_time(),
+            PAGE_BYTES,
+        );
+        command.purge_before_secs = 0;
+        loop {
+            let page = context.engine().read(command.clone()).await?;
+            let mut released = Vec::new();
+            for partition in page.partitions {
+                let state = Mutation::of_copy(table.id, self.state.attempt, partition);
+                released.extend(without_locks(&state).map(Into::into));
+            }
+            replica.apply_all(released).await?;
+            command.after = page.stopped_at;
+            if command.after.is_none() {
+                return Ok(replica.sync_log().await?);
+            }
+        }
     }
 
     async fn clear(

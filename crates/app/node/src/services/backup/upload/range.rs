@@ -1,6 +1,6 @@
 //! Uploads one token range: only the changed rows where the previous backup can be continued, and otherwise all rows.
 
-use super::{BackupTask, Finished, TABLE_WORK_MIN, is_current, share, version};
+use super::{BackupTask, Finished, TABLE_WORK_MIN, share, version};
 use crate::World;
 use crate::services::backup::{BackupError, RETRY_PAUSE, Worker};
 use crate::services::repair::session::incremental::Cursors;
@@ -93,7 +93,9 @@ impl<'j, W: World> RangeUpload<'j, W> {
             NowInSeconds(cursors.read_secs),
             NowInSeconds(self.task.started_secs),
         );
-        let is_usable = self.range.intersection(range) == Some(range)
+        // The change journal describes the live table, not the snapshot.
+        let is_usable = self.task.snapshot_of(self.table).is_none()
+            && self.range.intersection(range) == Some(range)
             && !old.chunks.is_empty()
             && !is_full_pass_due(self.table.id, self.range, read_at, now);
         is_usable.then_some((range, cursors))
@@ -219,7 +221,9 @@ impl<'j, W: World> RangeUpload<'j, W> {
             are_all: true,
         };
         let bytes = self.worker.weight(self.table) - TABLE_WORK_MIN;
-        if bytes >= self.worker.context().config.patched_table_bytes_min {
+        if bytes >= self.worker.context().config.patched_table_bytes_min
+            && self.task.snapshot_of(self.table).is_none()
+        {
             let session = self.session(&mut sources)?.0;
             sources.before = session.cursors().await;
         }
@@ -277,14 +281,30 @@ impl<'j, W: World> RangeUpload<'j, W> {
     fn session(&self, sources: &mut Sources) -> Result<(RepairSession<'j, W>, usize), BackupError> {
         let (context, table, range) = (self.worker.context(), self.table, self.range);
         let metadata = context.current_metadata();
-        let is_undivided = metadata
+        let placement = self.task.placement(&metadata, table);
+        let is_undivided = placement
             .ranges()
             .iter()
             .any(|whole| whole.intersection(range) == Some(range));
-        let replicas = metadata
+        let replicas = placement
             .replicas_in(table.id, range.end())
-            .filter(|_| is_undivided && is_current(&metadata, table));
+            .filter(|_| is_undivided && self.task.can_read(&metadata, table));
         let replicas = replicas.ok_or(BackupError::Interrupted)?;
+        // Pages that were planned before the mode took effect hold no transaction, so finished parts remain valid.
+        let mut periods = metadata
+            .transactions
+            .periods
+            .get(&table.id)
+            .into_iter()
+            .flatten();
+        if self.task.snapshot_of(table).is_none()
+            && periods.any(|period| period.from > self.worker.id)
+        {
+            return Err(BackupError::invalid(format!(
+                "{} became transactional during the backup, which could therefore hold parts of transactions; start the backup again",
+                table.full_name()
+            )));
+        }
         let hosts = self.worker.sources(self.task, table, &replicas)?;
         if !hosts.contains(&context.me()) || context.fence.covers(table.id) {
             return Err(BackupError::Interrupted);
@@ -301,9 +321,11 @@ impl<'j, W: World> RangeUpload<'j, W> {
     }
 
     fn session_of(&self, hosts: Vec<HostId>) -> RepairSession<'j, W> {
+        let snapshot = self.task.snapshot;
+        let copy = snapshot.and_then(|snapshot| snapshot.copies.get(&self.table.id));
         RepairSession {
             comparer: &self.worker.service.comparer,
-            table: self.table.id,
+            table: copy.map_or(self.table.id, |copy| copy.id),
             epoch: self.worker.context().epoch(),
             hosts,
             read_only: Vec::new(),

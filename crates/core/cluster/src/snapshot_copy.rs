@@ -1,0 +1,59 @@
+//! The hidden tables through which a backup reads its snapshot (**BK3**). Like staging tables, they are in no keyspace.
+
+use crate::{Metadata, TableSchema, batches_table};
+use quorate_types::{Epoch, TableId};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// The first 32 bits of the ID of every copy. The job's ID and the table's place in the snapshot follow.
+const ID_PREFIX: u128 = 0xbac0_c0b1;
+
+/// A hidden table into which each node imports its export of one table of a backup's snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotCopy {
+    /// The ID of the hidden table.
+    pub id: TableId,
+    /// The ID of the backup job, which is also the epoch of the snapshot.
+    pub job: Epoch,
+    /// The ID of the table in the snapshot.
+    pub source: TableId,
+}
+
+impl SnapshotCopy {
+    /// Returns whether an ID has the form of a copy's ID. `CREATE TABLE` can give such an ID to a user table too.
+    #[inline]
+    pub const fn may_have_id(id: TableId) -> bool {
+        id.0.as_u128() >> 96 == ID_PREFIX
+    }
+}
+
+impl Metadata {
+    /// Returns the copies that a job reads.
+    pub fn snapshot_copies(&self, job: Epoch) -> Vec<SnapshotCopy> {
+        let Some(snapshot) = self.backups.snapshot_of_job(job) else {
+            return Vec::new();
+        };
+        let first_id = (ID_PREFIX << 96) | (u128::from(job.0) << 32);
+        let copies = snapshot.tables.iter().zip(first_id..);
+        copies
+            .map(|(table, id)| SnapshotCopy {
+                id: TableId(Uuid::from_u128(id)),
+                job,
+                source: table.id,
+            })
+            .collect()
+    }
+
+    /// Returns the schemas with which the engine stores the copies of all jobs. Their columns are placeholders.
+    pub fn snapshot_copy_schemas(&self) -> Vec<Arc<TableSchema>> {
+        let jobs = self.backups.jobs_with_snapshots();
+        let schemas = jobs.flat_map(|job| self.snapshot_copies(job)).map(|copy| {
+            let mut schema = Arc::unwrap_or_clone(batches_table());
+            schema.id = copy.id;
+            schema.name = format!("backup_{}_{}", copy.job, copy.source.0.simple());
+            schema.truncated = copy.job;
+            Arc::new(schema)
+        });
+        schemas.collect()
+    }
+}
